@@ -34,8 +34,10 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, TypeVarTuple
 import trio
 
 from trioetcd.client import client as trio_client
+from trioetcd.client.background.work import BackgroundJob
 from trioetcd.client.bridge import proxies
-from trioetcd.client.bridge.guest import Answer, in_loop, in_thread, in_trio
+from trioetcd.client.bridge.asyncio_jobs import AsyncioCaller
+from trioetcd.client.bridge.guest import Answer, host_trio, in_loop, in_trio
 from trioetcd.client.bridge.interrupts import Undisturbed
 from trioetcd.client.bridge.proxies import (
     HeldBlock,
@@ -43,13 +45,12 @@ from trioetcd.client.bridge.proxies import (
     cancelled_in,
     has_waiting_methods,
     proxy_class,
+    starts_work,
     takes_functions,
     target_of,
 )
-from trioetcd.client.recipes.background import JobFunction, ScheduledJob, async_job
 from trioetcd.client.recipes.lock import asking_task
 from trioetcd.client.recipes.stm import call_async
-from trioetcd.client.values import Data
 from trioetcd.embedding.asyncio_in_trio import run_asyncio
 from trioetcd.embedding.threaded_node import ThreadedNode, open_threaded_node
 from trioetcd.wire.support.tasks import is_in_trio
@@ -279,25 +280,6 @@ class Proxy(proxies.Proxy):
         return f"<asyncio's {self._target!r}>"
 
 
-class _ClientProxy(Proxy):
-    """The methods of the client that need more than a conversion of their results."""
-
-    @wraps(trio_client.Client.run_on_schedule)
-    def run_on_schedule(self, name: Data, function: JobFunction, **times: Any) -> ScheduledJob:
-        _require_own_thread()
-        client: trio_client.Client = self._target
-        in_task = _callable_from_trio(async_job(function, in_thread))
-
-        async def call(run: object) -> None:
-            try:
-                await in_task(run)
-            except asyncio.CancelledError as error:  # which would end the client's Trio tasks
-                raise RuntimeError("the job's task was cancelled") from error
-
-        with Undisturbed():
-            return client._jobs.start(client.schedule(name, **times), call)
-
-
 class Collection(Mapped, Proxy):
     """A proxy that supports `[]`, `in` and `len`: a cache."""
 
@@ -353,8 +335,6 @@ def _proxy_of(kind: type) -> Callable[[Any], Any] | None:
         return proxy_class(kind, Both if is_block else Iteration, _method)
     if is_block:
         return Block
-    if kind is trio_client.Client:
-        return proxy_class(kind, _ClientProxy, _method)
     if not has_waiting_methods(kind):
         return None
     return proxy_class(kind, Collection if hasattr(kind, "__getitem__") else Proxy, _method)
@@ -362,6 +342,8 @@ def _proxy_of(kind: type) -> Callable[[Any], Any] | None:
 
 def _method(function: Callable[..., Any]) -> Callable[..., Any]:
     """The proxy's method for a method of the Trio client."""
+    if starts_work(function):
+        return _work_method(function)
     if inspect.iscoroutinefunction(function):
         for_trio = _for_trio if takes_functions(function) else target_of
 
@@ -380,6 +362,24 @@ def _method(function: Callable[..., Any]) -> Callable[..., Any]:
         return in_asyncio(function(proxy._target, *map(target_of, arguments), **named))
 
     return called
+
+
+def _work_method(function: Callable[..., BackgroundJob]) -> Callable[..., BackgroundJob]:
+    """The proxy's method for `run_on_schedule` or `run_worker`."""
+
+    @wraps(function)
+    def start(proxy: Proxy, *arguments: Any, **named: Any) -> BackgroundJob:
+        _require_own_thread()
+        bound = inspect.signature(function).bind(proxy._target, *arguments, **named)
+        caller = AsyncioCaller(bound.arguments["function"], in_asyncio)
+        bound.arguments["function"] = caller
+        with Undisturbed():
+            job = function(*bound.args, **bound.kwargs)
+            caller.work = job._work
+            host_trio()
+        return job
+
+    return start
 
 
 def _for_trio(value: Any) -> Any:

@@ -130,7 +130,7 @@ def text_of(kind: type) -> str:
     if issubclass(proxy_of(kind), BlockingStream):  # type: ignore[arg-type]
         lines += method_lines("start", BlockingStream.start)
         lines += method_lines("close", BlockingStream.close)
-    if issubclass(proxy_of(kind), Leased):  # type: ignore[arg-type]
+    if issubclass(proxy_of(kind), Leased) and not hasattr(kind, "is_lost"):  # type: ignore[arg-type]
         lines += ["    @property", *method_lines("is_lost", Leased.is_lost.fget)]  # type: ignore[arg-type]
     text = "\n".join(lines) + "\n"
     for name, word in generic.items():

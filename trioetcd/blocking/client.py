@@ -24,20 +24,22 @@ from typing import Any, Self, TypeVar
 import trio
 
 import trioetcd.client
-from trioetcd.blocking.handles import CallbackWatch, Lock, blocking_job, start_job
+from trioetcd.blocking.handles import CallbackWatch, Lock
+from trioetcd.blocking.jobs import JobCall, ThreadCaller
 from trioetcd.client import client as trio_client
+from trioetcd.client.background.work import BackgroundJob
 from trioetcd.client.bridge import limits, proxies
 from trioetcd.client.bridge.proxies import (
     HeldBlock,
     Mapped,
     has_waiting_methods,
     proxy_class,
+    starts_work,
     takes_functions,
     target_of,
 )
 from trioetcd.client.bridge.thread import ENDED, Loop, Portal, current_call
 from trioetcd.client.lease import Lease
-from trioetcd.client.recipes.background import JobFunction, ScheduledJob
 from trioetcd.client.recipes.cache import Cache, open_cache
 from trioetcd.client.recipes.lock import DEFAULT_TTL, asking_task, enclosing_holders
 from trioetcd.client.recipes.settings import Settings, open_settings
@@ -74,10 +76,18 @@ class Proxy(proxies.Proxy):
 class Leased(Proxy):
     """Something that is held by a lease."""
 
+    _job_call: JobCall | None = None  # if this is the argument of a job's function
+
     @property
     def is_lost(self) -> bool:
         """Whether the lease has expired or may expire soon: stop the work that depends on it."""
-        return bool(self._lease.lost_because) or self._portal.loop.has_ended
+        calls = (one for one in (self._job_call, *limits.entered()) if isinstance(one, JobCall))
+        is_interrupted = any(call.report_interruption() for call in calls)
+        return is_interrupted or self._lease.is_lost or self._portal.loop.has_ended
+
+    def _property(self, name: str) -> Any:
+        """None of these properties needs the loop."""
+        return self._attribute(name)
 
     @property
     def _lease(self) -> Lease:
@@ -250,7 +260,9 @@ class Block(limits.Limit):
 
     def _check(self) -> None:
         """Raises the manager's error, such as LeaseLost, if it was cancelled from inside."""
-        if self._lease is not None and self._lease.lost_because and not self._held.is_left:
+        if self._portal.loop.is_foreign:  # the block does not limit a forked child
+            return
+        if self._lease is not None and self._lease.is_lost and not self._held.is_left:
             self._is_lost = True  # `Leased.is_lost` shows this before Trio has called `_lose`
         if self._is_lost:
             self._end(None)
@@ -260,6 +272,8 @@ class Block(limits.Limit):
 
     def _end(self, error: BaseException | None) -> None:
         async def leave() -> None:
+            if self._lease is not None:  # after a pause, this task may run before the lease's timer
+                self._lease._lose_if_late()
             self._held.leave(error)
             try:
                 await self._ended.wait()
@@ -388,6 +402,8 @@ def method(function: Callable[..., Any]) -> Callable[..., Any]:
 
 def _caller(function: Callable[..., Any]) -> Callable[..., Any]:
     """A blocking function that takes a portal and the arguments of `function`."""
+    if starts_work(function):
+        return partial(_start_work, function)
     has_functions = takes_functions(function)
     as_awaited = partial if inspect.iscoroutinefunction(function) else _at_once
 
@@ -400,6 +416,31 @@ def _caller(function: Callable[..., Any]) -> Callable[..., Any]:
         )
 
     return called
+
+
+def _start_work(
+    function: Callable[..., BackgroundJob], portal: Portal, /, *arguments: Any, **named: Any
+) -> BackgroundJob:
+    """Call `run_on_schedule` or `run_worker`.  The work keeps the portal, and so the loop."""
+
+    def argument_of(call: JobCall) -> Leased:
+        argument: Leased = blocking(portal, call.argument)
+        argument._job_call = call
+        return argument
+
+    async def start() -> None:
+        started.append(function(*bound.args, **bound.kwargs))
+        portal.loop.add_work(started[0]._work)
+
+    started: list[BackgroundJob] = []  # kept here, since an interrupted call loses its result
+    bound = inspect.signature(function).bind(*arguments, **named)
+    caller = bound.arguments["function"] = ThreadCaller(bound.arguments["function"], argument_of)
+    try:
+        portal.run(start)
+    finally:
+        if started:
+            caller.start_threads(started[0]._work, portal.loop.token)
+    return started[0]
 
 
 def _for_trio(portal: Portal, value: Any) -> Any:
@@ -538,14 +579,6 @@ class Opened(Proxy):
 
         return CopyBlock(block)
 
-    @wraps(trio_client.Client.run_on_schedule)
-    def run_on_schedule(self, name: Data, function: JobFunction, **times: Any) -> ScheduledJob:
-        call, portal = blocking_job(function), self._portal
-        schedule = self.schedule(name, **times)._target
-        runner = portal.run(_at_once(self._target._jobs.new_runner, schedule))
-        start_job(lambda: Block(portal, runner.next_run()), call)
-        return ScheduledJob(runner)
-
     def watch_callback(
         self,
         callback: Callable[[Batch], object],
@@ -578,12 +611,20 @@ class Opened(Proxy):
         self.close()
 
     def close(self) -> None:
-        """Cancel all blocks and calls, revoke their leases, and reject later calls."""
+        """Cancel all blocks and calls, revoke their leases, and reject later calls.
+
+        Before that, the running jobs of schedules and workers get their `grace`.  A job that takes
+        longer keeps its claim in the background until its function returns.
+        """
         with _start_lock:  # another thread may be at its first call
-            self._is_closed = True
             begun = self._begun
-        if begun is not None:
-            self._end(begun.loop)
+            if begun is None or begun.loop.is_foreign:
+                self._is_closed = True
+        try:
+            if begun is not None:
+                self._end(begun.loop)
+        finally:
+            self._is_closed = True
 
     def __repr__(self) -> str:
         return f"<blocking client{' that is closed' * self._is_closed}>"

@@ -1,8 +1,7 @@
-"""What only the blocking client has: locks without `with`, and threads for watches and jobs."""
+"""What only the blocking client has: locks without `with`, and watches with callbacks."""
 
 from __future__ import annotations
 
-import inspect
 import sys
 from collections.abc import Callable
 from contextlib import AbstractContextManager
@@ -14,23 +13,16 @@ from weakref import WeakSet
 
 from trioetcd.client.bridge import limits
 from trioetcd.client.errors import NotAcquired, log
-from trioetcd.client.recipes.background import (
-    JobFunction,
-    JobStopped,
-    exit_as_error,
-    with_run_argument,
-)
 from trioetcd.client.values import Value
 from trioetcd.client.watch import Batch
 from trioetcd.wire.support import portability
 
 if TYPE_CHECKING:
-    from trioetcd.blocking.interface import Hold, Lease, Run, Watch
+    from trioetcd.blocking.interface import Hold, Lease, Watch
 
 STAYS_IN_PARENT = (
     "a watch with a callback stays with the parent process: call `watch_callback` after the fork"
 )
-NOT_ASYNC = "the blocking client cannot run an async function: use `def`, or trioetcd.aio"
 
 
 class _Acquired(NamedTuple):
@@ -184,7 +176,7 @@ class CallbackWatch:
         self._callback = callback
         self._on_error = on_error
         _running.add(self)
-        _start_thread("trioetcd-watch", self._run)
+        start_thread("trioetcd-watch", self._run)
 
     def close(self) -> None:
         """Stop the watch, from any thread.  This does not wait for a running callback."""
@@ -217,7 +209,7 @@ class CallbackWatch:
         """Report on a thread: `on_error` may use the client, which `os.fork` must not wait for."""
         self.error = RuntimeError(STAYS_IN_PARENT)
         report = self.error, "a watch with a callback is closed in this process"
-        _start_thread("trioetcd-watch", self._report, *report)
+        start_thread("trioetcd-watch", self._report, *report)
 
     def _report(self, error: Exception, message: str) -> None:
         try:
@@ -228,48 +220,7 @@ class CallbackWatch:
             log.exception(message)
 
 
-def blocking_job(function: JobFunction) -> Callable[[Run], None]:
-    """Adapt the function of `run_on_schedule`.  Raises TypeError if it cannot be a job."""
-    if inspect.iscoroutinefunction(function):
-        raise TypeError(NOT_ASYNC)
-    call = with_run_argument(function)
-
-    def job(run: Run) -> None:
-        with exit_as_error():
-            if inspect.iscoroutine(result := call(run)):
-                result.close()
-                raise TypeError(NOT_ASYNC)
-
-    return job
-
-
-def start_job(
-    next_run: Callable[[], AbstractContextManager[Run]], call: Callable[[Run], None]
-) -> None:
-    """Start the thread of a scheduled job.  The blocks of `next_run` log the job's exceptions."""
-
-    def run_once() -> None:
-        with next_run() as run:
-            try:
-                call(run)
-            except Exception:
-                raise
-            except BaseException as error:  # such as gevent's Timeout
-                raise RuntimeError("the job was interrupted") from error
-
-    def run_all() -> None:
-        try:
-            while True:
-                run_once()
-        except (JobStopped, RuntimeError):  # the latter: the program has closed the client
-            pass
-        except Exception as error:  # the client's embedded member has stopped
-            log.error("a scheduled job has ended with its client: %r", error)
-
-    _start_thread("trioetcd-schedule", run_all)
-
-
-def _start_thread(name: str, function: Callable[..., object], *arguments: object) -> None:
+def start_thread(name: str, function: Callable[..., object], *arguments: object) -> None:
     """Start a thread outside the caller's blocks, which it may inherit from Python 3.14 on."""
     Thread(target=Context().run, args=(function, *arguments), name=name, daemon=True).start()
 

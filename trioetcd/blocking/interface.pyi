@@ -8,15 +8,16 @@ from google.protobuf.message import Message
 from os import PathLike
 from trioetcd.blocking.handles import CallbackWatch, Lock
 from trioetcd.client.auth import Access, AuthStatus, Permission
+from trioetcd.client.background.caller import JobFunction
 from trioetcd.client.cluster import Member
 from trioetcd.client.errors import InvalidSettings, LeaseLost
 from trioetcd.client.lease import GrantedLease, TimeToLive
 from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, Quota, SavedSnapshot
-from trioetcd.client.recipes.background import JobFunction, ScheduledJob
 from trioetcd.client.recipes.cache import Change
 from trioetcd.client.recipes.queue_store.failures import DeadLetter
 from trioetcd.client.recipes.queue_store.status import QueueStatus
 from trioetcd.client.recipes.schedule_control import ScheduleStatus
+from trioetcd.client.recipes.scheduled_job import ScheduledJob
 from trioetcd.client.recipes.stm import Isolation
 from trioetcd.client.transport.endpoints import Kind, Retry
 from trioetcd.client.txn import AnyCondition, Deleted, Operation, Order, Put, Txn
@@ -496,6 +497,7 @@ class Client:
         ttl: float = 10,
         clock: Callable[[], float] | None = None,
         max_lateness: float | timedelta | None = None,
+        grace: float | timedelta = 0,
     ) -> ScheduledJob:
         """Run a function on a `schedule` in the background, until the client closes.
 
@@ -510,7 +512,11 @@ class Client:
 
         If the function has a required argument, it receives the `Run`.  A plain function runs on a
         thread.  The Trio and asyncio clients also accept an async function, which runs in the event
-        loop, and is cancelled when its lease is lost or the client closes.
+        loop, and is cancelled when its lease is lost.
+
+        When the client closes, a run in progress has `grace` seconds to finish.  After that it is
+        logged by name, and an async function is cancelled.  A plain function cannot be cancelled,
+        so it keeps its claim until it returns or the process exits.
 
         Raises:
             ValueError: the times or the time zone are invalid.
@@ -703,7 +709,11 @@ class Client:
         trace: TracebackType | None,
     ) -> None: ...
     def close(self) -> None:
-        """Cancel all blocks and calls, revoke their leases, and reject later calls."""
+        """Cancel all blocks and calls, revoke their leases, and reject later calls.
+
+        Before that, the running jobs of schedules and workers get their `grace`.  A job that takes
+        longer keeps its claim in the background until its function returns.
+        """
     def watch_callback(
         self,
         callback: Callable[[Batch], object],
@@ -825,6 +835,12 @@ class Lease:
     ttl: float
     key: bytes
     lost_because: str
+    @property
+    def is_lost(self) -> bool:
+        """Whether the lease has expired or may expire soon: stop the work that depends on it.
+
+        Any thread may read it.  It reads the clock, so it is true at once after a long pause.
+        """
     def lose(self, why: str) -> None:
         """Cancel the block."""
     def loss(self) -> LeaseLost:
@@ -836,9 +852,6 @@ class Lease:
         """Note that the server has confirmed a keep-alive sent at this (Trio) time."""
     def run_out(self) -> None:
         """Cancel the block when `ends_at` is reached."""
-    @property
-    def is_lost(self) -> bool:
-        """Whether the lease has expired or may expire soon: stop the work that depends on it."""
 
 class Maintenance:
     """The methods of `client.maintenance`.  Every method can raise an `EtcdError`.

@@ -31,8 +31,8 @@ from trioetcd.client.errors import (
 )
 from trioetcd.client.kv import Pages
 from trioetcd.client.lease import GrantedLease, Lease, TimeToLive
-from trioetcd.client.recipes.background import ScheduledJob
 from trioetcd.client.recipes.lock import Hold, Leaders
+from trioetcd.client.recipes.scheduled_job import ScheduledJob
 from trioetcd.client.recipes.stm import STM, Isolation
 from trioetcd.client.transport.endpoints import Retry
 from trioetcd.client.txn import (

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import trio
 
+from trioetcd.client.background.work import BackgroundJobs
 from trioetcd.client.kv import KV
 from trioetcd.client.lease import Leases
 from trioetcd.client.transport.calls import Calls
@@ -18,6 +19,7 @@ class BaseClient(KV, Leases, Calls):
     def __init__(self, endpoints: Endpoints, nursery: trio.Nursery) -> None:
         KV.__init__(self, endpoints)
         Leases.__init__(self, endpoints, nursery)
+        self._jobs = BackgroundJobs(nursery, endpoints.lifetime)
 
     def watch(
         self,

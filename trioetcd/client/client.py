@@ -19,11 +19,12 @@ from urllib.parse import quote
 
 import trio
 
+from trioetcd.client.background.caller import JobFunction
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import shown
-from trioetcd.client.recipes.background import BackgroundJobs, JobFunction, ScheduledJob, async_job
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks
+from trioetcd.client.recipes.scheduled_job import ScheduledJob, start_scheduled_job
 from trioetcd.client.recipes.stm import MAX_ATTEMPTS, STM, Isolation, Turns, run_stm
 from trioetcd.client.transport.channels import ServerChannel
 from trioetcd.client.transport.credentials import Credentials, GivenToken
@@ -75,7 +76,6 @@ class Client(BaseClient):
         super().__init__(endpoints, nursery)
         self._locks = Locks(endpoints, self, self, nursery)
         self._turns = Turns()
-        self._jobs = BackgroundJobs(nursery)
         self._queue_memories: QueueMemories = {}
 
     @cached_property
@@ -260,6 +260,7 @@ class Client(BaseClient):
         ttl: float = PRESENCE_TTL,
         clock: Callable[[], float] | None = None,
         max_lateness: float | timedelta | None = None,
+        grace: float | timedelta = 0,
     ) -> ScheduledJob:
         """Run a function on a `schedule` in the background, until the client closes.
 
@@ -274,7 +275,11 @@ class Client(BaseClient):
 
         If the function has a required argument, it receives the `Run`.  A plain function runs on a
         thread.  The Trio and asyncio clients also accept an async function, which runs in the event
-        loop, and is cancelled when its lease is lost or the client closes.
+        loop, and is cancelled when its lease is lost.
+
+        When the client closes, a run in progress has `grace` seconds to finish.  After that it is
+        logged by name, and an async function is cancelled.  A plain function cannot be cancelled,
+        so it keeps its claim until it returns or the process exits.
 
         Raises:
             ValueError: the times or the time zone are invalid.
@@ -290,7 +295,7 @@ class Client(BaseClient):
             clock=clock,
             max_lateness=max_lateness,
         )
-        return self._jobs.start(schedule, async_job(function, trio.to_thread.run_sync))
+        return start_scheduled_job(self._jobs, schedule, function, grace)
 
     async def schedules(self) -> list[ScheduleStatus]:
         """Return the status of each schedule in this client's namespace, ordered by name.

@@ -80,6 +80,7 @@ class Lease:
         self.key = b""  # The key of the lock that uses this lease, if any.
         self.lost_because = ""  # Why the lease was lost.  It is empty while the lease is alive.
         self._lifetime = Lifetime()  # notices a fork
+        self._clock = trio.lowlevel.current_clock()  # which other threads can read, too
         self._check_at = inf  # when `run_out` should wake next
         self._stalls: list[tuple[float, float]] = []  # when it woke late, and by how many seconds
         self.renewed(granted_at, ttl)
@@ -114,14 +115,22 @@ class Lease:
 
     def loss(self) -> LeaseLost:
         """The error for a block whose lease was lost."""
-        return LeaseLost(self.id, self.lost_because, self.key)
+        return LeaseLost(self.id, self.lost_because or "it was not renewed in time", self.key)
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the lease has expired or may expire soon: stop the work that depends on it.
+
+        Any thread may read it.  It reads the clock, so it is true at once after a long pause.
+        """
+        return not self.remaining
 
     @property
     def remaining(self) -> float:
         """The seconds until the block is cancelled unless a renewal succeeds, or 0 if lost."""
         if self.lost_because or self._lifetime.has_ended:
             return 0.0
-        return max(0.0, self.ends_at - trio.current_time())
+        return max(0.0, self.ends_at - self._clock.current_time())
 
     async def run_out(self) -> None:
         """Cancel the block when `ends_at` is reached."""
@@ -350,7 +359,9 @@ class Leases:
     ) -> None:
         with suppress(*TRY_AGAIN):
             sent_at = trio.current_time()
-            lease.renewed(sent_at, await renew(lease.id))
+            ttl = await renew(lease.id)
+            lease._lose_if_late()  # `is_lost` may have been true, and must stay so
+            lease.renewed(sent_at, ttl)
             tries.cancel()
         is_over.set()
 

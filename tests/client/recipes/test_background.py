@@ -13,7 +13,7 @@ import trio
 
 from tests.client.conftest import cut_off
 from trioetcd import aio, blocking, open_node
-from trioetcd.client.recipes.background import with_run_argument
+from trioetcd.client.background.caller import with_run_argument
 
 SECONDS = 30
 

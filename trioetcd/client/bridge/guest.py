@@ -9,6 +9,7 @@ steps.
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import copy_context
@@ -47,8 +48,12 @@ def _spawn(work: Callable[[], Awaitable[None]]) -> None:
     trio.lowlevel.spawn_system_task(work, context=copy_context())
 
 
-async def in_loop(loop: asyncio.AbstractEventLoop, function: Callable[[], Awaitable[T]]) -> T:
-    """Run an async function in an asyncio task, called from Trio."""
+async def in_loop(
+    loop: asyncio.AbstractEventLoop,
+    function: Callable[[], Awaitable[T]],
+    on_task: Callable[[asyncio.Task[T]], object] = lambda _: None,
+) -> T:
+    """Run an async function in an asyncio task, called from Trio.  `on_task` gets the new task."""
     ended = trio.Event()
     tasks: list[asyncio.Future[T]] = []
 
@@ -57,10 +62,12 @@ async def in_loop(loop: asyncio.AbstractEventLoop, function: Callable[[], Awaita
 
     def begin() -> None:
         try:
-            tasks.append(loop.create_task(run()))
+            tasks.append(task := loop.create_task(run()))
         except Exception as error:  # of the loop's task factory
             tasks.append(loop.create_future())
             tasks[0].set_exception(error)
+        else:
+            on_task(task)
         tasks[0].add_done_callback(lambda _: ended.set())
 
     loop.call_soon(begin)
@@ -69,20 +76,23 @@ async def in_loop(loop: asyncio.AbstractEventLoop, function: Callable[[], Awaita
     except trio.Cancelled:
         if not loop.is_closed():
             loop.call_soon(lambda: tasks[0].cancel())
+        if not is_paused(loop):
             with trio.CancelScope(shield=True):
                 await ended.wait()
         raise
     return tasks[0].result()
 
 
-async def in_thread(function: Callable[[], T]) -> T:
-    """Like `asyncio.to_thread`, but a cancelled call waits for the function, as Trio's does."""
-    running = asyncio.get_running_loop().run_in_executor(None, copy_context().run, function)
-    try:
-        return await asyncio.shield(running)
-    except asyncio.CancelledError:
-        await asyncio.wait([running])
-        raise
+def is_paused(loop: asyncio.AbstractEventLoop) -> bool:
+    """Whether the loop may never run again, although Trio continues as another loop's guest."""
+    is_guest = trio.lowlevel.in_trio_run() and _guest.get() is not None
+    return loop.is_closed() or (is_guest and not loop.is_running())
+
+
+def host_trio() -> None:
+    """Let the running loop execute Trio's steps, even if none of its tasks waits for Trio."""
+    if (guest := _guest.get()) is not None:
+        guest.add_loop(asyncio.get_running_loop())
 
 
 class Answer(asyncio.Future[T], PooledCall):
@@ -157,6 +167,7 @@ class Guest:
 
     def begin(self) -> None:
         """Start Trio.  Call it in an `Undisturbed` block, so that Trio does not handle Ctrl-C."""
+        loop_hooks = sys.get_asyncgen_hooks()
         trio.lowlevel.start_guest_run(
             self._main,
             run_sync_soon_threadsafe=self._wake,
@@ -164,6 +175,8 @@ class Guest:
             done_callback=self._ended,
             host_uses_signal_set_wakeup_fd=True,
         )
+        self._hooks = sys.get_asyncgen_hooks()
+        sys.set_asyncgen_hooks(*loop_hooks)
         _guest.set(self)
         _running_guests.add(self)
 
@@ -171,9 +184,12 @@ class Guest:
         """Keep running until `answer` has ended."""
         answer.guest = self
         self._answers.add(answer)
-        if answer.get_loop() not in self._is_scheduled:
+        self.add_loop(answer.get_loop())
+
+    def add_loop(self, loop: asyncio.AbstractEventLoop) -> None:
+        if loop not in self._is_scheduled:
             self._abandon_closed_loops()
-            self._is_scheduled[answer.get_loop()] = False
+            self._is_scheduled[loop] = False
             self._schedule_step()
 
     def discard(self, answer: Answer[Any]) -> None:
@@ -243,7 +259,13 @@ class Guest:
     def _take_step(self) -> None:
         if self._step is not None:
             step, self._step, self._has_answered = self._step, None, False
-            step()
+            # A loop that ends closes the async generators that its hooks have seen.
+            loop_hooks = sys.get_asyncgen_hooks()
+            sys.set_asyncgen_hooks(*self._hooks)
+            try:
+                step()
+            finally:
+                sys.set_asyncgen_hooks(*loop_hooks)
 
 
 _pool = trio.lowlevel.RunVar[TaskPool | None]("pool", None)

@@ -83,6 +83,11 @@ def takes_functions(function: Callable[..., Any]) -> bool:
     return any("Awaitable[" in str(kind) for kind in function.__annotations__.values())
 
 
+def starts_work(function: Callable[..., Any]) -> bool:
+    """Whether it runs its parameter `function` in the background, as `run_on_schedule` does."""
+    return function.__annotations__.get("function") == "JobFunction"
+
+
 def target_of(value: Any) -> Any:
     """The Trio client's object, if `value` is a proxy."""
     return value._target if isinstance(value, Proxy) else value

@@ -9,14 +9,16 @@ from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, suppress
 from contextvars import Context, ContextVar
 from functools import partial
+from math import inf
 from queue import Empty, SimpleQueue
 from threading import Event
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeAlias, TypeVar
 
 import outcome
 import trio
 
 from trioetcd import gevent_support, trio_internals
+from trioetcd.client.background.work import Work, drain
 from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.interrupts import Undisturbed
 from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
@@ -26,9 +28,16 @@ from trioetcd.wire.support import portability
 from trioetcd.wire.support.tasks import is_in_trio
 
 STOP_SECONDS = 20.0
+STOP_POLL_SECONDS = 0.05  # between looks at whether only overrunning jobs keep the thread alive
 ENDED = "the client is closed"
 FORKED = "this belongs to the parent process: in a child process, ask the client for a new one"
 T = TypeVar("T")
+Mailbox: TypeAlias = SimpleQueue[T] | GreenletQueue[T]
+
+
+def new_mailbox() -> Mailbox[Any]:
+    """A queue that Trio's thread fills, and that one thread or greenlet of the program reads."""
+    return GreenletQueue() if gevent_support.is_patched() else SimpleQueue()
 
 
 class Loop(Generic[T]):
@@ -45,6 +54,8 @@ class Loop(Generic[T]):
         self._manager = manager
         self._starting = gevent_support.native("allocate_lock")()  # held until Trio is ready
         self._is_ready = False
+        self._works: tuple[Work, ...] = ()  # scheduled jobs and queue workers
+        self.is_lingering = False  # it has stopped, except for the claims of overrunning jobs
         self._scope = trio.CancelScope()
         self._failure: BaseException | None = None
         under_gevent = gevent_support.is_patched()
@@ -55,7 +66,7 @@ class Loop(Generic[T]):
     @property
     def has_ended(self) -> bool:
         """Whether calls are refused."""
-        return self.is_foreign or not self._thread.is_alive()
+        return self.is_foreign or self.is_lingering or not self._thread.is_alive()
 
     def start(self) -> None:
         """Raises what the manager raises."""
@@ -73,18 +84,47 @@ class Loop(Generic[T]):
             with suppress(trio.RunFinishedError):
                 self.token.run_sync_soon(self._end)
 
+    def drain(self) -> None:
+        """Shut the background work down, and wait for that.  Calls and blocks continue."""
+        if self.has_ended or not self._works:
+            return
+        with suppress(trio.RunFinishedError), Undisturbed() as undisturbed:
+            if (own := current_work.get(None)) in self._works:  # a job must not wait for itself
+                self.token.run_sync_soon(own.cut_off)
+            call = Call(self, lambda: drain(self._works), inf)
+            call.start()
+            call.wait(undisturbed)
+
     def stop(self) -> None:
-        """Raises the error that has ended Trio, if there was one."""
+        """Drain, and then end all calls and blocks.  Raises the error that has ended Trio."""
         if self.is_foreign:
             return
-        self.cancel()
-        self._thread.join(STOP_SECONDS)
-        if self._thread.is_alive():
+        try:
+            self.drain()
+        finally:
+            with Undisturbed():
+                self.cancel()
+                self._join()
+
+    def _join(self) -> None:
+        for _ in range(round(STOP_SECONDS / STOP_POLL_SECONDS)):
+            if self.has_ended:
+                break
+            self._thread.join(STOP_POLL_SECONDS)
+        else:
             raise TimeoutError(f"the client has not ended after {STOP_SECONDS:g} s")
         if self._failure is not None:
             raise self._failure
 
     # -- On its thread
+
+    def add_work(self, work: Work) -> None:
+        self._works = (*self._works, work)
+        self.nursery.start_soon(self._forget_when_ended, work)
+
+    async def _forget_when_ended(self, work: Work) -> None:
+        await work.ended.wait()
+        self._works = tuple(other for other in self._works if other is not work)
 
     def _run(self) -> None:
         try:
@@ -98,9 +138,15 @@ class Loop(Generic[T]):
     async def _hold(self) -> None:
         self.token = trio.lowlevel.current_trio_token()
         with self._scope:
-            async with self._manager as self.value, trio.open_nursery() as self.nursery:
-                self._report_ready()
-                await trio.sleep_forever()
+            async with self._manager as self.value:
+                try:
+                    async with trio.open_nursery() as self.nursery:
+                        self._report_ready()
+                        await trio.sleep_forever()
+                finally:
+                    with trio.CancelScope(shield=True):
+                        await drain(self._works)  # `drain` may have been interrupted
+                    self.is_lingering = not all(work.ended.is_set() for work in self._works)
 
     def _report_ready(self) -> None:
         if not self._is_ready:
@@ -108,6 +154,8 @@ class Loop(Generic[T]):
             self._starting.release()
 
     def _end(self) -> None:
+        for work in self._works:
+            work.cut_off()
         for end in tuple(self.open):
             end()
         self._scope.cancel()
@@ -140,6 +188,8 @@ class Portal:
         limits.begin(call, around)
         try:
             limits.check(around)
+            if self.loop.is_lingering:
+                raise trio.RunFinishedError
             with Undisturbed() as undisturbed:
                 call.start()
                 how = call.wait(undisturbed)
@@ -162,6 +212,8 @@ _running = set[Loop[Any]]()
 @atexit.register
 def _stop_all() -> None:
     """Revoke the leases of clients that the program has not closed."""
+    for loop in tuple(_running):
+        loop.drain()
     is_exiting.set()
     for loop in tuple(_running):
         with suppress(Exception):
@@ -178,6 +230,7 @@ portability.after_fork(_after_fork)
 
 
 is_exiting = Event()  # set when the interpreter exits
+current_work: ContextVar[Work] = ContextVar("current_work")  # the one that a thread runs jobs for
 current_call: ContextVar[Call] = ContextVar("current_call")  # the one that a Trio task runs for
 
 
@@ -220,9 +273,7 @@ class Call(PooledCall):
         self.seconds = seconds
         self._token = loop.token
         self._pool = loop.pool
-        self._callbacks: SimpleQueue[Callback | None] | GreenletQueue[Callback | None] = (
-            GreenletQueue() if gevent_support.is_patched() else SimpleQueue()
-        )  # None: the call has ended
+        self._callbacks: Mailbox[Callback | None] = new_mailbox()  # None: the call has ended
         self._outcome: outcome.Outcome[Any] | None = None
 
     # -- In the calling thread

@@ -1,0 +1,136 @@
+"""Calls the functions of scheduled jobs and queue workers for the blocking client.
+
+The threads are started by the program's own thread, so under gevent they are greenlets of its hub.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable
+from contextlib import suppress
+from math import inf
+from typing import Any
+
+import trio
+
+from trioetcd.blocking.handles import start_thread
+from trioetcd.client.background.caller import JobCaller, JobFunction
+from trioetcd.client.background.work import Work
+from trioetcd.client.bridge import limits
+from trioetcd.client.bridge.thread import Mailbox, current_work, new_mailbox
+from trioetcd.client.errors import LeaseLost
+from trioetcd.client.lease import Lease
+
+NOT_ASYNC = "the blocking client cannot run an async function: use `def`, or trioetcd.aio"
+
+
+class JobCall(limits.Limit):
+    """One call of a job's function.  Once it is interrupted, its calls to any client raise."""
+
+    def __init__(self, argument: Any) -> None:
+        super().__init__()
+        self.argument = argument
+        self.error: Exception | None = None  # the reason why the job does not count as done
+        self.ended = trio.Event()
+        self._lease: Lease = argument.lease
+        self._interruption: Exception | None = None
+
+    def interrupt(self, error: Exception) -> None:
+        self._interruption = error
+        for call in tuple(self._calls):
+            call.cancel()
+
+    def report_interruption(self) -> bool:
+        """Whether the function should stop.  If so, it may return early, which is no success."""
+        if self._lease._lifetime.is_foreign:  # the job does not limit a child that it has forked
+            return False
+        error = self._lease.loss() if self._lease.is_lost else self._interruption
+        self.error = self.error or error
+        return error is not None
+
+    def _check(self) -> None:
+        if self.report_interruption():
+            assert self.error is not None
+            raise self.error.with_traceback(None)
+
+
+class ThreadCaller(JobCaller):
+    """Runs a plain function on daemon threads, which last as long as the work."""
+
+    def __init__(self, function: JobFunction, wrap: Callable[[JobCall], Any]) -> None:
+        """`wrap` makes the blocking version of the function's argument."""
+        super().__init__(function)
+        if self.is_async:
+            raise TypeError(NOT_ASYNC)
+        self._wrap = wrap
+        self._work: Work
+        self._is_closed = False
+        self._mailboxes: list[Mailbox[JobCall | None]] = []  # one for each thread; None ends it
+        self._free, self._idle = trio.open_memory_channel[Mailbox[JobCall | None]](inf)
+
+    def start_threads(self, work: Work, token: trio.lowlevel.TrioToken) -> None:
+        """Raises RuntimeError if the system cannot start that many threads."""
+        self._work = work
+        try:
+            for _ in range(work.concurrency):
+                start_thread("trioetcd-job", self._serve, token)
+        except BaseException:
+            token.run_sync_soon(work.cut_off)
+            raise
+
+    def _serve(self, token: trio.lowlevel.TrioToken) -> None:
+        mailbox: Mailbox[JobCall | None] = new_mailbox()
+        current_work.set(self._work)
+        with suppress(trio.RunFinishedError):
+            token.run_sync_soon(self._add_thread, mailbox)
+            while (call := mailbox.get()) is not None:
+                self._run(call)
+                token.run_sync_soon(call.ended.set)
+
+    def _run(self, call: JobCall) -> None:
+        limits.enter(call)
+        try:
+            if inspect.iscoroutine(result := self._call_on_thread(self._wrap(call))):
+                result.close()
+                raise TypeError(NOT_ASYNC)
+        except Exception as error:
+            call.error = error
+        finally:
+            limits.leave(call)
+
+    # -- In Trio
+
+    def _add_thread(self, mailbox: Mailbox[JobCall | None]) -> None:
+        self._mailboxes.append(mailbox)
+        self._free.send_nowait(mailbox)
+        if self._is_closed:
+            mailbox.put(None)
+
+    async def call(self, argument: Any) -> None:
+        call, deadline = JobCall(argument), trio.current_effective_deadline()
+        mailbox = await self._idle.receive()
+        mailbox.put(call)
+        try:
+            await call.ended.wait()
+        except trio.Cancelled:
+            call.interrupt(self._interruption(argument.lease, deadline))
+            with trio.CancelScope(shield=True):
+                await call.ended.wait()
+            if call.error is not None:
+                raise
+        finally:
+            self._free.send_nowait(mailbox)
+        if call.error is not None:
+            raise call.error
+
+    def _interruption(self, lease: Lease, deadline: float) -> Exception:
+        if trio.current_time() >= deadline:
+            return TimeoutError("the job has exceeded its time limit")
+        if self._work.is_cut_off:
+            return RuntimeError("the job was cut off, because its client is closed")
+        return LeaseLost(lease.id, "the job's claim is gone")
+
+    def close(self) -> None:
+        self._is_closed = True
+        for mailbox in self._mailboxes:
+            mailbox.put(None)

@@ -1,0 +1,1 @@
+"""What scheduled jobs and queue workers share: calling a function, and the order of a shutdown."""

@@ -1,0 +1,127 @@
+"""Calls the function that a program has given to a schedule or to a queue's worker.
+
+`JobCaller` is the only part of background work that differs between the three clients.
+"""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from collections.abc import Awaitable, Callable
+from math import inf
+from types import TracebackType
+from typing import Any, TypeAlias
+
+import trio
+
+from trioetcd.wire.support.tasks import split
+
+JobFunction: TypeAlias = Callable[[], object] | Callable[[Any], object]
+
+
+class JobCaller:
+    """Calls a job's function for the Trio client.  The other clients have subclasses."""
+
+    def __init__(self, function: JobFunction) -> None:
+        """Raises TypeError if the function cannot be a job."""
+        self.is_async = inspect.iscoroutinefunction(function)
+        self._function = with_run_argument(function)
+        self._limiter = trio.CapacityLimiter(inf)  # jobs must not use up the program's threads
+
+    async def call(self, argument: Any) -> None:
+        """Call the function.  Even when cancelled, this ends only after the function has ended.
+
+        Raises:
+            Exception: the function has failed.
+            trio.Cancelled: the function was interrupted, and may not have done its work.
+        """
+        if self.is_async:
+            await self._await(lambda: self._function(argument))
+            return
+        [result] = await trio.to_thread.run_sync(  # Trio refuses a bare coroutine as the result
+            lambda: [self._call_on_thread(argument)], limiter=self._limiter
+        )
+        if inspect.isawaitable(result):
+            await self._await(lambda: result)
+
+    def close(self) -> None:
+        """Free the caller's resources after its last call."""
+
+    async def _await(self, function: Callable[[], Awaitable[object]]) -> None:
+        with OrdinaryErrors(trio.Cancelled, KeyboardInterrupt):
+            await function()
+
+    def _call_on_thread(self, argument: Any) -> object:
+        with OrdinaryErrors():
+            _close_old_django_connections()
+            try:
+                return self._function(argument)
+            finally:
+                _close_old_django_connections()
+        return None
+
+
+def _close_old_django_connections() -> None:
+    """Do what Django does around a request.  Otherwise a thread keeps a lost connection forever."""
+    if close := getattr(sys.modules.get("django.db"), "close_old_connections", None):
+        close()
+
+
+class OrdinaryErrors:
+    """`with`: turns exceptions that would end or stall an event loop into RuntimeError.
+
+    `sys.exit` ends only the block, since jobs are often the main functions of scripts.  The kinds
+    in `passing` propagate unchanged.
+    """
+
+    def __init__(self, *passing: type[BaseException]) -> None:
+        self._passing = passing
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(
+        self, kind: object, error: BaseException | None, trace: TracebackType | None
+    ) -> bool:
+        if isinstance(error, GeneratorExit) and trace is not None and trace.tb_next is None:
+            return False  # not from the function: Python finalizes an abandoned task
+        if isinstance(error, SystemExit):
+            if error.code:
+                raise RuntimeError(f"the job called sys.exit({error.code!r})") from error
+            return True
+        _, unusual = split(error, (*self._passing, Exception))
+        if unusual is not None or isinstance(error, StopIteration | StopAsyncIteration):
+            raise RuntimeError(f"the job raised {error!r}") from error
+        return False
+
+
+def with_run_argument(function: Callable[..., object]) -> Callable[[Any], Any]:
+    """Adapt a job's function, which gets the run only if it requires an argument.
+
+    Raises:
+        TypeError: the function cannot be a job.
+    """
+    if not callable(function):
+        raise TypeError(f"pass the job's function without calling it, not {function!r}")
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise TypeError("a job's function must not use `yield`: its body would never run")
+    # A decorator may hide the parameters of the function that it wraps, or supply its arguments.
+    if _accepts(function, 0) or not _accepts(function, 1, follow_wrapped=False):
+        if _accepts(function, 0, follow_wrapped=False):
+            return lambda _: function()
+    elif _accepts(function, 1):
+        return function
+    raise TypeError(
+        "a job's function must take one argument or none: bind other arguments with "
+        "`functools.partial`"
+    )
+
+
+def _accepts(function: Callable[..., object], count: int, *, follow_wrapped: bool = True) -> bool:
+    try:
+        inspect.signature(function, follow_wrapped=follow_wrapped).bind(*range(count))
+    except TypeError:
+        return False
+    except ValueError:  # a built-in function without a signature
+        return count == 0
+    return True

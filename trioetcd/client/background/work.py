@@ -1,0 +1,282 @@
+"""A client's background work, which is its scheduled jobs and queue workers, and its shutdown.
+
+However a client closes, its work ends in this order:
+
+1. The work stops claiming.
+2. Running functions may finish during the grace period, and can still use the client.
+3. The remaining functions are cut off, and logged by name.
+4. Each claim is released once its function has ended, and never before.
+5. The client closes its connections.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from math import inf
+from typing import TYPE_CHECKING
+
+import trio
+
+from trioetcd.client.background.caller import JobCaller, JobFunction
+from trioetcd.client.durations import duration_seconds
+from trioetcd.client.errors import log
+from trioetcd.client.transport.lifetime import Lifetime
+from trioetcd.wire.support.tasks import background_tasks
+
+if TYPE_CHECKING:
+    from datetime import timedelta
+
+UNWIND_SECONDS = 0.5  # for a function that was cut off to end, before it counts as overrunning
+SETTLE_SECONDS = 5.0  # to record results after the grace period; otherwise the claims expire
+
+
+class CutOff(Exception):
+    """A shutdown has interrupted a job's function, or has kept it from starting."""
+
+
+class Work:
+    """One scheduled job or queue worker.  Only `stop` may be called outside Trio's thread.
+
+    A recipe supplies the main function, which claims runs or items until `stopping` is set, and
+    passes each of them to `call`.
+    """
+
+    def __init__(
+        self, name: str, caller: JobCaller, lifetime: Lifetime, grace: float, concurrency: int
+    ) -> None:
+        self.name = name  # for the log, such as "the scheduled job 'nightly'"
+        self.lifetime = lifetime
+        self.concurrency = concurrency  # the most calls that the main function makes at once
+        self.is_stopping = False  # set at once by `stop`, whereas `stopping` may follow later
+        self.stopping = trio.Event()
+        self.is_cut_off = False  # the grace period is over
+        self.drained = trio.Event()  # it has ended, or only waits for functions that overrun
+        self.ended = trio.Event()
+        # Awaited if functions still run after they were cut off.  The process may exit next.
+        self.on_overrun: Callable[[], Awaitable[object]] = trio.lowlevel.checkpoint
+        self._caller = caller
+        self._token = trio.lowlevel.current_trio_token()
+        self._closing = trio.Event()
+        self._grace_seconds = grace
+        self._grace = trio.CancelScope()
+        self._waits: dict[trio.CancelScope, None] = {}  # ordered, so that simulations repeat
+        self._calls: dict[trio.CancelScope, str] = {}  # with their names for the log
+        self._call_ended = trio.lowlevel.ParkingLot()
+
+    # -- For the main function
+
+    @contextmanager
+    def until_stopped(self) -> Iterator[trio.CancelScope]:
+        """A cancel scope for waits during which nothing is claimed.  Stopping cancels it."""
+        with trio.CancelScope() as scope:
+            if self.is_stopping:
+                scope.cancel()
+            self._waits[scope] = None
+            try:
+                yield scope
+            finally:
+                del self._waits[scope]
+
+    async def call(self, argument: object, label: str = "", time_limit: float = inf) -> None:
+        """Call the program's function.  Even when cancelled, this waits for the function's end.
+
+        Raises:
+            CutOff: a shutdown has interrupted the function.  This has been logged.
+            TimeoutError: the function has taken more than `time_limit` seconds.
+            Exception: the function has failed.
+        """
+        name = f"{self.name} ({label})" if label else self.name
+        scope = trio.CancelScope()
+        self._calls[scope] = name
+        cause: Exception | None = None
+        try:
+            with scope:
+                if not self.is_cut_off:
+                    return await self._call_within(time_limit, argument, name)
+        except Exception as error:
+            if not self.is_cut_off and not isinstance(error, CutOff):
+                raise
+            cause = error  # the function may have failed only because of the shutdown
+        finally:
+            del self._calls[scope]
+            self._call_ended.unpark_all()
+        log.warning(
+            "%s was cut off by a shutdown (`grace` is %g s)%s",
+            *(name, self._grace_seconds, "" if cause is None else f": {cause!r}"),
+        )
+        raise CutOff("the worker was shut down before the job had finished") from cause
+
+    async def _call_within(self, seconds: float, argument: object, name: str) -> None:
+        if seconds == inf:
+            return await self._caller.call(argument)
+        async with background_tasks(partial(_report_overrun, name, seconds)):
+            with trio.move_on_after(seconds) as limit:
+                await self._caller.call(argument)
+        if limit.cancel_called:
+            raise TimeoutError(f"the job has exceeded its time limit of {seconds:g} s")
+
+    # -- For the client
+
+    def stop(self) -> None:
+        """Stop claiming, and let the running functions take their time."""
+        self.is_stopping = True
+        if not self.lifetime.has_ended:
+            with suppress(trio.RunFinishedError):
+                self._token.run_sync_soon(self._stop_claiming)
+
+    def shut_down(self) -> None:
+        """Stop claiming, and begin the grace period unless it has begun."""
+        self._stop_claiming()
+        self._closing.set()
+
+    def cut_off(self) -> None:
+        """Shut down without the rest of the grace period."""
+        self.shut_down()
+        self._grace.cancel()
+
+    async def run(self, main: Callable[[Work], Awaitable[object]]) -> None:
+        try:
+            async with background_tasks() as nursery:
+                nursery.start_soon(self._enforce_shutdown, nursery.cancel_scope)
+                await main(self)
+        except Exception:
+            log.exception("%s has stopped because of an unexpected error", self.name)
+        finally:
+            self.is_stopping = True
+            self._caller.close()
+            self.drained.set()
+            self.ended.set()
+
+    def _stop_claiming(self) -> None:
+        self.is_stopping = True
+        self.stopping.set()
+        for scope in self._waits:
+            scope.cancel()
+
+    async def _enforce_shutdown(self, main: trio.CancelScope) -> None:
+        """Go through the steps of a shutdown.  The end of the main function cancels the rest."""
+        await self._closing.wait()
+        with self._grace:
+            await trio.sleep(self._grace_seconds)
+        self.is_cut_off = True
+        for scope in self._calls:
+            scope.cancel()
+        with trio.move_on_after(UNWIND_SECONDS):
+            await self._wait_for_calls()
+        if self._calls:
+            await self._prepare_for_exit()
+            await self._wait_for_calls()
+        await trio.sleep(SETTLE_SECONDS)
+        main.cancel()
+
+    async def _prepare_for_exit(self) -> None:
+        for name in self._calls.values():
+            log.warning(
+                "%s is still running at a shutdown (`grace` is %g s).  It keeps its claim until "
+                "its function returns, and is cut off if the process exits first",
+                *(name, self._grace_seconds),
+            )
+        with trio.move_on_after(SETTLE_SECONDS):
+            await self.on_overrun()
+        self.drained.set()
+
+    async def _wait_for_calls(self) -> None:
+        while self._calls:
+            await self._call_ended.park()
+
+
+async def _report_overrun(name: str, time_limit: float) -> None:
+    await trio.sleep(time_limit + UNWIND_SECONDS)
+    log.warning(
+        "%s has exceeded its time limit of %g s, and keeps its claim until its function returns",
+        *(name, time_limit),
+    )
+
+
+async def drain(works: Collection[Work]) -> None:
+    """Shut these down together.  Interrupting the wait, as with a second Ctrl-C, ends the grace."""
+    for work in works:
+        work.shut_down()
+    try:
+        for work in works:
+            await work.drained.wait()
+    finally:
+        for work in works:
+            work.cut_off()
+
+
+class BackgroundJob:
+    """The program's handle of a scheduled job or a queue's worker.  Any thread may use it."""
+
+    def __init__(self, work: Work) -> None:
+        self._work = work
+
+    @property
+    def is_running(self) -> bool:
+        """Whether it accepts work in this process.
+
+        It is false after `stop`, once the client begins to close, and in a forked child.
+        """
+        return not self._work.is_stopping and not self._work.lifetime.has_ended
+
+    def stop(self) -> None:
+        """Start no further work in this process.  Work in progress continues in the background."""
+        self._work.stop()
+
+
+class BackgroundJobs:
+    """All background work of a client and its namespaces."""
+
+    def __init__(self, nursery: trio.Nursery, lifetime: Lifetime) -> None:
+        self.works: dict[Work, bytes] = {}  # those that have not ended, with their `key`
+        self._nursery = nursery
+        self._lifetime = lifetime
+        self._is_closing = False
+
+    def start(
+        self,
+        name: str,
+        function: JobFunction | JobCaller,
+        main: Callable[[Work], Awaitable[object]],
+        *,
+        grace: float | timedelta,
+        concurrency: int = 1,
+        key: bytes = b"",
+    ) -> Work:
+        """Run `main` in the background.  With a `key`, a recipe can find the work in `works`.
+
+        Raises:
+            RuntimeError: the client is closed, or belongs to the parent process.
+            TypeError: the function cannot be a job.
+            ValueError: `grace` or `concurrency` is invalid.
+        """
+        self._lifetime.require_own_process()
+        if self._is_closing or self._lifetime.is_closed:
+            raise RuntimeError("the client is closed")
+        if isinstance(concurrency, bool) or not isinstance(concurrency, int) or concurrency < 1:
+            raise ValueError(f"`concurrency` must be an integer, 1 or more, not {concurrency!r}")
+        seconds = inf if grace == inf else duration_seconds("grace", grace, minimum=0)
+        caller = function if isinstance(function, JobCaller) else JobCaller(function)
+        work = Work(name, caller, self._lifetime, seconds, concurrency)
+        self._nursery.start_soon(self._run, work, main)
+        self.works[work] = key
+        return work
+
+    async def _run(self, work: Work, main: Callable[[Work], Awaitable[object]]) -> None:
+        try:
+            await work.run(main)
+        finally:
+            del self.works[work]
+
+    async def aclose(self) -> None:
+        """Shut all work down and wait for its end, even if the caller is cancelled."""
+        self._is_closing = True
+        works = tuple(self.works)
+        with trio.CancelScope(shield=True):
+            try:
+                await drain(works)
+            finally:
+                for work in works:
+                    await work.ended.wait()
