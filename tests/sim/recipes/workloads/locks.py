@@ -62,7 +62,7 @@ class Leadership(Lock):
         super().__init__(world, name)
         self._observed: dict[Program, int] = {}  # the last `mod_revision`
         self._resignations = 0  # that are still to come in this burst
-        self._resting: Hold | None = None
+        self._resting: set[bytes] = set()  # keys of leaders; a paused one may have a successor
 
     async def run(self, program: Program) -> None:
         terms = program.client.terms(self.name, program.name, ttl=TTL)
@@ -82,9 +82,10 @@ class Leadership(Lock):
                 if self._resignations:
                     self._resignations -= 1
                     return
-                self._resting = hold
+                self._resting.add(hold.key)
                 await program.in_trio(self.world.next_burst.wait)
-                self._resting, self._resignations = None, self.rng.randrange(3)
+                self._resting.remove(hold.key)
+                self._resignations = self.rng.randrange(3)
 
     async def _proclaim(self, hold: Hold) -> None:
         with suppress(MaybeApplied):
@@ -118,7 +119,7 @@ class Leadership(Lock):
     def unfinished(self) -> Iterator[str]:
         yield from super().unfinished()
         first = oldest(self.store.now(self.prefix))
-        if first is None or self._resting is None or self._resting.key != first.key:
+        if first is None or first.key not in self._resting:
             yield "no program leads"
             return
         for program, revision in self._observed.items():
