@@ -782,15 +782,15 @@ class Hold:
     key: bytes
     token: int
     lease: Lease
+    @property
+    def is_lost(self) -> bool:
+        """Whether the lock has been lost or released.  See `Lease.is_lost`."""
     def proclaim(self, value: Value) -> None:
         """Change the value that `Client.leader` and `Client.observe` report to other programs.
 
         Raises:
             ElectionNotLeader: the leadership has been lost.
         """
-    @property
-    def is_lost(self) -> bool:
-        """Whether the lease has expired or may expire soon: stop the work that depends on it."""
 
 class Job:
     """A queue item that this worker has claimed with `Queue.take` or `Queue.run_worker`."""

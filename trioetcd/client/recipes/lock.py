@@ -54,6 +54,11 @@ class Hold:
     lease: Lease  # The lock's lease.  Keys that you attach to it are deleted with the lock.
     _kv: KV = field(repr=False)
 
+    @property
+    def is_lost(self) -> bool:
+        """Whether the lock has been lost or released.  See `Lease.is_lost`."""
+        return self.lease.is_lost
+
     async def proclaim(self, value: Value) -> None:
         """Change the value that `Client.leader` and `Client.observe` report to other programs.
 

@@ -58,7 +58,7 @@ class Presence:
         if self._is_closed or self._client._endpoints.lifetime.has_ended:
             return False
         seen, lease = self._seen, self._lease
-        if seen is None or lease is None or lease.lost_because:
+        if seen is None or lease is None or lease.is_lost:
             return False
         return (seen.lease_id, seen.value) == (lease.id, self.value)
 
