@@ -13,8 +13,8 @@ import trio
 
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded, range_answer
+from trioetcd.cli.ctl.commands.subprocess_run import ChildFailed, run_child
 from trioetcd.cli.ctl.session import Session
-from trioetcd.cli.ctl.subprocess_run import ChildFailed, run_child
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag
 from trioetcd.client import Client, Hold, LeaseLost

@@ -12,13 +12,13 @@ import trio
 
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
+from trioetcd.cli.ctl.commands.subprocess_run import ChildFailed, run_child
 from trioetcd.cli.ctl.commands.txn import split_words
 from trioetcd.cli.ctl.output import simple
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import watch_rows
 from trioetcd.cli.ctl.output.go_json import go_json
 from trioetcd.cli.ctl.session import Session, error_text, grpc_error_text
-from trioetcd.cli.ctl.subprocess_run import ChildFailed, run_child
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, Parsed, parse_flags
 from trioetcd.cli.standard_streams import OutputLost
