@@ -239,6 +239,22 @@ async def test_a_worker_that_is_cancelled_during_its_claim_gives_the_run_back(
     assert {outcome for _, outcome in await outcomes(control)} == {"succeeded"}
 
 
+async def test_a_list_keeps_schedules_with_nested_names_apart(local, autojump_clock, monkeypatch):
+    monkeypatch.setattr("trioetcd.client.recipes.schedule_control.SCHEDULES_PER_READ", 2)
+    expected = [("a", 1, 1), ("a/b", 2, 1), ("b", 3, 1)]
+    for name, every, _ in expected:
+        async with await anext(local.schedule(name, every)):
+            pass
+    assert [(one.name, one.every, len(one.runs)) for one in await local.schedules()] == expected
+
+
+async def test_a_repeated_pause_stops_old_workers_after_a_run(local, control, autojump_clock):
+    async with await run_at(local, 0):
+        await control.pause()
+    await control.pause()
+    assert await local.text("job/running") == "paused"
+
+
 async def test_an_unknown_name_is_refused(local, control, autojump_clock):
     for change in (control.pause, control.resume, control.run_now):
         with pytest.raises(LookupError, match="no schedule named 'job'"):

@@ -26,11 +26,13 @@ from trioetcd.client.recipes.schedule_store.state import (
     ScheduleKeys,
     ScheduleState,
     read_state,
+    read_states,
 )
 from trioetcd.client.recipes.settle import settle
 from trioetcd.client.txn import Operation, delete, key, put, txn
 from trioetcd.client.values import Data, to_bytes
-from trioetcd.wire.errors import PermissionDenied
+
+SCHEDULES_PER_READ = 20  # each needs three of the 128 operations that a transaction may have
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,10 +100,10 @@ class ScheduleControl:
         state = await read_state(self._client, self._keys)
         if not state.exists:
             raise LookupError(f"there is no schedule named {shown(self._keys.name)!r}")
-        if state.is_set(flag) == (value == SET):
-            return
-        # If the condition fails, another program or an earlier copy has made the same change.
-        when, then = [state.is_unchanged(flag)], [put(flag, value), *also]
+        then = [*also] if state.is_set(flag) == (value == SET) else [put(flag, value), *also]
+        # If the condition fails, another program or an earlier copy has changed the flag.  As each
+        # write toggles it, the flag has then had this value at some moment during the call.
+        when = [state.is_unchanged(flag)]
         endpoints = self._client._endpoints
         deadline = trio.current_time() + min(endpoints.retry.seconds, endpoints.timeout)
         await settle(self._client, when, then, deadline=deadline)
@@ -109,11 +111,10 @@ class ScheduleControl:
 
 async def list_schedules(client: KV) -> list[ScheduleStatus]:
     """The schedules in the directory, except those that were deleted or may not be read."""
-    found = []
-    for name in await schedule_names(client):
-        with suppress(PermissionDenied):
-            if (status := await ScheduleControl(client, name).status()) is not None:
-                found.append(status)
+    names, found = await schedule_names(client), []
+    for start in range(0, len(names), SCHEDULES_PER_READ):
+        states = await read_states(client, names[start : start + SCHEDULES_PER_READ])
+        found += [_status(state, wall_clock()) for state in states if state.exists]
     return found
 
 

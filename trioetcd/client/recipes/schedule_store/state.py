@@ -18,6 +18,7 @@ copy of a write cannot set the flag a second time.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 from trioetcd.client.kv import KV
@@ -31,8 +32,9 @@ from trioetcd.client.recipes.schedule_store.records import (
     RunRecord,
     decode,
 )
-from trioetcd.client.txn import Condition, Txn, get, get_prefix, key
+from trioetcd.client.txn import Condition, Operation, Txn, get, get_prefix, key
 from trioetcd.client.values import KeyValue
+from trioetcd.wire.errors import PermissionDenied
 
 SET, CLEARED = b"true", b"false"  # the values of a flag
 PAUSE_MARKER = b"paused"
@@ -97,7 +99,8 @@ class ScheduleState:
 
     def run_numbers(self) -> list[int]:
         """The numbers of the recorded runs, in ascending order."""
-        endings = (name.removeprefix(self.keys.runs) for name in self._found)
+        prefix = self.keys.runs
+        endings = (name.removeprefix(prefix) for name in self._found if name.startswith(prefix))
         return [int(ending) for ending in endings if ending.isdigit()]
 
     def recorded_runs(self) -> list[RunRecord]:
@@ -124,7 +127,20 @@ class ScheduleState:
 
 
 async def read_state(client: KV, keys: ScheduleKeys, *, has_meta: bool = True) -> ScheduleState:
-    reads = [get(keys.last), get(keys.running)]
-    if has_meta:
-        reads.append(get_prefix(keys.meta))
-    return ScheduleState(keys, await client.txn(then=reads), has_meta=has_meta)
+    return ScheduleState(keys, await client.txn(then=_reads(keys, has_meta)), has_meta=has_meta)
+
+
+async def read_states(client: KV, names: Sequence[bytes]) -> list[ScheduleState]:
+    """Read several schedules in one request.  Those that the user may not read are left out."""
+    schedules = [ScheduleKeys(name) for name in names]
+    try:
+        read = await client.txn(then=[one for keys in schedules for one in _reads(keys, True)])
+    except PermissionDenied:
+        if len(names) == 1:
+            return []
+        return [state for name in names for state in await read_states(client, [name])]
+    return [ScheduleState(keys, read, has_meta=True) for keys in schedules]
+
+
+def _reads(keys: ScheduleKeys, has_meta: bool) -> list[Operation]:
+    return [get(keys.last), get(keys.running), *([get_prefix(keys.meta)] if has_meta else [])]
