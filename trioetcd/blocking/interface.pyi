@@ -16,8 +16,8 @@ from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, Quota, Sa
 from trioetcd.client.recipes.cache import Change
 from trioetcd.client.recipes.queue_store.failures import DeadLetter
 from trioetcd.client.recipes.queue_store.status import QueueStatus
-from trioetcd.client.recipes.schedule_control import ScheduleStatus
-from trioetcd.client.recipes.scheduled_job import ScheduledJob
+from trioetcd.client.recipes.schedule.control import ScheduleStatus
+from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob
 from trioetcd.client.recipes.stm import Isolation
 from trioetcd.client.transport.endpoints import Kind, Retry
 from trioetcd.client.txn import AnyCondition, Deleted, Operation, Order, Put, Txn

@@ -32,7 +32,7 @@ from trioetcd.client.errors import (
 from trioetcd.client.kv import Pages
 from trioetcd.client.lease import GrantedLease, Lease, TimeToLive
 from trioetcd.client.recipes.lock import Hold, Leaders
-from trioetcd.client.recipes.scheduled_job import ScheduledJob
+from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob
 from trioetcd.client.recipes.stm import STM, Isolation
 from trioetcd.client.transport.endpoints import Retry
 from trioetcd.client.txn import (
@@ -76,9 +76,9 @@ if TYPE_CHECKING:
     from trioetcd.client.recipes.queue_store.claims import Job
     from trioetcd.client.recipes.queue_store.failures import DeadLetter
     from trioetcd.client.recipes.queue_store.status import QueueStatus
-    from trioetcd.client.recipes.schedule import Run, Schedule
-    from trioetcd.client.recipes.schedule_control import ScheduleControl, ScheduleStatus
-    from trioetcd.client.recipes.schedule_store.records import RunRecord
+    from trioetcd.client.recipes.schedule.control import ScheduleControl, ScheduleStatus
+    from trioetcd.client.recipes.schedule.records import RunRecord
+    from trioetcd.client.recipes.schedule.runs import Run, Schedule
     from trioetcd.client.recipes.settings import Settings
 
 _HOMES = {
@@ -93,9 +93,9 @@ _HOMES = {
     "QueueStatus": "recipes.queue_store.status",
     **dict.fromkeys(("PriorityQueue", "Queue"), "recipes.queue"),
     **dict.fromkeys(("Quota", "SavedSnapshot", "SnapshotChunks"), "maintenance"),
-    **dict.fromkeys(("Run", "Schedule"), "recipes.schedule"),
-    "RunRecord": "recipes.schedule_store.records",
-    **dict.fromkeys(("ScheduleControl", "ScheduleStatus"), "recipes.schedule_control"),
+    **dict.fromkeys(("Run", "Schedule"), "recipes.schedule.runs"),
+    "RunRecord": "recipes.schedule.records",
+    **dict.fromkeys(("ScheduleControl", "ScheduleStatus"), "recipes.schedule.control"),
     "Settings": "recipes.settings",
     "Terms": "recipes.lock",
 }

@@ -24,7 +24,7 @@ from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import shown
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks
-from trioetcd.client.recipes.scheduled_job import ScheduledJob, start_scheduled_job
+from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob, start_scheduled_job
 from trioetcd.client.recipes.stm import MAX_ATTEMPTS, STM, Isolation, Turns, run_stm
 from trioetcd.client.transport.channels import ServerChannel
 from trioetcd.client.transport.credentials import Credentials, GivenToken
@@ -51,8 +51,8 @@ if TYPE_CHECKING:  # loaded on first use
     from trioetcd.client.recipes.presence import Presence
     from trioetcd.client.recipes.queue import PriorityQueue, Queue
     from trioetcd.client.recipes.queue_store.memory import QueueMemories
-    from trioetcd.client.recipes.schedule import Schedule
-    from trioetcd.client.recipes.schedule_control import ScheduleControl, ScheduleStatus
+    from trioetcd.client.recipes.schedule.control import ScheduleControl, ScheduleStatus
+    from trioetcd.client.recipes.schedule.runs import Schedule
     from trioetcd.client.recipes.settings import Settings
 
 PRESENCE_TTL = 10  # seconds
@@ -242,7 +242,7 @@ class Client(BaseClient):
             ValueError: the times or the time zone are invalid.
             RuntimeError: the previous item of the loop was not entered with `with`.
         """
-        from trioetcd.client.recipes.schedule import Schedule
+        from trioetcd.client.recipes.schedule.runs import Schedule
 
         return Schedule(
             self, self._locks, name, every, offset, ttl, clock, cron, timezone, max_lateness
@@ -306,7 +306,7 @@ class Client(BaseClient):
         Workers enter their schedules below `__directory/schedules/`, if their role allows it.  The
         list omits the schedules that this user may not read.
         """
-        from trioetcd.client.recipes.schedule_control import list_schedules
+        from trioetcd.client.recipes.schedule.control import list_schedules
 
         return await list_schedules(self)
 
@@ -317,7 +317,7 @@ class Client(BaseClient):
         if await report.status() is not None:
             await report.run_now()
         """
-        from trioetcd.client.recipes.schedule_control import ScheduleControl
+        from trioetcd.client.recipes.schedule.control import ScheduleControl
 
         return ScheduleControl(self, name)
 

@@ -16,7 +16,7 @@ import trio
 
 from tests.client.recipes.test_schedule import one_run, work
 from trioetcd import MaybeApplied, aio, open_client, open_node
-from trioetcd.client.recipes.schedule_store.claim import KEPT_RUNS
+from trioetcd.client.recipes.schedule.claim import KEPT_RUNS
 from trioetcd.testing import serve
 from trioetcd.wire.errors import Status
 from trioetcd.wire.support.tasks import background_tasks
@@ -240,7 +240,7 @@ async def test_a_worker_that_is_cancelled_during_its_claim_gives_the_run_back(
 
 
 async def test_a_list_keeps_schedules_with_nested_names_apart(local, autojump_clock, monkeypatch):
-    monkeypatch.setattr("trioetcd.client.recipes.schedule_control.SCHEDULES_PER_READ", 2)
+    monkeypatch.setattr("trioetcd.client.recipes.schedule.control.SCHEDULES_PER_READ", 2)
     expected = [("a", 1, 1), ("a/b", 2, 1), ("b", 3, 1)]
     for name, every, _ in expected:
         async with await anext(local.schedule(name, every)):

@@ -7,7 +7,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from trioetcd.client.recipes.timetable import MAX_COUNTED, MINUTE, timetable
+from trioetcd.client.recipes.schedule.timetable import MAX_COUNTED, MINUTE, timetable
 
 HOUR = 60 * MINUTE
 CHANGES = [

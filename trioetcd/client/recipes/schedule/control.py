@@ -11,15 +11,15 @@ import trio
 from trioetcd.client.errors import shown
 from trioetcd.client.kv import KV
 from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
-from trioetcd.client.recipes.schedule_store.directory import schedule_names
-from trioetcd.client.recipes.schedule_store.records import (
+from trioetcd.client.recipes.schedule.directory import schedule_names
+from trioetcd.client.recipes.schedule.records import (
     SUCCEEDED,
     Moment,
     RunRecord,
     Times,
     decode,
 )
-from trioetcd.client.recipes.schedule_store.state import (
+from trioetcd.client.recipes.schedule.state import (
     CLEARED,
     PAUSE_MARKER,
     SET,

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from trioetcd.client.kv import KV
 from trioetcd.client.lease import Lease
-from trioetcd.client.recipes.schedule_store.records import (
+from trioetcd.client.recipes.schedule.records import (
     SKIPPED,
     SUCCEEDED,
     LastPeriod,
@@ -14,7 +14,7 @@ from trioetcd.client.recipes.schedule_store.records import (
     RunRecord,
     encode,
 )
-from trioetcd.client.recipes.schedule_store.state import CLEARED, ScheduleState
+from trioetcd.client.recipes.schedule.state import CLEARED, ScheduleState
 from trioetcd.client.recipes.settle import settle
 from trioetcd.client.txn import Operation, any_of, delete, get, key, put
 from trioetcd.wire.errors import QuotaExceeded

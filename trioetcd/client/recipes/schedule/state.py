@@ -23,7 +23,7 @@ from dataclasses import replace
 
 from trioetcd.client.kv import KV
 from trioetcd.client.recipes.clock import MILLISECONDS
-from trioetcd.client.recipes.schedule_store.records import (
+from trioetcd.client.recipes.schedule.records import (
     FAILED,
     INTERRUPTED,
     RUNNING,

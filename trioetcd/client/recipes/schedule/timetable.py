@@ -14,7 +14,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 from cronsim import CronSim, CronSimError
 
 from trioetcd.client.recipes.clock import MILLISECONDS, duration_seconds
-from trioetcd.client.recipes.cron_dialects import six_fields, split_zone
+from trioetcd.client.recipes.schedule.cron_dialects import six_fields, split_zone
 from trioetcd.wire.go import BadValue, parse_days
 
 MAX_COUNTED = 10_000  # missed times of a cron expression, which are counted one by one

@@ -6,7 +6,7 @@
 `NAME/last` records the last period that was claimed, and only ever moves forward.  A worker claims
 a period in one transaction, before the job begins, so no period is run twice.  `NAME/running`
 exists under that worker's lease, and keeps the next run from overlapping.  Clocks only decide when
-a worker tries.  `schedule_store` describes the other keys, which let operators see and steer it.
+a worker tries.  `state.py` describes the other keys, which let operators see and steer it.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ from trioetcd.client.recipes.blocks import BlockSequence
 from trioetcd.client.recipes.causes import describe_failure
 from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
 from trioetcd.client.recipes.lock import Locks, ends_term
-from trioetcd.client.recipes.schedule_store.claim import Claim
-from trioetcd.client.recipes.schedule_store.directory import DirectoryEntry
-from trioetcd.client.recipes.schedule_store.records import (
+from trioetcd.client.recipes.schedule.claim import Claim
+from trioetcd.client.recipes.schedule.directory import DirectoryEntry
+from trioetcd.client.recipes.schedule.records import (
     FAILED,
     INTERRUPTED,
     RUNNING,
@@ -53,14 +53,14 @@ from trioetcd.client.recipes.schedule_store.records import (
     decode,
     encode,
 )
-from trioetcd.client.recipes.schedule_store.state import (
+from trioetcd.client.recipes.schedule.state import (
     PAUSE_MARKER,
     ScheduleKeys,
     ScheduleState,
     read_state,
 )
+from trioetcd.client.recipes.schedule.timetable import timetable
 from trioetcd.client.recipes.settle import settle
-from trioetcd.client.recipes.timetable import timetable
 from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.txn import Operation, key, put
 from trioetcd.client.values import Data, to_bytes
@@ -122,7 +122,6 @@ class Schedule:
         self._locks = locks
         self._name = shown(to_bytes(name))
         self._keys = ScheduleKeys(to_bytes(name))
-        self._last = self._keys.last
         self._entry = DirectoryEntry(client, self._keys.name)
         self._ttl = lease_seconds(ttl)
         self._clock = clock or wall_clock
@@ -228,7 +227,7 @@ class Schedule:
     async def _record_start(self, skipped: int) -> None:
         """Record a new schedule, so that its first run is made up for if no worker is up then."""
         start = LastPeriod(skipped, finished=True, has_run=False).encode()
-        await settle(self._client, [key(self._last).is_absent], [put(self._last, start)])
+        await settle(self._client, [key(self._keys.last).is_absent], [put(self._keys.last, start)])
 
     async def _publish(self, state: ScheduleState) -> None:
         """Write what only other programs need: the name, the times and the marker of a pause."""
@@ -321,7 +320,7 @@ class Schedule:
                 f"the last run of {self._name!r} is recorded {ahead:.0f} s in the future, so this "
                 "worker will not run the job until then: either this worker's clock is wrong, or "
                 "the previous worker's clock was.  Correct the clock; if it was the previous "
-                f"worker's, also delete {shown(self._last)!r}",
+                f"worker's, also delete {shown(self._keys.last)!r}",
                 RuntimeWarning,
                 stacklevel=2,
             )

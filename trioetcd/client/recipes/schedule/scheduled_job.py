@@ -16,7 +16,7 @@ from trioetcd.client.errors import log
 if TYPE_CHECKING:
     from datetime import timedelta
 
-    from trioetcd.client.recipes.schedule import Run, Schedule
+    from trioetcd.client.recipes.schedule.runs import Run, Schedule
 
 RETRY_SECONDS = 1.0  # between attempts to reach the schedule's keys
 
@@ -33,7 +33,7 @@ def start_scheduled_job(
     jobs: BackgroundJobs, schedule: Schedule, function: JobFunction, grace: float | timedelta
 ) -> ScheduledJob:
     """Warns if the name has a job already, as after copying a line for another function."""
-    key = schedule._endpoints.prefix + schedule._last
+    key = schedule._endpoints.prefix + schedule._keys.last
     if any(other == key and not work.is_stopping for work, other in jobs.works.items()):
         log.warning(
             "this client has two scheduled jobs named %r, and each run goes to only one of "

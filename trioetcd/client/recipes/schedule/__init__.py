@@ -1,0 +1,1 @@
+"""Scheduled jobs.  `runs` is the worker's side, `control` the operator's, and `state` the keys."""
