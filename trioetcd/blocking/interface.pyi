@@ -1146,7 +1146,7 @@ class Run:
     is_requested: bool
     @property
     def is_lost(self) -> bool:
-        """Whether the lease has expired or may expire soon: stop the work that depends on it."""
+        """Whether this worker has lost the run's lease, so that the next run may have begun."""
 
 class STM:
     """One attempt of a transaction, which `Client.stm` passes to your function.

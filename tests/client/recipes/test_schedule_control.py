@@ -124,6 +124,16 @@ async def test_a_run_that_is_cancelled_after_its_end_has_succeeded(local, contro
     assert await outcomes(control) == [(0, "succeeded")]
 
 
+async def test_a_run_that_a_shutdown_cuts_off_is_interrupted(autojump_clock):
+    async with open_node() as node, node.client() as observer:
+        async with node.client() as worker:
+            worker.run_on_schedule("job", trio.sleep_forever, every=100)
+            await trio.sleep(1)
+        [run] = (await observer.schedule_control("job").status()).runs
+    assert (run.outcome, run.duration) == ("interrupted", 1)
+    assert run.error.startswith("the worker was shut down")
+
+
 async def test_only_the_last_runs_are_kept_but_the_last_success_stays(
     local, control, autojump_clock
 ):

@@ -31,6 +31,7 @@ from typing import Self, TypeAlias
 import trio
 import trio.testing
 
+from trioetcd.client.background.work import CutOff
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import LeaseLost, log, shown
 from trioetcd.client.lease import Lease, lease_seconds
@@ -97,6 +98,11 @@ class Run:
     key: bytes
     lease: Lease  # The lease to which `key` is attached.
     is_requested: bool = False  # Whether the run serves a call of `run_now`.
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether this worker has lost the run's lease, so that the next run may have begun."""
+        return self.lease.is_lost
 
 
 class Schedule:
@@ -266,7 +272,7 @@ class Schedule:
                     lease = await attempt.enter_async_context(self._client.lease(self._ttl))
                     unused = claim = self._new_claim(state, now, lease)
                     is_won = await claim.acquire(also=self._times_writes(state))
-                    if lease.remaining:  # a pause of the process may have used up the lease
+                    if not lease.is_lost:  # a pause of the process may have used up the lease
                         unused = None
                         if is_won and not await self._skip_if_late(claim):
                             stack.push_async_exit(attempt.pop_all())
@@ -341,11 +347,12 @@ async def _recording_outcome(claim: Claim) -> AsyncIterator[None]:
     except GeneratorExit:  # the task may be gone, so nothing can be awaited
         raise
     except BaseException as error:
-        has_failed = isinstance(error, Exception)
+        has_failed = isinstance(error, Exception) and not isinstance(error, CutOff)
+        cause = str(error) if isinstance(error, CutOff) else describe_failure(error)
         # A cancellation must not replace the exception.  It is raised again at the next await.
         with trio.move_on_after(FAILURE_SECONDS if has_failed else 0):
             with suppress(EtcdError, trio.Cancelled):
-                await finish(FAILED if has_failed else INTERRUPTED, describe_failure(error))
+                await finish(FAILED if has_failed else INTERRUPTED, cause)
         raise
     await finish(SUCCEEDED, "")
 
