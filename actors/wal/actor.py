@@ -7,30 +7,33 @@ Restarts  no: after a failed write or fsync the disk is not trusted again.  Only
           file that finds the disk full is repeated; to raft the disk is slow meanwhile.
 
 All writes that wait become one write and one fdatasync, while the next group gathers in the inbox.
-A step **blocks the event loop** for the fdatasync of a fast disk; a slow or busy disk is synced on
-the worker thread. `sync_policy` decides.  Soon after a sync, `EndRecorder` records how far the log
-has come (`log_end.py`).  It uses another thread, so that no write waits for it.
+A step **blocks the event loop** for the fdatasync of a fast disk, but not for that of a slow or
+busy disk; `sync_policy` decides.  In a member with peers, the worker thread always makes the system
+calls, and a step waits for at most STALL_SECONDS: such a member can still serve without its disk.
+
+Soon after a sync, `EndRecorder` records how far the log has come (`log_end.py`).  It uses another
+thread, so that no write waits for it.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import TypeVar
 
 import trio
 
-from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice, Worker
+from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice, StillRunning, TimedWorker
 from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.types import Snapshot
 from trioetcd.actors.wal.disk import DiskFull
 from trioetcd.actors.wal.log_end import LogEnd
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import Segment
-from trioetcd.actors.wal.sync_policy import SyncPolicy
+from trioetcd.actors.wal.sync_policy import STALL_SECONDS, SyncPolicy
 from trioetcd.actors.wal.writer import LogWriter, NotWritten
 from trioetcd.wire.go import show_duration
 from trioetcd.wire.support.log import Log
@@ -81,9 +84,12 @@ class AbandonLog(Call[None]):
 class WalActor:
     """Handle of the wal actor; raft's `StableStorage`."""
 
-    def __init__(self, policy: SyncPolicy, *, inline_steps: bool = False) -> None:
+    def __init__(
+        self, policy: SyncPolicy, has_peers: Callable[[], bool], *, inline_steps: bool = False
+    ) -> None:
         self.inbox = Inbox("wal", calls=INBOX_CALLS, inline_steps=inline_steps)
         self.policy = policy
+        self.has_peers = has_peers
         self.writes = Histogram()  # seconds for each write, without the fdatasync
         self.syncs = Histogram()  # seconds for each fdatasync
 
@@ -114,7 +120,7 @@ class WalActor:
 async def run_wal(
     wal: WalActor,
     writer: LogWriter,
-    worker: Worker,
+    worker: TimedWorker,
     persisted: Callable[[int], None],
     save_snapshot: Callable[[Snapshot], None],
     log: Log,
@@ -127,9 +133,13 @@ async def run_wal(
     `persisted(receipt)` must not block. `save_snapshot` saves the file of a leader's snapshot, on
     the worker.
     """
+    actor = _Wal(wal, writer, worker, persisted, save_snapshot, log, ends)
     with wal.inbox:
         task_status.started(wal)
-        await wal.inbox.serve(_Wal(wal, writer, worker, persisted, save_snapshot, log, ends))
+        try:
+            await wal.inbox.serve(actor)
+        finally:  # a cancelled actor skips its continuation, but the worker still uses the writer
+            await actor.finish_late_sync()
 
 
 # Steps
@@ -142,7 +152,7 @@ class _Wal:
         self,
         wal: WalActor,
         writer: LogWriter,
-        worker: Worker,
+        worker: TimedWorker,
         persisted: Callable[[int], None],
         save_snapshot: Callable[[Snapshot], None],
         log: Log,
@@ -158,6 +168,7 @@ class _Wal:
         self._log = log
         self._now = trio.lowlevel.current_clock().current_time  # may be read on the worker, too
         self._long_steps = long_steps()
+        self._late_sync: StillRunning | None = None
 
     def step(self, messages: list[WriteLog | RecordSnapshot | AbandonLog]) -> Continuation | None:
         """Write everything that waits as one group."""
@@ -175,8 +186,14 @@ class _Wal:
             return partial(self._write_on_worker, writes, calls)
         self._append(writes)
         try:
-            seconds = self._write_and_sync()
+            if self._wal.has_peers():
+                seconds = self._worker.run_within(STALL_SECONDS, self._write_and_sync)
+            else:
+                seconds = self._write_and_sync()
         except NotWritten:
+            return partial(self._store, writes)
+        except StillRunning as late:
+            self._late_sync = late
             return partial(self._store, writes)
         self._report(writes, seconds, inline=True)
         self._long_steps.ended("log", began)
@@ -211,9 +228,19 @@ class _Wal:
 
     async def _store(self, writes: list[Write]) -> None:
         """Make the appended records durable, on the worker."""
-        self._report(writes, await self._with_room(self._write_and_sync), inline=False)
+        seconds = await self.finish_late_sync() or await self._with_room(self._write_and_sync)
+        self._report(writes, seconds, inline=False)
         if self._writer.is_full:
             await self._cut()
+
+    async def finish_late_sync(self) -> tuple[float, float] | None:
+        """Wait for a sync that has outlasted its step; None without one, or on a full disk."""
+        late, self._late_sync = self._late_sync, None
+        seconds: tuple[float, float] | None = None
+        if late is not None:
+            with trio.CancelScope(shield=True), suppress(NotWritten):
+                seconds = await late.finish()
+        return seconds
 
     async def _restart_log(self, writes: list[Write]) -> list[Write]:
         """Begin a new log with the first snapshot among `writes`; returns the writes after it."""

@@ -1,4 +1,4 @@
-"""Decides whether the next fdatasync runs on the event loop or on a thread. Pure.
+"""Decides whether the event loop waits for the next fdatasync ("inline"), or continues. Pure.
 
 The round trip to a thread costs as much as the fdatasync of a fast disk (100 to 200 µs), and the
 thread may then wait 5 ms for the interpreter lock of a busy event loop. But on the event loop a

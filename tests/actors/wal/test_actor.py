@@ -9,7 +9,7 @@ from typing import TypeVar
 import pytest
 import trio
 
-from trioetcd.actors.kernel import ActorStopped, InlineWorker, Worker
+from trioetcd.actors.kernel import ActorStopped, InlineWorker, StillRunning, Worker
 from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.types import ConfState, Entry, HardState, Snapshot, SnapshotMetadata
 from trioetcd.actors.snapshot import files
@@ -41,7 +41,7 @@ class Bench:
         self.disk = SimulatedDisk(random.Random(1))
         self.disk.mkdir("snap")
         self.writer = LogWriter.create(self.disk, "wal", b"m", 4096)
-        self.is_busy = False
+        self.is_busy = self.has_peers = False
         self.policy = SyncPolicy(lambda: self.is_busy)
         self.persisted: list[tuple[int, int]] = []  # receipt, entries durable then
         self.ends: list[LogEnd] = []
@@ -84,7 +84,7 @@ class Bench:
 
         async def run(*, task_status: trio.TaskStatus[WalActor]) -> None:
             await run_wal(
-                WalActor(self.policy, inline_steps=True),
+                WalActor(self.policy, lambda: self.has_peers, inline_steps=True),
                 self.writer,
                 self.worker,
                 lambda receipt: self.persisted.append((receipt, self.durable())),
@@ -125,6 +125,37 @@ class HeldWorker:
     async def run(self, function: Callable[..., T], *args: object) -> T:
         await self.free.wait()
         return function(*args)
+
+    def run_within(self, seconds: float, function: Callable[[], T]) -> T:
+        if not self.free.is_set():
+            raise StillRunning(lambda: self.run(function))
+        return function()
+
+
+async def test_with_peers_a_sync_that_hangs_is_reported_only_when_it_has_ended():
+    bench = Bench().is_fast()
+    bench.worker, bench.has_peers = HeldWorker(), True
+    async with trio.open_nursery() as nursery:
+        wal = await bench.start(nursery)
+        for receipt in (1, 2):
+            await trio.testing.wait_all_tasks_blocked()
+            assert not bench.write(wal, Write(receipt, None, entries(receipt, 1), None))
+        bench.worker.free.set()
+        await trio.testing.wait_all_tasks_blocked()
+        assert bench.persisted == [(1, 1), (2, 2)]
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_cancelled_actor_waits_for_a_sync_that_has_outlasted_its_step():
+    bench = Bench().is_fast()
+    bench.worker, bench.has_peers = HeldWorker(), True
+    async with trio.open_nursery() as nursery:
+        wal = await bench.start(nursery)
+        await trio.testing.wait_all_tasks_blocked()
+        assert not bench.write(wal, Write(1, None, entries(1, 1), None))
+        nursery.cancel_scope.cancel()
+        bench.worker.free.set()
+    assert bench.durable() == 1
 
 
 @pytest.mark.parametrize("hard_state", [None, HardState(1, 1, 1)])

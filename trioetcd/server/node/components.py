@@ -20,7 +20,7 @@ from trioetcd.actors.auth.simple_tokens import SimpleTokens
 from trioetcd.actors.auth.tokens import JWTSettings, NoTokens
 from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.cluster.versions import QUOTAS, Formats, is_below
-from trioetcd.actors.kernel import Worker
+from trioetcd.actors.kernel import TimedWorker, Worker
 from trioetcd.actors.lease.actor import Lessor
 from trioetcd.actors.lease.ended import EndedLeases
 from trioetcd.actors.lease.ids import START_BITS, IDGenerator
@@ -92,7 +92,7 @@ class Seams:
     network: Network
     peer_tls: ClientTLS | None  # for connections to other members
     disk: Disk
-    wal_worker: Worker  # one thread
+    wal_worker: TimedWorker  # one thread
     backend_worker: Worker  # another thread
     password_worker: Worker  # few threads
     rng: random.Random
@@ -235,7 +235,7 @@ class Components:
     def _build_actors(self, storage: Storage) -> None:
         """Build the actors' handles; the supervision tree starts the actors."""
         settings, inline = self.settings, self.settings.inline_steps
-        self.wal = WalActor(SyncPolicy(self.log.is_disk_busy), inline_steps=inline)
+        self.wal = WalActor(SyncPolicy(self.log.is_disk_busy), self._has_peers, inline_steps=inline)
         self.backend = BackendActor(
             self.rows, settings.batch_rows, self.wal.during_large_writes, self._health_changed
         )
@@ -396,6 +396,9 @@ class Components:
     @property
     def is_replica(self) -> bool:
         return self.membership.is_replica(self.member_id)
+
+    def _has_peers(self) -> bool:
+        return bool(self.links.peers)
 
     def _health_changed(self) -> None:
         self.repair.health_changed()

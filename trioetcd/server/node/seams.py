@@ -14,7 +14,7 @@ import trio
 
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine, has_database
-from trioetcd.actors.kernel import DedicatedThread, InlineWorker, ThreadWorker, Worker
+from trioetcd.actors.kernel import DedicatedThread, InlineWorker, ThreadWorker, TimedWorker, Worker
 from trioetcd.actors.kernel.worker import AbandoningWorker
 from trioetcd.actors.wal.disk import Disk, RealDisk
 from trioetcd.server.api.services.auth import THREADS as PASSWORD_THREADS
@@ -106,7 +106,7 @@ def _disk(settings: NodeSettings) -> Disk:
     return MemoryDisk()
 
 
-async def _worker(name: str, settings: NodeSettings, stack: AsyncExitStack) -> Worker:
+async def _worker(name: str, settings: NodeSettings, stack: AsyncExitStack) -> TimedWorker:
     """A thread for disk access; a member in memory needs none."""
     if settings.data_dir is None:
         return InlineWorker()
