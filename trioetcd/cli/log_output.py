@@ -15,11 +15,13 @@ import re
 import sys
 import threading
 import zlib
-from collections.abc import Callable, Iterable
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path, PurePath
 from typing import Protocol
 
+from trioetcd.cli.log_thread import LogThread
 from trioetcd.server.config.log import LogSettings, Rotation
 from trioetcd.wire.support.durable_files import PendingFile, copy_access, create_file, replace_file
 
@@ -88,6 +90,15 @@ class LineLog:
         self._threshold = LEVELS[level]
         self._as_json = as_json
         self._fields = fields or {}
+        self._thread: LogThread | None = None
+
+    @contextmanager
+    def on_thread(self) -> Iterator[LineLog]:
+        """A copy of this log whose callers do not wait for an output that hangs."""
+        with closing(LogThread()) as thread:
+            copy = self.bind()
+            copy._thread = thread
+            yield copy
 
     def bind(self, **fields: object) -> LineLog:
         bound = LineLog(
@@ -96,7 +107,7 @@ class LineLog:
             fields=self._fields | _dashed(fields),
             sampler=self._sampler,
         )
-        bound._threshold = self._threshold
+        bound._threshold, bound._thread = self._threshold, self._thread
         return bound
 
     def debug(self, message: str, **fields: object) -> None:
@@ -125,7 +136,9 @@ class LineLog:
         frame = sys._getframe(2)
         path = PurePath(frame.f_code.co_filename)
         caller = f"{path.parent.name}/{path.name}:{frame.f_lineno}"
-        shown = self._fields | _dashed(fields)
+        shown, thread = self._fields | _dashed(fields), self._thread
+        if thread is not None and thread.dropped and not thread.is_behind:
+            shown["dropped-log-lines"], thread.dropped = thread.dropped, 0
         for output in self._outputs:
             if self._as_json:
                 line = json.dumps(
@@ -135,10 +148,17 @@ class LineLog:
                 )
             else:
                 line = _columns(now, level, caller, message, shown, colour=output.isatty())
-            # A log that cannot be written does not stop the member.
-            with suppress(OSError, ValueError):
-                output.write(line + "\n")
-                output.flush()
+            if thread is None:
+                _write_line(output, line)
+            else:
+                thread.submit(partial(_write_line, output, line))
+
+
+def _write_line(output: Output, line: str) -> None:
+    """A log that cannot be written does not stop the member."""
+    with suppress(OSError, ValueError):
+        output.write(line + "\n")
+        output.flush()
 
 
 def _columns(

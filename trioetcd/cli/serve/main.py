@@ -122,7 +122,8 @@ def run(config: ServerConfig, log: LineLog, is_new: bool) -> int:
     received: list[signal.Signals] = []
     failed = False
     try:
-        trio.run(_main, config, log, is_new, received, clock=ProcessClock())
+        with log.on_thread() as threaded:
+            trio.run(_main, config, threaded, is_new, received, clock=ProcessClock())
     except* StartError as group:
         failed = True
         log.fatal("failed to start etcd", error=describe(group).removeprefix("StartError: "))
