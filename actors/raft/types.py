@@ -130,8 +130,9 @@ class MessageType(IntEnum):
     APPEND_REPLY = 2
     # L: keeps followers from campaigning; `context` is the newest round of reads, or 0
     HEARTBEAT = 3
-    # F: returns `context`, knows `commit`. With `reject` it has no room for entries, but for a
-    # snapshot of fewer than `hint` bytes; etcd and trioetcd before 0.4 ignore both.
+    # F: returns `context`, knows `commit`, has applied `index`. With `reject` it has no room for
+    # entries, but for a snapshot of fewer than `hint` bytes; etcd and trioetcd before 0.4 ignore
+    # both.
     HEARTBEAT_REPLY = 4
     SNAPSHOT = 5  # L: `snapshot` instead of entries that are compacted
     VOTE = 6  # C: the log ends at (index, log_term); `context` may be TRANSFER

@@ -211,6 +211,7 @@ class Follower:
                 MessageType.HEARTBEAT_REPLY,
                 message.sender,
                 term=self._raft.term,
+                index=self._raft.log.applied,
                 commit=self._raft.log.safe_commit,
                 reject=not self._raft.has_room,
                 hint=self._raft.snapshot_room,

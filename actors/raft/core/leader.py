@@ -20,6 +20,7 @@ from trioetcd.actors.raft.core.errors import (
     RaftRefusal,
     TooManyUncommitted,
 )
+from trioetcd.actors.raft.core.log import Log
 from trioetcd.actors.raft.core.progress import Progress
 from trioetcd.actors.raft.core.read_rounds import LeaderReads
 from trioetcd.actors.raft.core.replication import AppendBatching, CommitDelay, Replication
@@ -45,6 +46,9 @@ STUCK_DISK_TIMEOUTS = 2
 # Likewise for entries that too few others have for a commit.  The next leader may reach more
 # members, but it may also need this member's disk, so a slow sync is no reason to step down.
 STUCK_COMMIT_TIMEOUTS = 10
+# Election timeouts for which a leader may apply nothing, whatever the cause.  On a disk that is
+# merely slow, applying can wait for two commits of the database, with several syncs each.
+STUCK_APPLY_TIMEOUTS = 10
 
 # Globals are faster to look up than members of an enum.
 _PROPOSE, _APPEND_REPLY = MessageType.PROPOSE, MessageType.APPEND_REPLY
@@ -66,9 +70,7 @@ class Leader:
         self._heartbeat_at = now + raft.config.heartbeat_interval
         self._check_quorum_at = now + raft.config.election_timeout
         self._grace_given = False
-        # The receipt of a write that lags behind another voter's (0: none), and its time limit.
-        self._late_write = 0, 0
-        self._late_checks = 0  # further quorum checks that have found it unfinished
+        self._stalls = StallDetector(raft.log)
         self._deferred = DeferredProposals(raft.config.max_uncommitted_bytes)
         self._commit_delay = CommitDelay(raft.config.commit_delay)
         self._batching = AppendBatching(raft.log, raft.config.cpus_are_busy)
@@ -135,7 +137,7 @@ class Leader:
         heard = raft.configuration.vote_result(self.replication.take_recent_active())
         if config.check_quorum and heard is not Vote.WON and not self._vote_lost_at:
             raft.terms.become_follower(raft.term, NO_NODE, now)
-        elif self._is_disk_stuck():
+        elif self._is_stalled():
             self._hand_over(now)
 
     def resign(self, now: float) -> None:
@@ -145,21 +147,9 @@ class Leader:
         else:
             self.transfer_leadership(self.replication.most_advanced_voter(), now)
 
-    def _is_disk_stuck(self) -> bool:
-        """Whether this member's disk has stopped while that of another voter works.
-
-        The others can commit without this member's disk. But a leader that cannot apply what is
-        committed cannot respond to clients, and its leases are outdated. If the others' disks are
-        just as slow, another leader would do no better.
-        """
-        log, is_voter = self._raft.log, self._raft.configuration.is_voter
-        stored = (progress.match for peer, progress in self.replication.peers if is_voter(peer))
-        receipt = log.oldest_write if max(stored, default=0) > log.stable else 0
-        limit = STUCK_DISK_TIMEOUTS if log.committed > log.stable else STUCK_COMMIT_TIMEOUTS
-        is_same = receipt and (receipt, limit) == self._late_write
-        self._late_checks = self._late_checks + 1 if is_same else 0
-        self._late_write = receipt, limit
-        return self._late_checks >= limit
+    def _is_stalled(self) -> bool:
+        is_voter = self._raft.configuration.is_voter
+        return self._stalls.check([one for peer, one in self.replication.peers if is_voter(peer)])
 
     def _hand_over(self, now: float) -> None:
         """Step down and have the most advanced voter elected at once."""
@@ -389,7 +379,7 @@ class Leader:
 
     def _heartbeat_replied(self, progress: Progress, message: Message, now: float) -> None:
         self.replication.heartbeat_replied(progress)
-        progress.has_room = not message.reject
+        progress.has_room, progress.applied = not message.reject, message.index
         if message.reject:
             self.replication.offer_snapshot(message.sender, message.hint, now)
         if message.context:
@@ -407,6 +397,52 @@ class Leader:
         if index > raft.log.committed and raft.log.term(index) == raft.term:
             raft.log.commit_to(index)
             self._commit_delay.committed(now)
+
+
+class StallDetector:
+    """Decides whether a leader has stopped making progress where another voter would not.
+
+    The others can commit without the leader's disks.  But a leader that cannot apply what is
+    committed cannot respond to clients, its leases are outdated, and it stops appending once its
+    buffers are full.  If the other voters are just as slow, another leader would do no better.
+    """
+
+    def __init__(self, log: Log) -> None:
+        self._log = log
+        self._late_write = _Repetitions()
+        self._late_entry = _Repetitions()
+        self._earlier_commit = 0  # the commit index at the previous check
+
+    def check(self, voters: Sequence[Progress]) -> bool:
+        """Return whether the leader should hand over.  Call it once in each election timeout."""
+        return self._cannot_store(voters) or self._cannot_apply(voters)
+
+    def _cannot_store(self, voters: Sequence[Progress]) -> bool:
+        log = self._log
+        is_late = log.oldest_write and any(voter.match > log.stable for voter in voters)
+        limit = STUCK_DISK_TIMEOUTS if log.committed > log.stable else STUCK_COMMIT_TIMEOUTS
+        return self._late_write.count((log.oldest_write, limit) if is_late else None) >= limit
+
+    def _cannot_apply(self, voters: Sequence[Progress]) -> bool:
+        log = self._log
+        due, self._earlier_commit = self._earlier_commit, log.committed
+        checks = self._late_entry.count(log.applied if log.applied < log.committed else None)
+        # etcd and releases before 0.6 do not report what they have applied.
+        other_keeps_up = any((voter.applied or voter.match) >= due for voter in voters)
+        return checks >= STUCK_APPLY_TIMEOUTS and other_keeps_up
+
+
+class _Repetitions:
+    """Counts how many further checks in a row have found the same unfinished work."""
+
+    def __init__(self) -> None:
+        self._work: object = None
+        self._count = 0
+
+    def count(self, work: object) -> int:
+        self._count = self._count + 1 if work is not None and work == self._work else 0
+        self._work = work
+        return self._count
 
 
 class DeferredProposals:

@@ -62,6 +62,7 @@ class Progress:
     """
 
     __slots__ = (
+        "applied",
         "awaited_commit",
         "commit",
         "has_room",
@@ -85,6 +86,7 @@ class Progress:
         self.match = 0  # the highest index known to be on the follower's disk
         self.next = next_index  # the index of the next entry to send
         self.commit = 0  # the commit index that the follower has reported
+        self.applied = 0  # the applied index in its last response to a heartbeat
         # The highest commit index that it was sent, unless that message was lost
         self.sent_commit = 0
         self.makes_quorum = False  # together with the leader
