@@ -6,8 +6,8 @@ gap in the log.  A stream that is refused, breaks, or stalls for too long is ope
 growing pause, at the member's next URL.  Snapshots have a connection of their own and a limited
 rate.  Each connection uses a tunnel if the member cannot be dialed (see `dialing`).
 
-The control connection alone decides quickly whether the member is alive.  On the others a ping may
-wait behind megabytes, so they have a long timeout, and are closed with the control connection.
+The control connection alone decides whether the member is alive.  On the others a ping may wait
+behind megabytes, so they have a long timeout, and are closed with the control connection.
 """
 
 from __future__ import annotations
@@ -312,7 +312,7 @@ class PeerLink(MemberLink):
     async def _keep_stream_open(self, queue: PeerSendQueue) -> None:
         """Keep a stream open and send queued messages, until cancelled."""
         failures, is_control = 0, queue is self.control
-        ping_timeout = self.timeouts.ping if is_control else self.timeouts.stall
+        ping_timeout = self.timeouts.pong if is_control else self.timeouts.stall
         while True:
             began, url_index, reason = trio.current_time(), self._url_index, _CANCELLED
             with self._connection_scope(is_control=is_control):
@@ -369,7 +369,7 @@ class PeerLink(MemberLink):
         """Send batches until the stream closes or stalls; return the reason."""
         ended = "the peer closed the stream"
         timeouts = self._settings.timeouts
-        stall = timeouts.stall if queue is self.bulk else 2 * timeouts.ping
+        stall = timeouts.stall if queue is self.bulk else timeouts.ping + timeouts.pong
 
         async def watch(scope: trio.CancelScope) -> None:
             nonlocal ended
@@ -440,7 +440,7 @@ class PeerLink(MemberLink):
         self, path: str, request: bytes, seconds: float | None, *, may_tunnel: bool = True
     ) -> bytes:
         """Make an RPC over a new connection, within `seconds` from then.  Raises EtcdError."""
-        opening = self.connector.channel(self._url, self.timeouts.ping, may_tunnel=may_tunnel)
+        opening = self.connector.channel(self._url, self.timeouts.pong, may_tunnel=may_tunnel)
         async with opening as channel:
             return await channel.unary(path, request, metadata=self._headers, timeout=seconds)
 
@@ -455,7 +455,7 @@ class PeerLink(MemberLink):
             if not (self._tunneled or connector.failure or self.reachability.failing_step):
                 continue
             with suppress(Unreachable):
-                async with connector.channel(self._url, self.timeouts.ping, may_tunnel=False):
+                async with connector.channel(self._url, self.timeouts.pong, may_tunnel=False):
                     self.reachability.clear()
             if connector.failure is not None:
                 self._note_failure(connector.failure)

@@ -44,7 +44,7 @@ class PeerTimeouts:
     @property
     def silence(self) -> float:
         """After which all members have closed their connections to one that fell silent."""
-        return 4 * self.ping
+        return 3 * self.ping + self.pong
 
     @property
     def proposal(self) -> float:
@@ -53,8 +53,17 @@ class PeerTimeouts:
 
     @property
     def ping(self) -> float:
-        """Idle time before a dialing member pings, and then for the response."""
+        """Idle time before a dialing member pings."""
         return max(0.5, self.election)
+
+    @property
+    def pong(self) -> float:
+        """For the response to a ping.  Elections do not wait for it.
+
+        Members that are short of CPU respond late, and a new connection would cost them several
+        such round trips.  etcd allows five seconds of silence in each direction.
+        """
+        return 5.0 + self.ping
 
     @property
     def server(self) -> float:

@@ -1,0 +1,118 @@
+"""A member whose disk hangs, or that is short of CPU, disturbs the others as little as possible."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from itertools import pairwise
+
+import pytest
+import trio
+
+from tests.sim.cluster import Cluster, run_scenario
+from tests.sim.member import FaultyMember
+from tests.sim.test_join import writing
+from tests.sim.test_repair import followers
+from trioetcd.actors.apply import actor as apply_actor
+from trioetcd.wire.errors import EtcdError
+
+pytestmark = pytest.mark.slow
+
+
+def longest_gap(times: list[float]) -> float:
+    return max(later - earlier for earlier, later in pairwise(times))
+
+
+def disconnections(cluster: Cluster) -> int:
+    books = [member.node.parts.links.traffic for member in cluster.members]
+    return sum(traffic.disconnections for book in books for traffic in book.members.values())
+
+
+async def write_for(seconds: float, cluster: Cluster, member: FaultyMember) -> None:
+    async with cluster.connect(member) as connection:
+        with trio.move_on_after(seconds):
+            while True:
+                with suppress(EtcdError):
+                    await connection.call("KV/Put", key=b"large", value=bytes(2000))
+                await trio.sleep(0.2)
+
+
+@pytest.fixture
+def small_buffer(monkeypatch):
+    """Applying waits for the database's disk after a few writes."""
+    monkeypatch.setattr(apply_actor, "BACKLOG_BYTES", 4000)
+
+
+def test_a_follower_whose_disk_hangs_renews_leases_and_serves_serializable_reads():
+    async def play(cluster: Cluster) -> None:
+        leader, (follower, _) = await cluster.leader(), await followers(cluster)
+        async with cluster.connect(leader) as there, cluster.connect(follower) as here:
+            await write_for(5, cluster, leader)  # until the disk has proved fast
+            await here.call("Lease/LeaseGrant", ID=1, TTL=5)
+            follower.hang_disk(20)
+            for _ in range(18):
+                await there.call("KV/Put", key=b"k")
+                await trio.sleep(1)
+                with trio.fail_after(0.1):
+                    assert (await here.first("Lease/LeaseKeepAlive", ID=1)).TTL == 5
+                    await here.call("KV/Range", key=b"k", serializable=True)
+
+    run_scenario(1, play)
+
+
+@pytest.mark.usefixtures("small_buffer")
+@pytest.mark.parametrize("members", [3, 5])
+def test_a_leader_that_cannot_apply_hands_over(members):
+    async def play(cluster: Cluster) -> None:
+        leader, (follower, *_) = await cluster.leader(), await followers(cluster)
+        leader.hang_database(60)
+        await write_for(15, cluster, follower)
+        assert await cluster.leader() is not leader
+        await write_for(30, cluster, follower)
+        assert cluster.observer.elections == 2
+
+    run_scenario(2, play, members)
+
+
+@pytest.mark.usefixtures("small_buffer")
+def test_a_leader_whose_database_is_merely_slow_stays():
+    async def play(cluster: Cluster) -> None:
+        leader, (follower, _) = await cluster.leader(), await followers(cluster)
+        for _ in range(5):
+            leader.hang_database(7)
+            await write_for(7.5, cluster, follower)
+        assert cluster.observer.elections == 1
+
+    run_scenario(3, play)
+
+
+@pytest.mark.usefixtures("small_buffer")
+def test_a_leader_stays_if_no_other_voter_can_apply_either():
+    async def play(cluster: Cluster) -> None:
+        follower, _ = await followers(cluster)
+        for member in cluster.members:
+            member.hang_database(40)
+        await write_for(45, cluster, follower)
+        assert cluster.observer.elections == 1
+
+    run_scenario(4, play)
+
+
+@pytest.mark.parametrize(("seed", "pause"), [(1, 1.3), (2, 1.3), (3, 1.3), (4, 2.0), (5, 3.0)])
+def test_members_that_are_short_of_cpu_keep_their_links(seed, pause):
+    async def starve(cluster: Cluster, member: FaultyMember) -> None:
+        await trio.sleep(cluster.rng.uniform(0, pause))
+        for _ in range(40):
+            member.pause(pause * cluster.rng.uniform(0.8, 1.2))
+            await member.resumed()
+            await trio.sleep(0.1)
+
+    async def play(cluster: Cluster) -> None:
+        await trio.sleep(2)
+        before = disconnections(cluster)
+        async with writing(cluster) as times, trio.open_nursery() as nursery:
+            for member in cluster.members:
+                nursery.start_soon(starve, cluster, member)
+        assert disconnections(cluster) == before
+        assert pause > 1.3 or longest_gap(times) < 10
+
+    run_scenario(seed, play)
