@@ -15,6 +15,10 @@ from trioetcd.actors.raft.types import ConfState
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.replica_ids import has_replica_mark
 
+# URLs at which nothing listens.  A voter without client URLs publishes them, because etcd and all
+# releases conclude from the client URLs whether a member has run.
+NOWHERE = ("http://127.0.0.2:0",)
+
 
 @dataclass(frozen=True, slots=True)
 class Member:
@@ -87,6 +91,11 @@ class Member:
     @classmethod
     def from_message(cls, one: etcdserverpb.Member) -> Member:
         return cls(one.ID, tuple(one.peerURLs), one.isLearner, one.name, tuple(one.clientURLs))
+
+    def for_clients(self) -> etcdserverpb.Member:
+        """Like `to_message`, without the placeholder, which clients would try to connect to."""
+        shown = replace(self, client_urls=()) if self.client_urls == NOWHERE else self
+        return shown.to_message()
 
     def to_message(self) -> etcdserverpb.Member:
         return etcdserverpb.Member(

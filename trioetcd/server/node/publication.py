@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 import trio
 
+from trioetcd.actors.cluster.member import NOWHERE
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.actor import RaftActor
@@ -68,7 +69,8 @@ class Publisher:
         if self.membership.members.keys() != {own}:
             await self.reads.current()  # the cluster's version decides the entry's form
         v2 = may_hold_3_4(self.membership, self.links)
-        await self.proposals.propose(*attributes(own, settings.name, settings.client_urls, v2=v2))
+        urls = settings.client_urls or (() if self.membership.is_replica(own) else NOWHERE)
+        await self.proposals.propose(*attributes(own, settings.name, urls, v2=v2))
 
     async def wait_for_leader(self) -> None:
         """A new member has no leader until another member connects to it."""

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import MEMBERS, MEMBERS_REMOVED
 from trioetcd.actors.cluster.change_checks import addition, first_of_next_era, promotion, update
-from trioetcd.actors.cluster.member import Member, member_id
+from trioetcd.actors.cluster.member import NOWHERE, Member, member_id
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.raft.core.configuration import Configuration
 from trioetcd.actors.raft.core.errors import ConfChangeRefused
@@ -37,8 +37,6 @@ from trioetcd.actors.raft.types import (
 )
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.replica_ids import has_replica_mark
-
-NOWHERE = ("http://127.0.0.2:0",)  # peer URLs of no member; etcd panics on an addition without any
 
 
 @dataclass(frozen=True)
@@ -72,6 +70,7 @@ def go_on_alone(
     if not changes and kept == entries:
         return None
     # Its id stays among the removed ones, and tells earlier replicas to keep their data.
+    # etcd panics on an addition without peer URLs.
     marker = Member(first_of_next_era(future.membership), NOWHERE, is_learner=True)
     changes += [addition(marker), ConfChange.removal(marker.id)]
     last_index, last_term = (

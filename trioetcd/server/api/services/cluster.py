@@ -138,7 +138,7 @@ class ClusterService:
         registry.unary("/learnerpb.Learners/AddReplica", self.add_replica)
 
     def _members(self) -> list[etcdserverpb.Member]:
-        return [member.to_message() for member in self._membership.all]
+        return [member.for_clients() for member in self._membership.all]
 
     def member_list(self, call: UnaryCall, batch: Batch) -> None:
         """List the members as this one knows them, or linearizably if the client asks for that."""
@@ -200,7 +200,7 @@ class ClusterService:
         """Tools make --initial-cluster from the response, so it lists no other replica."""
         listed = [one for one in self._membership.all if not one.is_replica or one.id == member.id]
         response = etcdserverpb.MemberAddResponse(
-            member=member.to_message(), members=[one.to_message() for one in listed]
+            member=member.for_clients(), members=[one.for_clients() for one in listed]
         )
         return self._headers.write(0) + response.SerializeToString()
 

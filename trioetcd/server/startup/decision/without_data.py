@@ -58,7 +58,10 @@ def has_heard_most(settings: NodeSettings, survey: Survey) -> bool:
 def started_member(view: ClusterView, settings: NodeSettings) -> Member | None:
     """The member that has run under this one's name and peer URL."""
     own = view.member_at(settings.peer_urls)
-    return own if own is not None and own.has_published and own.name == settings.name else None
+    if own is None or own.name != settings.name:
+        return None
+    # `--join` gets the list for clients, which cannot show that a member without URLs has run.
+    return own if own.has_published or (settings.join and not settings.client_urls) else None
 
 
 def _check_settings(settings: NodeSettings) -> str:
