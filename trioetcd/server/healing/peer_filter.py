@@ -20,9 +20,16 @@ import trio
 
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.origin import Relation, relation
+from trioetcd.actors.cluster.urls import share_url
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.standing import Standing
-from trioetcd.server.peer.protocol import ForcedOut, ForeignHistory, ForeignReplica, Introduction
+from trioetcd.server.peer.protocol import (
+    ForcedOut,
+    ForeignHistory,
+    ForeignReplica,
+    Introduction,
+    UnlistedURL,
+)
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.replica_ids import has_replica_mark
 
@@ -81,6 +88,7 @@ class PeerFilter:
             is_in_memory=self._is_in_memory,
             last_request=self._digests.last(),
             last_entry=(core.log.last_term, core.log.last_index),
+            has_listed_url=self._lists(core.id, self._links.own_urls),
         )
 
     async def report_standing(self, request: bytes) -> bytes:
@@ -118,12 +126,25 @@ class PeerFilter:
         return is_shorter or await self._digests.differs(*replica.last_request)
 
     def require_current_process(self, caller: Introduction) -> None:
-        """Refuse the tunnel of a process that abstains, or is outdated.  Raises Refused."""
+        """Refuse the tunnel of a process that abstains, is outdated, or is at a former address.
+
+        Raises:
+            Refused: another process may have this member's vote.
+        """
         theirs = Standing.decode(caller.standing)
         if theirs.token:
             raise Refused(Status.UNAVAILABLE, _ABSTAINS)
         if theirs.commit < self._healed_at.get(caller.sender, 0):
             raise Refused(Status.FAILED_PRECONDITION, _OUTDATED)
+        is_known = caller.sender in self._membership.members
+        # This member may have missed a move.  No list from after a move has the old URL.
+        has_later_list = theirs.has_listed_url and theirs.commit > self._core.log.committed
+        if is_known and not (self._lists(caller.sender, caller.urls) or has_later_list):
+            raise UnlistedURL
+
+    def _lists(self, member_id: NodeID, urls: tuple[str, ...]) -> bool:
+        member = self._membership.members.get(member_id)
+        return member is not None and share_url(member.peer_urls, urls)
 
     async def admit(self, caller: Introduction) -> Callable[[], None]:
         """Wait until a stream of this caller may begin, and return the check for its messages.

@@ -29,6 +29,7 @@ class Standing(NamedTuple):
     last_request: tuple[int, int] = (0, 0)  # see `RequestDigests.last`
     last_entry: tuple[int, int] = (0, 0)  # the term and the index; release 0.4 does not say
     is_copy: bool = False  # see `startup/decision/earlier_copy.py`
+    has_listed_url: bool = False  # its own member list has a peer URL that it advertises
 
     def encode(self) -> bytes:
         fields = self._asdict() | {"healed_at": list(self.healed_at.items())}
@@ -53,6 +54,7 @@ class Standing(NamedTuple):
                 (int(index), int(digest)),
                 (int(last_term), int(last_index)),
                 bool(fields.get("is_copy")),
+                bool(fields.get("has_listed_url")),
             )
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
             raise Refused(Status.INVALID_ARGUMENT, "not the standing of a member") from None

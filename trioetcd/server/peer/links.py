@@ -53,6 +53,7 @@ class Links:
         self._catch_up = catch_up
         self._settings = settings
         self.timeouts = settings.timeouts
+        self.own_urls = settings.own_urls
         self.traffic = TrafficBook()
         self.tunnel_listeners = settings.tunnel_listeners
         self._kinds = MemberKinds(settings)

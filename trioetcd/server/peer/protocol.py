@@ -168,6 +168,19 @@ class ForeignReplica(Refused):
         super().__init__(Status.FAILED_PRECONDITION, self.text)
 
 
+class UnlistedURL(Refused):
+    """The caller may be the old machine of a member that has moved."""
+
+    text = (
+        "the cluster lists this member at other peer URLs than it advertises: if the member has "
+        "moved to another machine, stop this process; otherwise correct "
+        "--initial-advertise-peer-urls, or run `trioetcd ctl member update`"
+    )
+
+    def __init__(self) -> None:
+        super().__init__(Status.FAILED_PRECONDITION, self.text)
+
+
 def is_removal(error: EtcdError) -> bool:
     """Whether an error reports that this member was removed."""
     return error.status is Status.PERMISSION_DENIED and str(error) in (Removed.text, ForcedOut.text)

@@ -16,7 +16,7 @@ from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.dialing.reachability import DialFailure
 from trioetcd.server.peer.dialing.tunnels import TunnelNetwork
-from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES, PROBE, TUNNEL
+from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES, PROBE, TUNNEL, UnlistedURL
 from trioetcd.wire.errors import EtcdError, NoAnswer, Status, Unanswered
 from trioetcd.wire.grpc.client.errors import NotGRPC, TimedOut, Unreachable
 from trioetcd.wire.net.network import (
@@ -47,6 +47,7 @@ class PeerConnector:
         self._reached = trio.Event()  # a peer URL has worked since the last offer failed
         self._reached_at = Address()
         self._idle_offer = trio.CancelScope()
+        self._is_unlisted = False  # the member has refused an offer because of this one's URLs
 
     @property
     def has_tunnel(self) -> bool:
@@ -177,6 +178,9 @@ class PeerConnector:
                         await settings.tunnel_listeners.serve(call, scheme, channel.remote_address)
             except EtcdError as error:
                 status = error.status
+                if str(error) == UnlistedURL.text and not self._is_unlisted:
+                    self._is_unlisted = True
+                    settings.log.warning(UnlistedURL.text, remote_peer_id=f"{self._peer:x}")
         if status is not Status.OK:
             task_status.started(status)
 
