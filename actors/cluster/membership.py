@@ -90,9 +90,19 @@ class Membership:
         used = filter(has_replica_mark, (*self.members, *self.removed))
         return max(map(serial_of, used), default=default)
 
+    @property
+    def era(self) -> int:
+        """A number that `--force-new-cluster` raises above that of the former cluster."""
+        return self.last_serial(0) // ERA_SERIALS
+
+    @property
+    def has_force_marker(self) -> bool:
+        """Whether the highest id of a replica is the marker of `--force-new-cluster`."""
+        return self.last_serial(1) % ERA_SERIALS == 0
+
     def is_of_earlier_era(self, replica: int) -> bool:
         """Whether a former replica may have entries that a forced new cluster has lost."""
-        is_earlier = serial_of(replica) // ERA_SERIALS < self.last_serial(0) // ERA_SERIALS
+        is_earlier = serial_of(replica) // ERA_SERIALS < self.era
         return is_earlier and replica not in self.members
 
     def is_replica(self, member_id: int) -> bool:

@@ -80,6 +80,14 @@ def witnesses_needed(voters: int, *, has_waited: bool) -> int:
     return voters // 2 if has_waited else (voters + 1) // 2
 
 
+def has_outgrown(voters: Collection[int], copies: Collection[int]) -> bool:
+    """Whether members that run on earlier copies must give way to a cluster with these voters.
+
+    If the copies are its majority, the operator has rolled the whole cluster back.
+    """
+    return 2 * len(copies) <= len(voters)
+
+
 def has_to_yield(own_id: int, own_side: Iterable[Member], other: ClusterView) -> bool:
     """Whether a member must stop serving next to `other`, which has a different history.
 

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.actors.cluster.origin import Relation
+from trioetcd.actors.raft.actor import Propose
 from trioetcd.actors.raft.types import HEALING, Message, MessageType, NodeID
 from trioetcd.server.healing.standing import Standing, ask_standing, ask_standings
 from trioetcd.server.peer.link import PeerLink
@@ -38,11 +39,14 @@ if TYPE_CHECKING:
     from trioetcd.server.api.pipeline.reads import Reads
     from trioetcd.server.healing.origins import Origins
     from trioetcd.server.healing.peer_filter import PeerFilter
+    from trioetcd.server.healing.rollbacks import Rollbacks
     from trioetcd.server.peer.links import Links
     from trioetcd.wire.support.log import Log
 
 FIRST_PAUSE, MAX_PAUSE = 0.1, 2.0  # seconds between attempts
 WARN_SECONDS = 30.0  # between log lines with the same reason for waiting
+PADDING_ENTRIES = 1000  # in one proposal; see `_pad_log`
+_DIVERGED = b" diverged"  # ends the request of a member that gives up what it has committed
 LAST_RESORT = "restore a backup, or save the readable data with `trioetcd util salvage`"
 _REPLACE = "move its data directory away, and start it with --join URL --replace"
 
@@ -66,6 +70,7 @@ class Healer:
         wal: WalActor,
         links: Links,
         origins: Origins,
+        rollbacks: Rollbacks,
         peer_filter: PeerFilter,
         gate: CallFilter,
         reads: Reads,
@@ -83,6 +88,7 @@ class Healer:
         self._wal = wal
         self._links = links
         self._origins = origins
+        self._rollbacks = rollbacks
         self._filter = peer_filter
         self._gate = gate
         self._reads = reads
@@ -151,6 +157,8 @@ class Healer:
         for leader in [peer for peer, standing in standings.items() if standing.leader == peer]:
             try:
                 request = b"%x %x" % (self._core.id, abstainer.token)
+                if self._rollbacks.is_later_state(standings[leader]):
+                    request += _DIVERGED
                 await self._links.call(leader, HEAL, request)
             except EtcdError as error:
                 return f"the leader {leader:x} ({error})"
@@ -177,7 +185,7 @@ class Healer:
     async def heal(self, request: bytes) -> bytes:
         """The RPC `HEAL`; returns when the member has the snapshot.  Raises EtcdError."""
         try:
-            peer, token = (int(word, 16) for word in request.split())
+            peer, token = (int(word, 16) for word in request.removesuffix(_DIVERGED).split())
         except ValueError:
             raise Refused(Status.INVALID_ARGUMENT, "not a member's id and a token") from None
         core, term = self._core, self._core.leading_term
@@ -185,7 +193,9 @@ class Healer:
             raise NotLeader
         if self._confirmed.get(peer) != token:
             await self._reads.current()  # a new leader's commit index may still be too low
-            self._check(peer, token, await ask_standing(self._links, peer, may_tunnel=False))
+            standing = await ask_standing(self._links, peer, may_tunnel=False)
+            self._check(peer, token, standing, has_diverged=request.endswith(_DIVERGED))
+            await self._pad_log(standing.commit, term)
             if core.leading_term != term:
                 raise NotLeader
             self._log.warning("healing a member whose log is incomplete", peer_id=f"{peer:x}")
@@ -200,7 +210,17 @@ class Healer:
             raise Refused(Status.UNAVAILABLE, "the transfer failed; see the logs of both members")
         return b""
 
-    def _check(self, peer: NodeID, token: int, standing: Standing) -> None:
+    async def _pad_log(self, index: int, term: int) -> None:
+        """Commit empty entries up to `index`.  Raises EtcdError.
+
+        A copy that has served alone may have a longer log than its cluster.  Its files, and the
+        record that shuts out its earlier process, rely on the snapshot having a higher index.
+        """
+        while (missing := index - self._core.log.committed) > 0:
+            entries = [b""] * min(missing, PADDING_ENTRIES)
+            await self._raft.inbox.call(Propose(entries, term=term))
+
+    def _check(self, peer: NodeID, token: int, standing: Standing, *, has_diverged: bool) -> None:
         """Check the process at the member's peer URL.  Raises Refused."""
         why = ""
         if not token or standing.token != token:
@@ -209,7 +229,7 @@ class Healer:
             why = "it does not know this member"
         elif self._origins.relation_to(standing.origin) is Relation.FOREIGN:
             why = ForeignHistory.text
-        elif standing.commit > self._core.log.committed:
+        elif standing.commit > self._core.log.committed and not has_diverged:
             why = f"it lacks entry {standing.commit}, which this member has applied"
         if why:
             raise Refused(Status.FAILED_PRECONDITION, why)

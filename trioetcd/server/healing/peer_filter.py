@@ -5,7 +5,8 @@ have run under a member's name before it was healed.  Every stream tells its rec
 members were healed, and entries travel only on streams that are newer than this knowledge.  So a
 member that has an entry from after a healing knows of it.
 
-A replica is refused by a voter that lacks what it has committed; see `RequestDigests`.
+A replica is refused by a voter that lacks what it has committed; see `RequestDigests`.  Members
+with different voters may be refused by `Rollbacks`.
 
 etcd and earlier releases send no standing, and are accepted.
 """
@@ -40,6 +41,7 @@ if TYPE_CHECKING:
     from trioetcd.server.healing.identity import Identity, IdentityFile
     from trioetcd.server.healing.origins import Origins
     from trioetcd.server.healing.request_digests import RequestDigests
+    from trioetcd.server.healing.rollbacks import Rollbacks
     from trioetcd.server.peer.links import Links
 
 _UNCHECKED = "this replica waits until the caller has compared their logs"
@@ -55,6 +57,7 @@ class PeerFilter:
         self,
         file: IdentityFile,
         origins: Origins,
+        rollbacks: Rollbacks,
         raft: RaftActor,
         core: Raft,
         membership: Membership,
@@ -69,6 +72,7 @@ class PeerFilter:
         self._file = file
         self._healed_at = file.identity.healed_at
         self._origins = origins
+        self._rollbacks = rollbacks
         self._raft = raft
         self._core = core
         self._membership = membership
@@ -89,6 +93,8 @@ class PeerFilter:
             last_request=self._digests.last(),
             last_entry=(core.log.last_term, core.log.last_index),
             has_listed_url=self._lists(core.id, self._links.own_urls),
+            voters=core.configuration.voters,
+            era=self._membership.era,
         )
 
     async def report_standing(self, request: bytes) -> bytes:
@@ -156,6 +162,7 @@ class PeerFilter:
         theirs = Standing.decode(caller.standing) if caller.standing else None
         if theirs is not None:
             await self._require_origin(caller, theirs)
+            self._rollbacks.check_new_stream(sender, theirs)
             await self.note_healed(theirs.healed_at)
             self._require_checked_by(caller)
 
@@ -164,6 +171,8 @@ class PeerFilter:
                 raise Refused(Status.UNAVAILABLE, _ABSTAINS)
             if theirs is not None and theirs.commit < healed_at.get(sender, 0):
                 raise Refused(Status.FAILED_PRECONDITION, _OUTDATED)
+            if theirs is not None:
+                self._rollbacks.check_messages(sender, theirs)
 
         return check
 

@@ -30,9 +30,12 @@ class Standing(NamedTuple):
     last_entry: tuple[int, int] = (0, 0)  # the term and the index; release 0.4 does not say
     is_copy: bool = False  # see `startup/decision/earlier_copy.py`
     has_listed_url: bool = False  # its own member list has a peer URL that it advertises
+    voters: frozenset[NodeID] = frozenset()  # as it has applied them; 0.5 does not say
+    era: int = 0  # see `Membership.era`
 
     def encode(self) -> bytes:
-        fields = self._asdict() | {"healed_at": list(self.healed_at.items())}
+        lists = {"healed_at": list(self.healed_at.items()), "voters": sorted(self.voters)}
+        fields = self._asdict() | lists
         return json.dumps(fields, separators=(",", ":")).encode()
 
     @classmethod
@@ -55,6 +58,8 @@ class Standing(NamedTuple):
                 (int(last_term), int(last_index)),
                 bool(fields.get("is_copy")),
                 bool(fields.get("has_listed_url")),
+                frozenset(map(int, fields.get("voters", ()))),
+                int(fields.get("era", 0)),
             )
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
             raise Refused(Status.INVALID_ARGUMENT, "not the standing of a member") from None

@@ -51,6 +51,7 @@ from trioetcd.server.healing.origins import Origins
 from trioetcd.server.healing.peer_filter import PeerFilter
 from trioetcd.server.healing.request_digests import RequestDigests
 from trioetcd.server.healing.rivals import Rivals
+from trioetcd.server.healing.rollbacks import Rollbacks
 from trioetcd.server.log_messages import ClusterLog
 from trioetcd.server.memory import without_collections
 from trioetcd.server.node.duties.compactor import ByAge, ByCount, Policy
@@ -364,9 +365,11 @@ class Components:
         self.origins = Origins(
             file, raft, core, self.membership, links, self.rivals, log, read_first
         )
+        self.rollbacks = Rollbacks(raft, core, self.membership, self.gate, self.reads.current)
         self.peer_filter = PeerFilter(
             file,
             self.origins,
+            self.rollbacks,
             raft,
             core,
             self.membership,
@@ -383,6 +386,7 @@ class Components:
             self.wal,
             links,
             self.origins,
+            self.rollbacks,
             self.peer_filter,
             self.gate,
             self.reads,

@@ -6,7 +6,7 @@
     ├─ derived                one_for_one, 5 in 60 s: rebuilt from the store
     │  ├─ lessor  watch-hub  reads  long-reads  compactor  monitor  timekeeper  backup
     ├─ peers                  one_for_one, 10 in 60 s: links to other members
-    │  └─ origins  rivals  links  link-ID …
+    │  └─ origins  rivals  rollbacks  links  link-ID …
     ├─ edge                   one_for_one, no restarts: services for clients
     │  └─ proposals  leases  gate  audit  tracing
     └─ transport              one_for_one, no restarts: gRPC and HTTP ports (`ports.py`)
@@ -222,6 +222,7 @@ def peers(parts: Components, begin: Callable[[Child], None]) -> list[Child]:
     return [
         Child("origins", parts.origins.run),
         Child("rivals", parts.rivals.run),
+        Child("rollbacks", parts.rollbacks.run),
         Child("links", partial(run_links, parts.links, begin)),
     ]
 

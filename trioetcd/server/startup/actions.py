@@ -50,6 +50,7 @@ def open_storage(plan: Plan, situation: Situation) -> Storage:
     with as_start_error(), ExitStack() as on_failure:
         storage = _ACTIONS[plan.action](plan, situation)
         on_failure.callback(storage.log.close)
+        storage.is_copy = situation.state.is_copy_of_voter
         storage.record_identity()
         on_failure.pop_all()
     return storage

@@ -12,6 +12,7 @@ from trioetcd.server.errors import StartError
 from trioetcd.server.node.duties.corruption import Inconsistent
 from trioetcd.server.node.publication import RETRY_SECONDS
 from trioetcd.server.node.running_node import Node
+from trioetcd.server.peer.dialing.link_settings import LISTEN_SECONDS
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.tasks import background_tasks, move_on_when
 
@@ -22,11 +23,14 @@ if TYPE_CHECKING:
 class Entrance:
     """Takes a node into its cluster, and then sets `Node.has_entered`."""
 
-    def __init__(self, node: Node, join_request: JoinRequest | None, *, has_joined: bool) -> None:
+    def __init__(
+        self, node: Node, join_request: JoinRequest | None, *, has_joined: bool, is_copy: bool
+    ) -> None:
         """`join_request` has just added the member.  For `has_joined` see `record_join`."""
         self._node = node
         self._join_request = join_request
         self._has_joined = has_joined
+        self._is_copy = is_copy
         self._settings = node.parts.settings
         self._gate = node.parts.gate
         self._membership = node.parts.membership
@@ -41,6 +45,8 @@ class Entrance:
         """Raises StartError."""
         node = self._node
         async with move_on_when(node.stopped):
+            if self._is_copy and self._settings.has_peers:
+                await trio.sleep(LISTEN_SECONDS)  # for members that joined later; see `Rollbacks`
             await self._gate.until_undamaged()
             await node.defragment_at_start()
             if self._settings.check_initially:

@@ -58,7 +58,7 @@ def go_on_alone(
     entries: list[Entry],
     hard_state: HardState,
 ) -> LastMember | None:
-    """Make the entries that leave `own` as the only member; None if it is that already.
+    """Make the entries that leave `own` as the only member; None if an earlier force has.
 
     Pure.  `conf_state` is that of the backend's last applied entry; `entries` follow `snapshot`.
     """
@@ -67,9 +67,10 @@ def go_on_alone(
     is_replica = has_replica_mark(own) and not future.configuration.is_voter(own)
     own = _permitted_id(own, peer_urls, future.membership)
     changes = list(_changes(own, peer_urls, future))
-    if not changes and kept == entries:
+    if not changes and kept == entries and future.membership.has_force_marker:
         return None
-    # Its id stays among the removed ones, and tells earlier replicas to keep their data.
+    # Its id stays among the removed ones, and tells earlier replicas to keep their data.  It also
+    # keeps a forced copy from giving way to members that were added after the copy was made.
     # etcd panics on an addition without peer URLs.
     marker = Member(first_of_next_era(future.membership), NOWHERE, is_learner=True)
     changes += [addition(marker), ConfChange.removal(marker.id)]

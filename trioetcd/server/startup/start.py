@@ -188,7 +188,7 @@ async def start_node(
                 directory.record_join(storage.member_id)
             has_joined = directory.has_joined(storage.member_id)
         node = _assemble(settings, storage, seams, log, is_joining=join_request is not None)
-        entrance = Entrance(node, join_request, has_joined=has_joined)
+        entrance = Entrance(node, join_request, has_joined=has_joined, is_copy=storage.is_copy)
         host.built()
         if host.serve_early is None and settings.has_peers:
             places = await stack.enter_async_context(bound(seams.network, settings.peer_urls))

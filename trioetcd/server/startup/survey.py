@@ -14,11 +14,10 @@ import trio
 
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.server.healing.standing import Standing
-from trioetcd.server.peer.dialing.link_settings import MAX_PAUSE
+from trioetcd.server.peer.dialing.link_settings import LISTEN_SECONDS
 from trioetcd.server.peer.direct_calls import CallerCheck
 from trioetcd.server.peer.links import MAX_CALLERS
 
-LISTEN_SECONDS = 2 * MAX_PAUSE  # within which a running member connects to one that it misses
 MIN_PAUSE, LONGEST_PAUSE = 0.02, 1.0  # seconds between two requests to one URL
 JOIN_URLS = "--join"  # in place of a peer URL: the client URLs of that flag, as one target
 

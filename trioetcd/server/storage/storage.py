@@ -38,6 +38,7 @@ class Storage:
     alone_until: int = 0  # after --force-new-cluster, no member is contacted before this index
     rebuilt_after: str = ""  # the damage for which this startup has rebuilt the database
     lost: str = ""  # why the log is incomplete; the member then starts from its database alone
+    is_copy: bool = False  # the files of a voter fit together, but `log-end` shows later writes
 
     @property
     def member_id(self) -> int:

@@ -23,6 +23,7 @@ from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ClientTLS
 
 MAX_PAUSE = 0.5  # seconds between attempts to reach a member
+LISTEN_SECONDS = 2 * MAX_PAUSE  # within which a running member connects to one that it misses
 
 
 class Raft(Protocol):

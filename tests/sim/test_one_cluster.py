@@ -1,0 +1,248 @@
+"""Mistakes of an operator that must not leave two groups of members serving."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+import trio
+
+from tests.sim.cluster import Cluster
+from tests.sim.damage.images import Image
+from tests.sim.damage.test_copies import boot, put, roll_back, serving
+from tests.sim.damage.test_healing import damage, healings, refusal
+from tests.sim.member import FaultyMember
+from tests.sim.test_join import FAST, joining, outcome
+from tests.sim.test_repair import KEYS, OFTEN, assert_whole, isolate, scenario, until
+from tests.sim.test_scenarios import library
+from tests.sim.test_startup import allow_two_histories, keys_at
+from trioetcd.errors import EtcdError
+
+pytestmark = pytest.mark.slow
+
+LATER = {b"later": b"1"}
+
+
+async def grow(cluster: Cluster, count: int) -> list[FaultyMember]:
+    """Add voters, and write the key `later`."""
+    added = [cluster.add(joining(f"new{number}", **FAST)) for number in range(count)]
+    for member in added:
+        assert await outcome(member) == ""
+    await put(cluster, "later")
+    allow_two_histories(cluster)
+    return added
+
+
+async def put_back(member: FaultyMember, copy: Image) -> None:
+    await damage(member)
+    copy.install(member)
+
+
+async def restart(member: FaultyMember, **settings) -> None:
+    await damage(member)
+    member.settings = replace(member.settings, **settings)
+    assert await outcome(member) == ""
+
+
+async def accepts_write(cluster: Cluster, member: FaultyMember) -> bool:
+    try:
+        async with library(cluster, member) as client:
+            await client.put("probe", "")
+    except* EtcdError:
+        is_accepted = False
+    else:
+        is_accepted = True
+    return is_accepted
+
+
+# -- Copies from before the cluster grew
+
+
+@pytest.mark.parametrize("writes_alone", [1, 150])
+@pytest.mark.parametrize(("own_terms", "other_terms"), [(0, 0), (4, 0), (0, 4)])
+def test_the_first_member_rejoins_whatever_it_has_done_alone(writes_alone, own_terms, other_terms):
+    async def play(cluster: Cluster) -> None:
+        [first] = cluster.members
+        copy = Image.of(first)
+        await grow(cluster, 2)
+        await put_back(first, copy)
+        await trio.sleep(3)
+        for _ in range(other_terms):
+            await restart(await cluster.leader())
+        isolate(cluster, first)
+        for _ in range(1 + own_terms):
+            await restart(first)
+        async with library(cluster, first) as client:
+            for _ in range(writes_alone):
+                await client.put("alone", "")
+        cluster.network.heal()
+        with trio.fail_after(10):
+            await until(lambda: healings(first))
+        for _ in range(2):
+            await assert_whole(cluster, LATER)
+            assert await keys_at(cluster, first) == {*KEYS, *LATER}
+            await restart(first)
+
+    scenario(play, members=1, retention=OFTEN, **FAST)
+
+
+def test_a_first_member_that_can_tell_that_it_is_a_copy_never_serves_alone():
+    async def play(cluster: Cluster) -> None:
+        [first] = cluster.members
+        copy = Image.of(first)
+        added = await grow(cluster, 2)
+        await roll_back(cluster, {first: copy})
+        await boot(*added, pause=3)
+        assert await outcome(first) == ""
+        assert await keys_at(cluster, first) == {*KEYS, *LATER}
+
+    scenario(play, members=1, **FAST)
+
+
+def test_the_first_member_stops_serving_although_the_later_members_have_no_leader():
+    async def play(cluster: Cluster) -> None:
+        [first] = cluster.members
+        copy = Image.of(first)
+        _, down = await grow(cluster, 2)
+        await damage(down)
+        await put_back(first, copy)
+        await boot(first, pause=10)
+        assert "earlier copy" in refusal(first)
+        down.boot()
+        await until(lambda: healings(first))
+        await assert_whole(cluster, LATER)
+
+    scenario(play, members=1, **FAST)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_former_majority_rejoins_the_cluster_that_has_outgrown_it(seed):
+    async def play(cluster: Cluster) -> None:
+        copies = {member: Image.of(member) for member in cluster.members[:2]}
+        await grow(cluster, 2)
+        for member, copy in copies.items():
+            await put_back(member, copy)
+        cluster.network.cut(["m1", "m2"], ["m3", "new0", "new1"])
+        await boot(*copies, pause=4)
+        assert await accepts_write(cluster, cluster.members[0])
+        cluster.network.heal()
+        await until(lambda: all(map(healings, copies)))
+        await assert_whole(cluster, LATER)
+
+    scenario(play, seed, **FAST)
+
+
+def test_forgotten_later_members_do_not_stop_a_majority_that_was_rolled_back():
+    async def play(cluster: Cluster) -> None:
+        copies = {member: Image.of(member) for member in cluster.members}
+        added = await grow(cluster, 2)
+        await roll_back(cluster, copies)
+        await boot(*copies, pause=3)
+        await boot(*added, pause=10)
+        assert serving(cluster) == [*copies]
+        assert await keys_at(cluster, cluster.members[0]) == KEYS.keys()
+
+    scenario(play, **FAST)
+
+
+def test_a_forced_copy_keeps_its_writes_when_the_former_members_return():
+    async def play(cluster: Cluster) -> None:
+        [first] = cluster.members
+        copy = Image.of(first)
+        added = await grow(cluster, 2)
+        await roll_back(cluster, {first: copy})
+        await restart(first, force_new_cluster=True)
+        await put(cluster, "forced")
+        await restart(first, force_new_cluster=False)
+        await boot(*added, pause=10)
+        assert await keys_at(cluster, first) == {*KEYS, b"forced"}
+
+    scenario(play, members=1, **FAST)
+
+
+def test_a_member_that_has_missed_the_growth_is_only_behind():
+    async def play(cluster: Cluster) -> None:
+        away = cluster.members[-1]
+        await trio.sleep(1)
+        await damage(away)
+        async with library(cluster, *cluster.serving) as client:
+            await client.cluster.add("http://new:2380")
+        listed = away.settings.initial_cluster | {"new": ("http://new:2380",)}
+        added = cluster.add(joining("new", join=(), joins=True, initial_cluster=listed))
+        assert await outcome(added) == await outcome(away) == ""
+        await assert_whole(cluster)
+        assert not healings(away)
+
+    scenario(play, **FAST)
+
+
+# -- A member that has moved
+
+
+async def move(cluster: Cluster, old: FaultyMember, *, stops_first: bool) -> FaultyMember:
+    moved, url = old.node.member_id, "http://moved:2380"
+    allow_two_histories(cluster)
+    if stops_first:
+        await damage(old)
+        await trio.sleep(3)
+    async with library(cluster, *cluster.serving) as client:
+        await client.cluster.update(moved, url)
+    await trio.sleep(2)
+    urls = {"peer_urls": (url,), "client_urls": ("http://moved:2379",)}
+    new = cluster.add(replace(old.settings, name="moved", **urls))
+    (await damage(old)).install(new)
+    assert await outcome(new) == ""
+    return new
+
+
+@pytest.mark.parametrize("stops_first", [False, True])
+def test_the_old_machine_of_a_moved_member_does_not_count_for_a_majority(stops_first):
+    async def play(cluster: Cluster) -> None:
+        one, other, old = cluster.members
+        new = await move(cluster, old, stops_first=stops_first)
+        cluster.network.cut([one.name, old.name], [other.name, new.name])
+        await boot(old, pause=20)
+        assert not await accepts_write(cluster, one)
+        assert await accepts_write(cluster, other)
+
+    scenario(play, data_dir="data")
+
+
+def test_a_member_that_has_missed_the_move_forms_a_quorum_with_the_new_machine():
+    async def play(cluster: Cluster) -> None:
+        away, other, old = cluster.members
+        await damage(away)
+        await trio.sleep(3)
+        await move(cluster, old, stops_first=False)
+        await damage(other)
+        assert await outcome(away) == ""
+        assert await accepts_write(cluster, away)
+
+    scenario(play, data_dir="data")
+
+
+# -- Voters without client URLs
+
+
+@pytest.mark.parametrize("flags", [{}, {"joins": True}, {"join": ("http://m2:2379",)}], ids=str)
+def test_a_voter_without_client_urls_is_known_to_have_run(flags):
+    async def play(cluster: Cluster) -> None:
+        lost, behind, witness = cluster.members
+        member_id = lost.node.member_id
+        isolate(cluster, behind)
+        await trio.sleep(4)
+        async with library(cluster, witness) as client:
+            await client.put("later", "1")
+            assert not any(member.client_urls for member in await client.cluster.members())
+        await damage(witness)
+        await damage(lost, "volume")
+        lost.settings = replace(lost.settings, **flags)
+        cluster.network.heal()
+        await boot(lost, pause=8)
+        assert not await accepts_write(cluster, behind)
+        witness.boot()
+        await until(lambda: healings(lost))
+        await assert_whole(cluster, LATER)
+        assert lost.node.member_id == member_id
+
+    scenario(play, client_urls=())
