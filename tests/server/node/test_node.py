@@ -56,6 +56,7 @@ async def test_a_member_reports_the_release_that_it_is_told_to():
 async def test_the_tree_is_all_running():
     async with open_node(NodeSettings()) as node, node.client() as client:
         await client.put("a", "1")
+        await trio.testing.wait_all_tasks_blocked()  # a port starts in the background
         shown = node.tree.as_dict()
         groups = {child["name"]: child.get("children", []) for child in shown["children"]}
         assert list(groups) == ["durable", "derived", "peers", "edge", "transport"]

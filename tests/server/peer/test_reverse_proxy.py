@@ -10,7 +10,7 @@ import trio
 
 from tests.server.peer.cluster import Cluster
 from trioetcd.actors.cluster.member import Member
-from trioetcd.server.peer.direct_calls import DirectCalls
+from trioetcd.server.peer.direct_calls import DirectCalls, NoResponse
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.net.network import Address
 
@@ -64,3 +64,15 @@ async def test_members_and_newcomers_name_a_proxy_without_http2(
     is_blocked = refusal is not None
     assert ["http://b:2380" in str(line) for line in warnings] == [True] * is_blocked
     assert (CAUSE in reports[a].error) is is_blocked
+
+
+async def test_a_member_whose_grpc_connection_fails_is_not_taken_for_etcd(autojump_clock):
+    async with trio.open_nursery() as nursery:
+        cluster = Cluster(nursery)
+        nursery.start_soon(reverse_proxy, cluster, "a", b"")
+        await cluster.add(cluster.settings("a", ["a"], joinable=True)).start()
+        calls = DirectCalls(cluster.network, None, random.Random(0), 5.0)
+        with pytest.raises(NoResponse):
+            await calls.ask_members("http://a:80")
+        assert (await calls.ask_members("http://a:2380")).responder
+        nursery.cancel_scope.cancel()

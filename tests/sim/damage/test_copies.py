@@ -90,6 +90,7 @@ def test_healings_since_the_copies_were_made_do_not_count():
             await damage(member, "volume")
             member.boot()
             await until(lambda member=member: healings(member))
+        await trio.sleep(1)  # until the last member has a `log-end`
         await roll_back(cluster, copies)
         await boot(*cluster.members)
         await assert_whole(cluster, copied_keys(cluster))

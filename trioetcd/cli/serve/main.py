@@ -41,6 +41,7 @@ from trioetcd.server.errors import StartError
 from trioetcd.server.node.embedded_node import NodeStopped
 from trioetcd.server.node.seams import real_databases
 from trioetcd.server.startup.node_server import serve_node
+from trioetcd.server.startup.start import may_start_again
 from trioetcd.server.storage.data_directory import DataDirectory
 from trioetcd.wire.net.dns import SystemNameService, resolve_blocking
 from trioetcd.wire.net.network import RealNetwork
@@ -159,10 +160,13 @@ async def _main(
                 config = await _discover(config, log)
             try:
                 ready = partial(notify_systemd, "READY=1")
-                async with serve_node(config, log, is_new=is_new, ready=ready) as node:
-                    is_open.set()
-                    nursery.start_soon(_preload_modules)
-                    await stop.wait()
+                while not stop.is_set():
+                    is_open = trio.Event()
+                    with may_start_again():
+                        async with serve_node(config, log, is_new=is_new, ready=ready) as node:
+                            is_open.set()
+                            nursery.start_soon(_preload_modules)
+                            await stop.wait()
             except NodeStopped:
                 if not node.parts.removed.is_set():  # a removal is no failure, and was logged
                     raise

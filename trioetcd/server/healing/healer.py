@@ -25,6 +25,7 @@ from trioetcd.actors.cluster.origin import Relation
 from trioetcd.actors.raft.actor import Propose
 from trioetcd.actors.raft.types import HEALING, Message, MessageType, NodeID
 from trioetcd.server.healing.standing import Standing, ask_standing, ask_standings
+from trioetcd.server.peer.direct_calls import lacks_method
 from trioetcd.server.peer.link import PeerLink
 from trioetcd.server.peer.protocol import HEAL, ForeignHistory
 from trioetcd.wire.errors import EtcdError, LogIncomplete, NotLeader, Refused, Status
@@ -55,6 +56,13 @@ class CannotHeal(Exception):
     """The member has to stop; the message names the way out."""
 
 
+class StartAgain(CannotHeal):
+    """The reason for which a copy has left its recovery to a leader is gone.
+
+    Only a startup compares the logs of copies, so `serve` and `open_node` begin another one.
+    """
+
+
 def without_healing(reason: str) -> str:
     """The message with which a member exits if repairs are turned off."""
     return f"{reason}; --auto-repair is off: restart with --auto-repair, or {_REPLACE}"
@@ -80,8 +88,14 @@ class Healer:
         *,
         is_enabled: bool,
         may_be_alone: bool,
+        is_copy: bool,
     ) -> None:
-        """`applied` waits until an index is.  `may_be_alone`: the settings name no other member."""
+        """`applied(index)` waits until that log index has been applied.
+
+        With `may_be_alone`, the settings name no other member.  For `is_copy`, see `Storage`.
+        """
+        self.has_unused_copy = is_copy and core.abstainer is not None
+        self._leader_seen_at = trio.current_time()
         self._may_be_alone = may_be_alone
         self._raft = raft
         self._core = core
@@ -114,6 +128,7 @@ class Healer:
                 await self._applied(core.log.offset)
             self._refuse_clients("")
             self.healings += 1
+            self.has_unused_copy = False
             self._log.warning("healed the log", took=f"{trio.current_time() - began:.3f}s")
 
     def _refuse_clients(self, reason: str, waiting: str = "a leader") -> None:
@@ -155,6 +170,7 @@ class Healer:
             and self._origins.relation_to(response.origin) is not Relation.FOREIGN
         }
         for leader in [peer for peer, standing in standings.items() if standing.leader == peer]:
+            self._leader_seen_at = trio.current_time()
             try:
                 request = b"%x %x" % (self._core.id, abstainer.token)
                 if self._rollbacks.is_later_state(standings[leader]):
@@ -178,6 +194,9 @@ class Healer:
                 f"{abstainer.reason}; the cluster's leader runs etcd or an earlier release, which "
                 f"cannot heal this member: make a member of this release the leader, or {_REPLACE}"
             )
+        is_overdue = trio.current_time() > self._leader_seen_at + self._links.timeouts.join
+        if self.has_unused_copy and is_overdue:
+            raise StartAgain("no leader has sent a new log; starting again to compare the copies")
         return _awaited(responses, standings)
 
     # -- The other side
@@ -236,7 +255,7 @@ class Healer:
 
 
 def _is_older(response: Standing | EtcdError) -> bool:
-    return isinstance(response, EtcdError) and response.status is Status.UNIMPLEMENTED
+    return isinstance(response, EtcdError) and lacks_method(response)
 
 
 def _awaited(

@@ -395,6 +395,7 @@ class Components:
             log,
             is_enabled=settings.auto_repair,
             may_be_alone=len(settings.bootstrap_cluster) == 1 and not settings.join,
+            is_copy=storage.is_copy,
         )
 
     @property

@@ -118,8 +118,7 @@ class DirectCalls:
         except EtcdError as error:
             if is_removal(error):
                 return CallerCheck.REMOVED, b""
-            # Release 0.3 does not implement the call.
-            is_foreign = error.status in (Status.FAILED_PRECONDITION, Status.UNIMPLEMENTED)
+            is_foreign = error.status is Status.FAILED_PRECONDITION or lacks_method(error)
             return CallerCheck.FOREIGN if is_foreign else None, b""
         except (BadURL, *_FAILURES):
             return None, b""
@@ -159,6 +158,11 @@ class DirectCalls:
             except _FAILURES as error:
                 failure = error
         raise failure  # outside the channel's nursery, which would wrap it in a group
+
+
+def lacks_method(error: EtcdError) -> bool:
+    """Whether the member itself does not implement a call.  A proxy's 404 has the same status."""
+    return error.status is Status.UNIMPLEMENTED and not isinstance(error, NotGRPC)
 
 
 def _lacks_grpc(error: Exception) -> bool:

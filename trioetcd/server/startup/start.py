@@ -7,8 +7,15 @@ from __future__ import annotations
 
 import random
 import struct
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, closing, nullcontext
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import (
+    AbstractAsyncContextManager,
+    AsyncExitStack,
+    asynccontextmanager,
+    closing,
+    contextmanager,
+    nullcontext,
+)
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -22,6 +29,7 @@ from trioetcd.actors.kernel import Worker
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error
+from trioetcd.server.healing.healer import StartAgain
 from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.embedded_node import (
     StandardLog,
@@ -43,7 +51,7 @@ from trioetcd.server.storage.storage import Storage
 from trioetcd.wire.errors import LogIncomplete
 from trioetcd.wire.net.network import Network, RealNetwork
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
+from trioetcd.wire.support.tasks import is_in_trio, move_on_when, outer_nursery
 from trioetcd.wire.tls.factory import ServerTLS, TLSError, TLSSettings
 
 if TYPE_CHECKING:
@@ -126,18 +134,51 @@ async def open_node(
         databases = real_databases(settings) if engine is None else Databases(lambda _: engine)
         async with (
             real_seams(settings, network, between.client, disk, password_worker, rng) as seams,
-            start_node(settings, seams, databases, log=log, tls=between, host=host) as node,
+            _started(
+                partial(start_node, settings, seams, databases, log=log, tls=between), host
+            ) as node,
             node.leaving_if_replica() if host.is_embedded else nullcontext(),
             accepting(node, places, certificate),
             node.handing_over(),
             ending_with(node, is_embedded=host.is_embedded),
         ):
             node.client_urls = client_urls
-            gate = node.parts.gate
-            # A program can do nothing with a member that waits to be healed.
-            while host.is_embedded and gate.damage and gate.refusal is LogIncomplete:
-                await gate.damage_changed.wait()
+            if host.is_embedded:
+                await _until_log_is_whole(node)
             yield node
+
+
+@asynccontextmanager
+async def _started(
+    start: Callable[..., AbstractAsyncContextManager[Node]], host: Host
+) -> AsyncIterator[Node]:
+    """Start a member, and repeat that for as long as it may raise `StartAgain`."""
+    is_running = False
+    while not is_running:
+        with may_start_again():
+            async with start(host=host) as node:
+                if node.parts.healer.has_unused_copy:
+                    await _until_log_is_whole(node)
+                is_running = True
+                yield node
+
+
+async def _until_log_is_whole(node: Node) -> None:
+    """A program can do nothing with a member that waits to be healed."""
+    gate = node.parts.gate
+    async with move_on_when(node.stopped):
+        while gate.damage and gate.refusal is LogIncomplete:
+            await gate.damage_changed.wait()
+
+
+@contextmanager
+def may_start_again() -> Iterator[None]:
+    """Suppress the failure of a member that has stopped in order to start again."""
+    try:
+        yield
+    except ExceptionGroup as failure:
+        if failure.split(StartAgain)[1] is not None:
+            raise
 
 
 def _with_defaults(settings: NodeSettings, listening_at: tuple[str, ...]) -> NodeSettings:

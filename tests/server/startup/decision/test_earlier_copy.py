@@ -33,7 +33,9 @@ def report(member: int, voters: int = 3, **fields) -> Response:
     return Response(view, check=CallerCheck.ACCEPTED, standing=Standing.decode(standing.encode()))
 
 
-def plan_of(own: int, last_entry, responses: dict[int, Response], voters=3, learners=()) -> Plan:
+def plan_of(
+    own: int, last_entry, responses: dict[int, Response], voters=3, learners=(), seconds=0
+) -> Plan:
     disk = DiskState(
         Condition.LOG_INCOMPLETE,
         "short",
@@ -44,7 +46,9 @@ def plan_of(own: int, last_entry, responses: dict[int, Response], voters=3, lear
         last_entry=last_entry,
     )
     by_url = {f"http://m{peer}": one for peer, one in responses.items() if peer != own}
-    return decide(SETTINGS, disk, Survey(by_url, is_complete=True), is_embedded=False)
+    return decide(
+        SETTINGS, disk, Survey(by_url, is_complete=True, seconds=seconds), is_embedded=False
+    )
 
 
 def running(logs: dict[int, tuple[int, int]], intact: set[int]) -> set[int]:
@@ -102,14 +106,27 @@ def test_copies_wait_next_to_a_learner_with_later_writes(fields, action):
 @pytest.mark.parametrize(
     "peer",
     [
-        report(2, leader=3, is_copy=False),
         Response(ClusterView(CLUSTER, VOTERS[:3])),  # Go's etcd
         replace(report(2), check=CallerCheck.FOREIGN, standing=None),
         replace(report(2), check=CallerCheck.REMOVED, standing=None),
     ],
 )
-def test_a_copy_abstains_if_there_is_a_leader_or_a_peer_refuses_it(peer):
+def test_a_copy_abstains_if_a_peer_cannot_compare_logs_or_refuses_it(peer):
     assert plan_of(1, LATE, {2: peer}).lost_log
+
+
+@pytest.mark.parametrize(
+    ("following", "seconds", "abstains"),
+    [((2, 3), 0, True), ((3,), 0, False), ((3,), 4, True), ((2,), 4, False)],
+)
+def test_a_copy_abstains_only_for_a_leader_that_will_stay(following, seconds, abstains):
+    responses = {peer: report(peer, leader=3, is_copy=False) for peer in following}
+    assert bool(plan_of(1, LATE, responses, seconds=seconds).lost_log) is abstains
+
+
+def test_copies_resume_next_to_a_learner_that_remembers_a_former_leader():
+    learner = report(4, leader=1, is_copy=False)
+    assert plan_of(3, EARLY, {1: report(1), 2: report(2), 4: learner}).action is Action.RESUME
 
 
 def test_a_copy_does_not_count_on_a_leader_that_needs_its_vote():

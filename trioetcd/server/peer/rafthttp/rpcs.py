@@ -21,7 +21,7 @@ from trioetcd.server.peer.protocol import (
     TOKEN,
     VERSION,
 )
-from trioetcd.server.peer.rafthttp.client import BROKEN, Caller, Dialer, Response
+from trioetcd.server.peer.rafthttp.client import BROKEN, FORMAT_HEADER, Caller, Dialer, Response
 from trioetcd.wire.errors import (
     EtcdError,
     LearnerNotReady,
@@ -158,9 +158,16 @@ async def ask_etcd_members(
     url: str,
     timeout: float,  # noqa: ASYNC109
 ) -> etcdserverpb.MemberListResponse | None:
-    """Request `GET /members`; None if there is no valid response in time."""
+    """Request `GET /members` of an etcd member; None if there is no valid response in time.
+
+    A trioetcd member serves that list, too, but without the fields that its peers decide by.  So
+    the member has to show that it runs etcd: a failed gRPC call may only mean that it was starting.
+    """
     with trio.move_on_after(timeout):
         try:
+            probed = await dialer.request(url, "GET", "/raft/probing")
+            if probed.status != 200 or FORMAT_HEADER in probed.headers:
+                return None
             response = await dialer.request(url, "GET", "/members")
             cluster_id = int(response.headers[b"x-etcd-cluster-id"], 16)
             members = [

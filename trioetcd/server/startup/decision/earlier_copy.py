@@ -17,9 +17,11 @@ from collections.abc import Iterator
 
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.origin import Relation, relation
+from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.standing import Standing
 from trioetcd.server.peer.direct_calls import CallerCheck
+from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.startup.disk_state import DiskState
 from trioetcd.server.startup.survey import Response, Survey
 
@@ -27,18 +29,24 @@ _ELECTION = "it waits for an election: keep the other voters running and able to
 _FORCE = "use --force-new-cluster as in docs/operate/members.md, The majority is lost"
 
 
-def leaves_it_to_a_leader(disk: DiskState, survey: Survey) -> bool:
+def leaves_it_to_a_leader(survey: Survey, timeouts: PeerTimeouts) -> bool:
     """Whether the cluster has a leader without this member, or a peer cannot compare logs."""
     for url, view in survey.histories.items():
         response = survey.responses[url]
         runs_etcd = not view.responder
         if runs_etcd or response.check in (CallerCheck.REMOVED, CallerCheck.FOREIGN):
             return True
-        # The leader of two voters is about to step down.
-        others = [voter for voter in view.voters if voter.id != disk.member_id]
-        if response.standing and response.standing.leader and 2 * len(others) > len(view.voters):
+        if _leads_majority(view, survey, timeouts):
             return True
     return False
+
+
+def _leads_majority(view: ClusterView, survey: Survey, timeouts: PeerTimeouts) -> bool:
+    """Whether the responder leads, and is not about to step down for lack of intact followers."""
+    following = {one for one, log in _reported(survey).items() if log.leader == view.responder}
+    is_confirmed = 2 * sum(voter.id in following for voter in view.voters) > len(view.voters)
+    # This member may be unable to reach the followers.
+    return view.responder in following and (is_confirmed or survey.seconds > timeouts.connect)
 
 
 def why_copy_waits(disk: DiskState, survey: Survey) -> str:
@@ -48,9 +56,10 @@ def why_copy_waits(disk: DiskState, survey: Survey) -> str:
             f"it needs a leader, or the logs of all members, and waits for {awaited}: start each "
             f"of them with its data, its own copy or an empty data directory; otherwise {_FORCE}"
         )
-    logs, majority = _standings(disk, survey), len(disk.voters) // 2 + 1
+    logs = {disk.member_id: disk.standing} | _reported(survey)
+    majority = len(disk.voters) // 2 + 1
     usable = [one for one in disk.voters & logs.keys() if _has_log(logs[one], disk)]
-    if any(standing.leader for standing in logs.values()):
+    if any(standing.leader == member for member, standing in logs.items()):
         return _ELECTION  # that leader has to step down first: it counts on the lost entries
     if len(usable) < majority:
         return f"too few voters have a usable log: start them with their own copies, or {_FORCE}"
@@ -94,9 +103,9 @@ def _has_log(standing: Standing, disk: DiskState) -> bool:
     return not standing.token and relation(disk.origin, standing.origin) is Relation.SAME
 
 
-def _standings(disk: DiskState, survey: Survey) -> dict[NodeID, Standing]:
-    """The logs of this member and its peers.  A replica protects its later writes by itself."""
-    found = {disk.member_id: disk.standing}
+def _reported(survey: Survey) -> dict[NodeID, Standing]:
+    """The logs of the peers.  A replica protects its later writes by itself."""
+    found = {}
     for url, view in survey.views.items():
         theirs = survey.responses[url].standing
         if theirs is not None and not theirs.is_replica:

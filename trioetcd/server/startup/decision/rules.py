@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.healing.healer import LAST_RESORT, without_healing
 from trioetcd.server.healing.identity import Identity
+from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.startup.decision.earlier_copy import leaves_it_to_a_leader, why_copy_waits
 from trioetcd.server.startup.decision.replica import (
     checks_replica,
@@ -91,7 +92,8 @@ def _without_log(settings: NodeSettings, disk: DiskState, survey: Survey) -> Pla
         return Plan(Action.REFUSE, "no-source", reason + unless_cluster_runs(settings))
     if not settings.auto_repair:
         return Plan(Action.REFUSE, "repair-is-off", without_healing(problem))
-    if disk.is_copy_of_voter and not leaves_it_to_a_leader(disk, survey):
+    timeouts = PeerTimeouts(settings.election_timeout)
+    if disk.is_copy_of_voter and not leaves_it_to_a_leader(survey, timeouts):
         return _next_to_other_copies(settings, disk, survey)
     identity = disk.identity or next(_listed_identities(settings, survey), None)
     if identity is not None:
