@@ -24,7 +24,7 @@ from trioetcd.wire.errors import EtcdError
 
 pytestmark = pytest.mark.realtime
 
-RELEASES = ("61845ce", "b1729a42", "5515ef75", "dc8c2036")  # commits with formats 1, 2, 3 and 4
+RELEASES = ("61845ce", "b1729a42", "5515ef75", "dc8c2036", "a2ae131c")  # 0.1.0 to 0.5.0
 PATIENCE = 60.0
 OPERATIONS = 60  # that must succeed in each state of a mixed cluster
 LONG = "n" * 600
