@@ -1,8 +1,10 @@
-"""The only module that uses Trio's private names, for three things that have no public interface.
+"""The only module that uses Trio's private names, for four things that have no public interface.
 
 Trio shuffles ready tasks on purpose.  For its own tests and for Hypothesis it can sort them first,
 and its generator can be seeded.  Scopes with the same deadline, and tasks that one cancellation
 wakes, would still be ordered by memory address; `repeatable` orders them by creation.
+
+freezegun stops Trio's default clock; `keep_clock_running` replaces the clock of a run.
 
 A forked child inherits the thread-local state of its parent's guest run; `forget_run` clears it.
 
@@ -25,6 +27,29 @@ import trio
 from trio._core import _run, _thread_cache
 
 from trioetcd.gevent_support import NativeThread, native, native_select
+from trioetcd.wire.support.portability import steady_seconds
+
+
+class SteadyClock(trio.abc.Clock):
+    """A clock for Trio that freezegun neither stops nor moves."""
+
+    def __init__(self, offset: float = 0.0) -> None:
+        self._offset = offset
+
+    def start_clock(self) -> None:
+        """The system's clock is already running."""
+
+    def current_time(self) -> float:
+        return steady_seconds() + self._offset
+
+    def deadline_to_sleep_time(self, deadline: float) -> float:
+        return deadline - self.current_time()
+
+
+def keep_clock_running() -> None:
+    """In a program that uses freezegun, let a `SteadyClock` continue the run's default clock."""
+    if "freezegun" in sys.modules and type(trio.lowlevel.current_clock()) is _run.SystemClock:
+        _run.GLOBAL_RUN_CONTEXT.runner.clock = SteadyClock(trio.current_time() - steady_seconds())
 
 
 def forget_run() -> None:

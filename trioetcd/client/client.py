@@ -31,6 +31,7 @@ from trioetcd.client.transport.credentials import Credentials, GivenToken
 from trioetcd.client.transport.endpoints import Endpoints, Retry
 from trioetcd.client.transport.urls import User, addresses_and_user
 from trioetcd.client.values import Data, KeyValue, Value, to_bytes
+from trioetcd.trio_internals import keep_clock_running
 from trioetcd.wire.grpc.client.channel import Backoff, Channel, ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.net.network import Network, RealNetwork
@@ -614,6 +615,7 @@ def _credentials_of(login: User) -> Credentials | None:
 @asynccontextmanager
 async def _open_client_of(endpoints: Endpoints) -> AsyncIterator[Client]:
     """Run the channels of `endpoints`, and a client that uses them, during the block."""
+    keep_clock_running()
     async with outer_nursery() as nursery:  # outlives the blocks, so they can revoke their leases
         for channel in endpoints.channels:
             nursery.start_soon(channel.run)

@@ -18,7 +18,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import BinaryIO, Protocol
 
 if sys.platform != "win32":
@@ -106,12 +106,22 @@ def clock_ticks() -> int:
         raise OSError(errno.ENOSYS, "there is no /proc")
 
 
+# Like `time.monotonic`, but it keeps running in tests that freeze time.  freezegun replaces that
+# function wherever a module refers to it.
+if sys.platform == "win32":
+    steady_seconds = partial(time.perf_counter)
+elif sys.platform == "darwin":
+    steady_seconds = partial(time.clock_gettime, time.CLOCK_UPTIME_RAW)
+else:
+    steady_seconds = partial(time.clock_gettime, time.CLOCK_MONOTONIC)
+
+
 def suspended_seconds() -> float:
-    """The time that `time.monotonic` has missed while the system was suspended."""
+    """The time that `steady_seconds` has missed while the system was suspended."""
     if sys.platform == "linux":
-        return time.clock_gettime(_CLOCK_BOOTTIME) - time.monotonic()
+        return time.clock_gettime(_CLOCK_BOOTTIME) - steady_seconds()
     elif sys.platform == "darwin":
-        return time.clock_gettime(time.CLOCK_MONOTONIC_RAW) - time.monotonic()
+        return time.clock_gettime(time.CLOCK_MONOTONIC_RAW) - steady_seconds()
     else:
         return 0.0  # on Windows it misses none
 

@@ -19,7 +19,7 @@ import trio
 
 from trioetcd.client.bridge.interrupts import Undisturbed
 from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
-from trioetcd.trio_internals import forget_run
+from trioetcd.trio_internals import SteadyClock, forget_run
 from trioetcd.wire.support import portability
 
 T = TypeVar("T")
@@ -172,6 +172,7 @@ class Guest:
             self._main,
             run_sync_soon_threadsafe=self._wake,
             run_sync_soon_not_threadsafe=self._set_next_step,
+            clock=SteadyClock(),
             done_callback=self._ended,
             host_uses_signal_set_wakeup_fd=True,
         )

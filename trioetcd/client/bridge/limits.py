@@ -10,7 +10,6 @@ and so has each request of a web framework that shares threads among its request
 from __future__ import annotations
 
 import sys
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -20,6 +19,7 @@ from threading import current_thread
 from typing import Protocol
 
 from trioetcd import gevent_support
+from trioetcd.wire.support.portability import steady_seconds
 
 
 class Cancellable(Protocol):
@@ -32,7 +32,7 @@ class Limit(ABC):
     A watch is a limit, too, and its public names are the client's: so the names here are private.
     """
 
-    _deadline = inf  # for the calls in it; time.monotonic()
+    _deadline = inf  # for the calls in it; steady_seconds()
 
     def __init__(self) -> None:
         self._calls = set[Cancellable]()  # under way
@@ -110,17 +110,17 @@ def remaining(limits: tuple[Limit, ...]) -> float:
     if not limits:
         return inf
     deadline = min(limit._deadline for limit in limits)
-    return deadline if deadline == inf else max(0.0, deadline - time.monotonic())
+    return deadline if deadline == inf else max(0.0, deadline - steady_seconds())
 
 
 class _Timeout(Limit):
     def __init__(self, seconds: float) -> None:
         super().__init__()
         self._seconds = seconds
-        self._deadline = time.monotonic() + seconds
+        self._deadline = steady_seconds() + seconds
 
     def _check(self) -> None:
-        if time.monotonic() >= self._deadline:
+        if steady_seconds() >= self._deadline:
             raise TimeoutError(f"the block has taken more than {self._seconds:g} s")
 
 

@@ -128,7 +128,7 @@ class Loop(Generic[T]):
 
     def _run(self) -> None:
         try:
-            trio.run(self._hold, instruments=self._instruments)
+            trio.run(self._hold, clock=trio_internals.SteadyClock(), instruments=self._instruments)
         except BaseException as error:
             self._failure = error
         finally:
