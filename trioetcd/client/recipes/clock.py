@@ -7,7 +7,7 @@ import time
 import trio
 import trio.testing
 
-from trioetcd.client.durations import duration_seconds as duration_seconds
+from trioetcd.client.background.durations import duration_seconds as duration_seconds
 
 MILLISECONDS = 1000  # in a second; times are stored in whole ones, which all workers round alike
 

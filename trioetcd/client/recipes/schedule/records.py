@@ -9,7 +9,7 @@ from datetime import timezone as fixed_offset
 from functools import cache
 from typing import NamedTuple, TypeVar, get_type_hints
 
-from trioetcd.client.durations import duration_seconds
+from trioetcd.client.background.durations import duration_seconds
 from trioetcd.client.errors import shown
 from trioetcd.client.recipes.clock import MILLISECONDS
 from trioetcd.client.recipes.schedule.timetable import Cron, Interval, timetable
