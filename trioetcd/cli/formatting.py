@@ -70,6 +70,12 @@ class Table:
         head, *body = (_row(row, widths, bar) for row in (titles, *rows))
         return "\n".join((top, head, middle, *body, bottom)) + "\n"
 
+    def plain(self) -> str:
+        """The table without borders, with cells to the left and each row on one line."""
+        rows = [[title.upper() for title in self.columns], *self.rows]
+        widths = [max(map(len, cells)) for cells in zip(*rows, strict=True)]
+        return "".join("  ".join(map(str.ljust, row, widths)).rstrip() + "\n" for row in rows)
+
 
 def _width(cell: str) -> int:
     return len(cell) if len(cell) <= LONG else max(LONG, *map(len, wrapped(cell)))

@@ -33,7 +33,7 @@ class FileHeader:
     since: int = 0  # 0: all keys; else only changes after this revision
 
     def line(self) -> str:
-        shown = {"format": FORMAT, "version": VERSION, **_data("prefix", self.prefix)}
+        shown = {"format": FORMAT, "version": VERSION, **text_or_base64("prefix", self.prefix)}
         return _line({**shown, "revision": self.revision, "since": self.since})
 
 
@@ -51,10 +51,13 @@ class Item:
     line_number: int = field(default=0, compare=False)  # in the file that it was read from
 
     def line(self) -> str:
-        shown: dict[str, Any] = {**_data("key", self.key), "mod_revision": self.mod_revision}
+        shown: dict[str, Any] = {
+            **text_or_base64("key", self.key),
+            "mod_revision": self.mod_revision,
+        }
         if self.value is None:
             return _line({**shown, "deleted": True})
-        shown |= _data("value", self.value)
+        shown |= text_or_base64("value", self.value)
         shown |= {"create_revision": self.create_revision, "version": self.key_version}
         if self.lease_id:
             shown |= {"lease": f"{self.lease_id:x}", "ttl": self.ttl}
@@ -142,7 +145,8 @@ def _number(row: dict[str, Any], name: str, number: int) -> int:
     return found
 
 
-def _data(name: str, data: bytes) -> dict[str, str]:
+def text_or_base64(name: str, data: bytes) -> dict[str, str]:
+    """A JSON field with this name, or with `NAME_base64` if the data are not UTF-8."""
     try:
         return {name: data.decode()}
     except UnicodeDecodeError:

@@ -74,6 +74,8 @@ def safe_json_line(shown: Any) -> str:
     return printable_json(json_line(shown))
 
 
-def own_answer(text: str, shown: Callable[[], Any]) -> Answer:
+def own_answer(text: str, shown: Callable[[], Any], table: Table | None = None) -> Answer:
     """The result of a command that etcdctl lacks: JSON, or text that the caller has escaped."""
-    return Answer(None, text, has_fields=False, json=shown, is_message=False, is_escaped=True)
+    return Answer(
+        None, text, has_fields=False, json=shown, table=table, is_message=False, is_escaped=True
+    )

@@ -1,0 +1,24 @@
+"""Queues and schedules with failures, for the tests of the commands and the web page."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+CENTURY = 36500 * 86400  # a period that does not end during a test
+HOSTILE = 'x"} 1\n\x1b[2J\u202e\\<img src=x onerror=alert(1)>'
+
+
+async def make_dead(queue, *values, error="no address", **how):
+    """The queue must be empty, and have `max_attempts=1`."""
+    for value in values:
+        await queue.put(value, **how)
+        with suppress(ValueError):
+            async with queue.take():
+                raise ValueError(error)
+
+
+async def run_job(client, name, error="", every=CENTURY):
+    with suppress(ValueError):
+        async with await anext(client.schedule(name, every)):
+            if error:
+                raise ValueError(error)

@@ -1,0 +1,1 @@
+"""Commands for the queues and the schedules of the Python library."""

@@ -1,0 +1,121 @@
+"""Reads and steers the queues and schedules of a namespace, for the commands and the web page."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import TypeAlias
+
+from trioetcd.cli.ctl.batches import run_parallel
+from trioetcd.cli.ctl.command import Invocation
+from trioetcd.cli.ctl.commands.keys import encoded
+from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.pflag import Flag
+from trioetcd.client import (
+    Client,
+    DeadLetter,
+    PriorityQueue,
+    Queue,
+    QueueStatus,
+    ScheduleControl,
+    ScheduleStatus,
+)
+from trioetcd.wire.errors import PermissionDenied
+from trioetcd.wire.go import go_quote
+
+NAMESPACE = {"namespace": Flag("", "prefix that the application passes to `client.namespace`")}
+PARALLEL_READS = 8
+PAGE_LETTERS = 32  # in one response; each may have more than a megabyte
+
+ScheduleAction: TypeAlias = Callable[[ScheduleControl], Awaitable[None]]
+
+
+class ListingDenied(CommandFailed):
+    """The user may not read the keys by which queues or schedules are found."""
+
+
+class Inventory:
+    """The queues and schedules of one namespace.  Each call has the session's time limit."""
+
+    def __init__(self, session: Session, client: Client, namespace: bytes) -> None:
+        self.namespace = namespace
+        self._session = session
+        self._client = client.namespace(namespace)
+
+    async def queues(self) -> list[QueueStatus]:
+        """The queues that are in use, except those that the user may not read."""
+        with self._listing("queues", b"__"):
+            names = await self._client.queues()
+        found: dict[str, QueueStatus] = {}
+
+        async def read(name: str) -> None:
+            with suppress(PermissionDenied):
+                found[name] = await self.queue_status(encoded(name))
+
+        await run_parallel(PARALLEL_READS, names, read)
+        return [found[name] for name in names if name in found]
+
+    async def queue_status(self, name: bytes) -> QueueStatus:
+        with self._session.limit():
+            return await self._client.queue(name).status()
+
+    async def queue(self, name: bytes) -> Queue | PriorityQueue:
+        """The queue as the kind that its producers use, so that `requeue` keeps priorities."""
+        status = await self.queue_status(name)
+        return (self._client.priority_queue if status.has_priorities else self._client.queue)(name)
+
+    async def dead_letters(
+        self, name: bytes, count: int, after: str = ""
+    ) -> AsyncIterator[DeadLetter]:
+        """Yield up to `count` letters, beginning after the letter with this id."""
+        queue = self._client.queue(name)
+        while count > 0:
+            with self._session.limit():
+                page = await queue.dead_letters(limit=min(count, PAGE_LETTERS), after=after or None)
+            if not page:
+                return
+            for letter in page:
+                yield letter
+            count, after = count - len(page), page[-1].id
+
+    async def schedules(self) -> list[ScheduleStatus]:
+        with self._listing("schedules", b"__directory/schedules/"):
+            return await self._client.schedules()
+
+    async def schedule_status(self, name: bytes) -> ScheduleStatus:
+        """Raises CommandFailed if there is no such schedule."""
+        with self._session.limit():
+            status = await self._client.schedule_control(name).status()
+        if status is None:
+            raise _no_schedule(name)
+        return status
+
+    async def steer(self, name: bytes, action: ScheduleAction) -> None:
+        """Raises CommandFailed if there is no such schedule."""
+        try:
+            with self._session.limit():
+                await action(self._client.schedule_control(name))
+        except LookupError as error:
+            raise _no_schedule(name) from error
+
+    @contextmanager
+    def _listing(self, what: str, prefix: bytes) -> Iterator[None]:
+        try:
+            with self._session.limit():
+                yield
+        except PermissionDenied as error:
+            raise ListingDenied(
+                f"permission denied: to list {what}, the user must be able to read the prefix "
+                f"{go_quote(self.namespace + prefix)}. Grant that, or give their names"
+            ) from error
+
+
+def _no_schedule(name: bytes) -> CommandFailed:
+    return CommandFailed(f"there is no schedule named {go_quote(name)} in this namespace")
+
+
+async def inventory_of(invocation: Invocation) -> Inventory:
+    """The inventory of the namespace that --namespace selects."""
+    session, namespace = invocation.session, encoded(invocation.parsed.text("namespace"))
+    return Inventory(session, await session.client(), namespace)
