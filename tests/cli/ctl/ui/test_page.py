@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 import pytest
 
+from tests.cli.ctl.jobs.samples import make_dead, run_job
 from tests.cli.ctl.ui.browser import BrowserProcess, Page, connected
 from tests.interop.processes import Server, clean_environment
 from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads
@@ -134,6 +135,46 @@ async def test_every_view_opens(page: Page, place: Place):
         await page.shows("Authentication is disabled")
         await page.click("nav a", "Actors")
         await page.shows("snapshotter" if at == "/c/three" else "There are no actors to show")
+
+
+async def test_dead_letters_stay_text_and_are_requeued_or_discarded(page: Page, place: Place):
+    at, client = place
+    mails = client.namespace("shop/").queue(f"mails {MARKUP}", max_attempts=1)
+    await make_dead(mails, f"first {MARKUP}", b"second \xff", error=MARKUP)
+    await go(page, f"{at}/queues")
+    await page.shows("No queue is in use")
+    await page.write("[aria-label=Namespace]", "shop/")
+    await page.click("button", "Show")
+    await page.click("td a", f"mails {MARKUP}")
+    for text in (f"first {MARKUP}", f"ValueError: {MARKUP}", "second \\xff"):
+        await page.shows(text)
+    assert not await page.run("document.querySelectorAll('main img').length")
+    await page.click("button", "Requeue")
+    await page.until("document.querySelectorAll('.card tbody tr').length == 1")
+    await page.run("void (window.confirm = () => true)")
+    await page.click("button", "Discard")
+    await page.shows("There are none")
+    assert (await mails.length(), await mails.get()) == (1, f"first {MARKUP}".encode())
+    await client.delete_prefix("shop/")
+
+
+async def test_a_schedule_shows_its_runs_and_is_steered(page: Page, place: Place):
+    at, client = place
+    shop = client.namespace("shop/")
+    await run_job(shop, MARKUP, MARKUP)
+    await go(page, f"{at}/schedules?namespace=shop/")
+    await page.shows(f"ValueError: {MARKUP}")
+    assert not await page.run("document.querySelectorAll('main img').length")
+    await page.click("button", "Pause")
+    await page.shows("paused")
+    await page.click("button", "Run now")
+    await page.shows("run requested")
+    await run_job(shop, MARKUP)
+    await page.click("button", "Resume")
+    await page.shows("Pause")
+    await page.shows("succeeded")
+    assert not (await shop.schedule_control(MARKUP).status()).is_paused
+    await client.delete_prefix("shop/")
 
 
 async def test_keys_are_browsed_and_the_address_says_where(page: Page, place: Place):

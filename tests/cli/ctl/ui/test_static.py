@@ -46,7 +46,9 @@ def needed(*scripts: str) -> set[str]:
     return set(scripts) if more <= {*scripts} else needed(*{*scripts, *more})
 
 
-@pytest.mark.parametrize("view", ["overview", "keys", "watch", "leases", "actors", "access", ""])
+@pytest.mark.parametrize(
+    "view", ["overview", "keys", "watch", "leases", "queues", "schedules", "actors", "access", ""]
+)
 def test_the_scripts_of_a_view_are_asked_for_at_once(view: str):
     """Each would else be found only when the one before has come, which takes long by a tunnel."""
     text = document_response(f"/c/here/{view}" if view else "/", "new").body.decode()

@@ -90,6 +90,14 @@ def body_of(request: HTTPRequest) -> JSONObject:
     return found
 
 
+def text_field(body: JSONObject, name: str) -> str:
+    """Raises Refusal."""
+    text = body.get(name)
+    if not isinstance(text, str):
+        raise Refusal(HTTPStatus.BAD_REQUEST, f"`{name}` is missing, or is not a string")
+    return text
+
+
 def answer(payload: Mapping[str, Any], status: int = HTTPStatus.OK) -> HTTPResponse:
     return HTTPResponse(status, _encoded(payload), [JSON])
 

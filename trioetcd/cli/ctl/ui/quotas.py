@@ -7,7 +7,7 @@ from http import HTTPStatus
 
 from trioetcd.cli.ctl.arguments import parse_limits
 from trioetcd.cli.ctl.ui.cluster import Cluster
-from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, Refusal, key_of, text_of
+from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, Refusal, key_of, text_field, text_of
 from trioetcd.cli.errors import Misused
 from trioetcd.wire.errors import EtcdError, Status
 
@@ -26,10 +26,10 @@ async def quotas(cluster: Cluster, query: Query) -> JSONObject:
 
 async def set_quota(cluster: Cluster, body: JSONObject) -> JSONObject:
     try:
-        max_bytes, max_keys = parse_limits(_text(body, "bytes"), _text(body, "keys"))
+        max_bytes, max_keys = parse_limits(text_field(body, "bytes"), text_field(body, "keys"))
     except Misused as error:
         raise Refusal(HTTPStatus.BAD_REQUEST, error.text) from error
-    prefix = key_of(_text(body, "prefix"))
+    prefix = key_of(text_field(body, "prefix"))
     with cluster.session.limit():
         await cluster.client.maintenance.set_quota(prefix, max_bytes=max_bytes, max_keys=max_keys)
     return {}
@@ -37,13 +37,5 @@ async def set_quota(cluster: Cluster, body: JSONObject) -> JSONObject:
 
 async def remove_quota(cluster: Cluster, body: JSONObject) -> JSONObject:
     with cluster.session.limit():
-        await cluster.client.maintenance.remove_quota(key_of(_text(body, "prefix")))
+        await cluster.client.maintenance.remove_quota(key_of(text_field(body, "prefix")))
     return {}
-
-
-def _text(body: JSONObject, name: str) -> str:
-    """Raises Refusal."""
-    text = body.get(name)
-    if not isinstance(text, str):
-        raise Refusal(HTTPStatus.BAD_REQUEST, f"`{name}` is missing, or is not a string")
-    return text

@@ -10,7 +10,17 @@ from urllib.parse import quote, urlencode
 
 import trio
 
-from trioetcd.cli.ctl.ui import keys, leases, members, quotas, static_files, undo, watch_stream
+from trioetcd.cli.ctl.monitor.http_server import serving_http
+from trioetcd.cli.ctl.ui import (
+    jobs,
+    keys,
+    leases,
+    members,
+    quotas,
+    static_files,
+    undo,
+    watch_stream,
+)
 from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.protocol import (
     JSONObject,
@@ -25,17 +35,13 @@ from trioetcd.cli.ctl.ui.protocol import (
 )
 from trioetcd.cli.ctl.ui.request_guard import HEADERS, NO_STORE, Guard
 from trioetcd.cli.errors import CommandFailed
+from trioetcd.client import ScheduleControl
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
-from trioetcd.wire.http1.server import serve_http1
-from trioetcd.wire.net.network import Address, Network, NetworkError, Peer
-from trioetcd.wire.port.lifecycle import ConnectionLifecycle
-from trioetcd.wire.port.listener import Port, Protocols
-from trioetcd.wire.support.log import NullLog
+from trioetcd.wire.net.network import Address, Network, NetworkError
 from trioetcd.wire.version import ETCD_VERSION, RELEASE
 
 BODY_BYTES = 32 << 20  # largest body of a change
-DRAIN_SECONDS = 0.2  # for unfinished answers when the server stops
 
 READS: Mapping[str, Callable[[Cluster, Query], Awaitable[JSONObject]]] = {
     "health": members.health,
@@ -45,6 +51,9 @@ READS: Mapping[str, Callable[[Cluster, Query], Awaitable[JSONObject]]] = {
     "value": keys.value,
     "differences": keys.differences,
     "leases": leases.leases,
+    "queues": jobs.queues,
+    "dead-letters": jobs.dead_letters,
+    "schedules": jobs.schedules,
     "quotas": quotas.quotas,
     "actors": members.actors,
     "access": members.access,
@@ -63,6 +72,11 @@ CHANGES: Mapping[str, Callable[[Cluster, JSONObject], Awaitable[JSONObject]]] = 
     "undo": undo.undo,
     "set-quota": quotas.set_quota,
     "remove-quota": quotas.remove_quota,
+    "requeue": partial(jobs.remove_dead, requeues=True),
+    "discard": partial(jobs.remove_dead, requeues=False),
+    "pause": partial(jobs.steer, ScheduleControl.pause),
+    "resume": partial(jobs.steer, ScheduleControl.resume),
+    "run-now": partial(jobs.steer, ScheduleControl.run_now),
 }
 _ATTACHMENT = (b"content-disposition", b'attachment; filename="changes.jsonl"')
 
@@ -176,30 +190,8 @@ async def serving(pages: Pages, network: Network, *ports: int) -> AsyncIterator[
     The port is the first free one of `ports`; 0 is any.  Raises NetworkError if none is free.
     """
     listeners = await _listen(network, ports)
-
-    async def serve(
-        stream: trio.abc.Stream, peer: Peer, initial: bytes, lifecycle: ConnectionLifecycle
-    ) -> None:
-        await serve_http1(
-            stream,
-            pages.handle,
-            log=NullLog(),
-            peer=peer,
-            initial=initial,
-            draining=lifecycle.draining,
-            body_bytes=BODY_BYTES,
-        )
-
-    async def refuse(
-        stream: trio.abc.Stream, peer: Peer, initial: bytes, lifecycle: ConnectionLifecycle
-    ) -> None:
-        """Refuse HTTP/2: browsers use it only over TLS."""
-
-    accepting = Port(listeners, Protocols(refuse, serve), NullLog(), drain=DRAIN_SECONDS)
-    async with trio.open_nursery() as nursery:
-        await nursery.start(accepting.run)
+    async with serving_http(listeners, pages.handle, body_bytes=BODY_BYTES):
         yield _port_of(listeners[0])
-        nursery.cancel_scope.cancel()
 
 
 async def _listen(

@@ -31,6 +31,8 @@ const ICONS = {
   keys: "M3 5h14M3 10h9M3 15h11M15 12l3 3-3 3",
   watch: "M2 10s3-5 8-5 8 5 8 5-3 5-8 5-8-5-8-5zM10 8a2 2 0 100 4 2 2 0 000-4",
   leases: "M6 9V6a4 4 0 018 0v3M4 9h12v8H4z",
+  queues: "M3 5v10M7 5v10M11 10h7M15 7l3 3-3 3",
+  schedules: "M10 3a7 7 0 100 14 7 7 0 000-14zM10 6v4l3 2",
   quotas: "M3 15a7 7 0 1114 0zM10 15l3-6",
   actors: "M10 3v4M10 7H5v4M10 7h5v4M3 11h4v5H3zM13 11h4v5h-4zM8 2h4",
   access: "M10 10a3 3 0 100-6 3 3 0 000 6zM4 17c0-4 3-5 6-5s6 1 6 5",

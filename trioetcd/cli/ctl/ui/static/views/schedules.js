@@ -1,0 +1,53 @@
+// Schedules with their last runs.  With --write they can be paused, resumed and run.
+
+import { read } from "../api.js";
+import { el, notice } from "../dom.js";
+import { jobView, quoted, table } from "./jobs.js";
+import { address } from "../places.js";
+import { duration, milliseconds, moment } from "../text.js";
+
+const LISTED_RUNS = 3; // of each schedule, unless it is selected
+const TAGS = { succeeded: "created", failed: "critical", interrupted: "warning", running: "advice" };
+
+export function schedules(place) {
+  const load = () => read(place.cluster, "schedules", place.parameters, place.signal);
+  jobView(place, "schedules", "Schedules", load, ({ schedules: all }, button) => {
+    if (!all.length) return notice("empty", "No schedule is listed here", "If you expect one, enter its name or its namespace above.");
+    return all.map((one) => card(one, place, button));
+  });
+}
+
+function card(one, { cluster, parameters, write }, button) {
+  const { name } = one;
+  const runs = parameters.name ? one.runs : one.runs.slice(0, LISTED_RUNS);
+  const changes = [one.is_paused ? button("Resume", "resume", { name }) : button("Pause", "pause", { name }), button("Run now", "run-now", { name })];
+  const title = el("h2", {}, el("a", { href: address(cluster, "schedules", { ...parameters, name }) }, quoted(name)));
+  return el(
+    "section",
+    { class: "card stack" },
+    el("div", { class: "bar-line" }, title, tags(one), write && el("span", { class: "bar-line job-changes" }, changes)),
+    el("p", { class: "job-facts" }, fact("Times", one.times), fact("Next run", time(one.next_run)), fact("Last success", time(one.last_success, "none"))),
+    runs.length ? table(["Due", "Started", "Duration", "Outcome", "Worker", "Error"], runs.map(row)) : el("p", { class: "muted" }, "It has not run yet."),
+  );
+}
+
+function tags(one) {
+  const isOverdue = one.overdue >= 1 && !one.is_paused && one.runs[0]?.outcome !== "running";
+  return [
+    one.is_paused && el("span", { class: "tag warning" }, "paused"),
+    one.is_requested && el("span", { class: "tag advice" }, "run requested"),
+    isOverdue && el("span", { class: "tag critical" }, `overdue for ${duration(one.overdue)}`),
+  ];
+}
+
+const time = (seconds, otherwise = "–") => (seconds === null ? otherwise : moment(seconds));
+const fact = (label, text) => el("span", {}, el("span", { class: "muted" }, `${label}: `), text);
+
+const row = (run) => [
+  run.is_requested ? "on request" : time(run.due),
+  time(run.started),
+  run.duration === null ? "–" : run.duration < 10 ? milliseconds(run.duration * 1000) : duration(run.duration),
+  el("span", { class: `tag ${TAGS[run.outcome] ?? ""}` }, run.outcome),
+  quoted(run.worker || "–"),
+  quoted(run.error),
+];
