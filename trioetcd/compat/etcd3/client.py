@@ -180,7 +180,7 @@ class MultiEndpointEtcd3Client:
         return self._connections.current
 
     def close(self) -> None:
-        """End all watches, and close the connections.  Leases and locks are left to expire."""
+        """End all watches and calls.  Leases and locks are left to expire."""
         self.watcher.close()
         self._connections.close()
 

@@ -25,9 +25,10 @@ from trioetcd.compat.etcd3.exceptions import (
     translated,
 )
 from trioetcd.compat.etcd3.grpc_options import GrpcOptions, parse_options
+from trioetcd.compat.etcd3.sharing import ClientSettings, open_sharing_client
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.errors import Unreachable
-from trioetcd.wire.net.network import BadURL, RealNetwork, parse_url
+from trioetcd.wire.net.network import BadURL, parse_url
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -113,6 +114,8 @@ class Connections:
         self.endpoints = {endpoint.netloc: endpoint for endpoint in endpoints}
         if not self.endpoints:
             raise ValueError("a client needs at least one endpoint")
+        if password and not user:
+            raise ValueError("a password needs a user")
         everywhere = list(self.endpoints.values())
         self.current = random.choice(everywhere)
         self.failover = failover
@@ -132,18 +135,11 @@ class Connections:
         options = endpoints[0].options
         if len(credentials) > 1 or any(one.options != options for one in endpoints):
             raise NotSupportedError("with `failover`, give all endpoints the same creds and opts")
-        client = blocking.open_client(
-            *(one.url for one in endpoints),
-            user=self._user,
-            password=self._password,
-            tls=next(iter(credentials), None),
-            allow_plain=True,
-            retry=retry,
-            options=options.channel,
-            network=None if options.uses_proxy else RealNetwork(),
+        addresses = [parse_url(one.url) for one in endpoints]
+        tls = next(iter(credentials), None)
+        return open_sharing_client(
+            ClientSettings(addresses, tls, options, retry, self._user, self._password)
         )
-        # Starting the client reads the certificates, which programs keep in temporary files.
-        return client.__enter__() if credentials else client
 
     @property
     def timeout(self) -> float | None:

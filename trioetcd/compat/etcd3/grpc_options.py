@@ -31,7 +31,6 @@ TUNING = (
     "grpc.max_reconnect_backoff_ms",
     "grpc.min_reconnect_backoff_ms",
     "grpc.so_reuseport",
-    "grpc.use_local_subchannel_pool",
 )
 
 
@@ -41,6 +40,7 @@ class ConnectionOptions(NamedTuple):
     channel: ChannelOptions
     send_bytes: float  # the limit for a request
     uses_proxy: bool
+    shares_connection: bool  # with other clients of the same server
 
 
 def parse_options(options: GrpcOptions | None) -> ConnectionOptions:
@@ -63,10 +63,11 @@ def parse_options(options: GrpcOptions | None) -> ConnectionOptions:
         user_agent=" ".join(filter(None, agents)),
     )
     uses_proxy = bool(given.pop("grpc.enable_http_proxy", True))
+    is_shared = not given.pop("grpc.use_local_subchannel_pool", False)
     for name in given:
         if not name.startswith(TUNING):
             raise NotSupportedError(
                 f"the gRPC option {name!r} has no equivalent in trioetcd: remove it.  For a proxy "
                 "set HTTPS_PROXY, and for several servers use MultiEndpointEtcd3Client"
             )
-    return ConnectionOptions(channel, inf if send_bytes < 0 else send_bytes, uses_proxy)
+    return ConnectionOptions(channel, inf if send_bytes < 0 else send_bytes, uses_proxy, is_shared)

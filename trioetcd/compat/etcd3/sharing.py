@@ -1,0 +1,205 @@
+"""Blocking clients that share one thread, and one connection for each server.
+
+Programs for python-etcd3 create clients freely and seldom close them, because grpcio's channels
+share their resources in this way.  Each client still has its own login, and can be closed alone.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import weakref
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterator, Sequence
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, TypeVar
+
+import trio
+
+from trioetcd import blocking
+from trioetcd.blocking import client as blocking_client
+from trioetcd.client.bridge.thread import ENDED, Loop, Portal
+from trioetcd.client.client import Client, with_process
+from trioetcd.client.transport.credentials import Credentials
+from trioetcd.client.transport.endpoints import Endpoints, Retry
+from trioetcd.compat.etcd3.grpc_options import ConnectionOptions
+from trioetcd.wire.grpc.client.channel import Channel
+from trioetcd.wire.net.network import Address, Network, RealNetwork
+from trioetcd.wire.net.proxy import check_proxy, with_proxy
+from trioetcd.wire.support.log import NullLog
+from trioetcd.wire.support.tasks import outer_nursery
+from trioetcd.wire.tls.factory import ClientTLS, TLSSettings
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class ClientSettings:
+    """What a client connects to, and how."""
+
+    addresses: Sequence[Address]
+    tls: TLSSettings | None
+    options: ConnectionOptions
+    retry: Retry
+    user: str
+    password: str = field(repr=False)
+
+
+def open_sharing_client(settings: ClientSettings) -> blocking.Client:
+    """Return a client that starts with its first call in each process.
+
+    Raises:
+        BadURL: `HTTPS_PROXY` is unusable.
+        TLSError: the certificates cannot be used.
+    """
+    network: Network = RealNetwork()
+    if settings.options.uses_proxy:
+        network = with_proxy(network, os.environ)
+    check_proxy(network, settings.addresses)
+    # The certificates are read at once, because programs keep them in temporary files.
+    tls = None if settings.tls is None else ClientTLS(settings.tls, NullLog())
+    portals: dict[int, _ClientPortal] = {}  # by process id
+
+    def begin() -> Portal:
+        """Greenlets can get here together, if gevent has patched the process after its imports."""
+        return portals.setdefault(os.getpid(), _ClientPortal(_Session(settings, network, tls)))
+
+    def end(loop: Loop[Any]) -> None:
+        if not loop.is_foreign:
+            portals[os.getpid()].close()
+
+    client: blocking.Client = blocking_client.Client(
+        begin, end, view=lambda: portals[os.getpid()].session.client
+    )
+    return client
+
+
+# -- On the program's threads
+
+_threads = weakref.WeakValueDictionary[int, Portal]()  # by process id
+
+
+def _shared_thread() -> Portal:
+    """The portal of the thread, which runs for as long as any client refers to that portal.
+
+    Blocking clients start under a lock, so callers do not race.
+    """
+    portal = _threads.get(os.getpid())
+    if portal is None or portal.loop.has_ended:
+        loop = Loop(_open_pool())
+        loop.start()
+        portal = _threads[os.getpid()] = Portal(loop)
+    return portal
+
+
+class _ClientPortal(Portal):
+    """One client's way to the shared thread.  As garbage it ends its session, not the thread."""
+
+    def __init__(self, session: _Session) -> None:
+        self.session = session
+        self._shared: Portal | None = _shared_thread()
+        self.loop = self._shared.loop
+        self._end_session = weakref.finalize(self, _run_soon, self.loop, session.close)
+        self._end_session.atexit = False
+        super().run(partial(session.open, self.loop.value), is_limited=False)
+
+    def run(self, function: Callable[[], Awaitable[T]], *, is_limited: bool = True) -> T:
+        """Calls without limits clean up, as at the end of a watch, so they outlast `close`."""
+        call = partial(self.session.call, function) if is_limited else function
+        return super().run(call, is_limited=is_limited)
+
+    def close(self) -> None:
+        """End the client's calls.  The last client also waits for the end of the thread."""
+        self._end_session()
+        self._shared = None
+        if os.getpid() not in _threads:
+            self.loop.stop()
+
+
+def _run_soon(loop: Loop[Any], function: Callable[[], None]) -> None:
+    if not loop.is_foreign:
+        with suppress(trio.RunFinishedError):
+            loop.token.run_sync_soon(function)
+
+
+# -- On the shared thread
+
+
+class _Session:
+    """A Trio client on the pool's channels, and its calls that are under way."""
+
+    def __init__(self, settings: ClientSettings, network: Network, tls: ClientTLS | None) -> None:
+        self.client: Client  # after `open`
+        self._settings, self._network, self._tls = settings, network, tls
+        self._calls = set[trio.CancelScope]()
+        self._channels = ExitStack()
+        self._is_closed = False
+
+    async def open(self, pool: _ChannelPool) -> None:
+        settings, rng = self._settings, random.Random()
+        options = with_process(settings.options.channel)
+        owner = None if settings.options.shares_connection else self
+        channels = []
+        for address in settings.addresses:
+            # Each client has its own `ClientTLS`, so no other client can act with its certificate.
+            tls = self._tls if address.secure else None
+            channel = Channel(self._network, address, rng, tls, options)
+            key = address, tls, options, channel.proxy_note, owner
+            channels.append(self._channels.enter_context(pool.share(key, channel)))
+        credentials = Credentials(settings.user, settings.password) if settings.user else None
+        self.client = Client(Endpoints(channels, rng, settings.retry, credentials), pool.nursery)
+
+    async def call(self, function: Callable[[], Awaitable[T]]) -> T:
+        """Raises RuntimeError if the session is closed before the function has returned."""
+        if not self._is_closed:
+            with trio.CancelScope() as scope:
+                self._calls.add(scope)
+                try:
+                    return await function()
+                finally:
+                    self._calls.remove(scope)
+        raise RuntimeError(ENDED)
+
+    def close(self) -> None:
+        self._is_closed = True
+        for scope in self._calls:
+            scope.cancel()
+        self._channels.close()
+
+
+@dataclass
+class _SharedChannel:
+    channel: Channel
+    users: int = 0
+    scope: trio.CancelScope = field(default_factory=trio.CancelScope)
+
+    async def run(self) -> None:
+        with self.scope:
+            await self.channel.run()
+
+
+class _ChannelPool:
+    """Runs each channel for as long as a session uses it."""
+
+    def __init__(self, nursery: trio.Nursery) -> None:
+        self.nursery = nursery
+        self._running: dict[Hashable, _SharedChannel] = {}
+
+    @contextmanager
+    def share(self, key: Hashable, unused: Channel) -> Iterator[Channel]:
+        """Use the channel that has this key.  If there is none, `unused` becomes that channel."""
+        shared = self._running.setdefault(key, _SharedChannel(unused))
+        if not shared.users:
+            self.nursery.start_soon(shared.run)
+        shared.users += 1
+        yield shared.channel
+        shared.users -= 1
+        if not shared.users:
+            self._running.pop(key).scope.cancel()
+
+
+@asynccontextmanager
+async def _open_pool() -> AsyncIterator[_ChannelPool]:
+    async with outer_nursery() as nursery:
+        yield _ChannelPool(nursery)
