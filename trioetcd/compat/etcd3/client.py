@@ -14,12 +14,12 @@ from trioetcd.client.transport.endpoints import Kind
 from trioetcd.client.values import ALL, Data, prefix_end
 from trioetcd.compat.etcd3 import unsupported
 from trioetcd.compat.etcd3.endpoints import Connections, Endpoint, etcd3_errors
-from trioetcd.compat.etcd3.events import Event
+from trioetcd.compat.etcd3.events import Event, WatchResponse
 from trioetcd.compat.etcd3.exceptions import ConnectionTimeoutError
 from trioetcd.compat.etcd3.grpc_options import GrpcOptions
 from trioetcd.compat.etcd3.leases import Lease
 from trioetcd.compat.etcd3.locks import Lock
-from trioetcd.compat.etcd3.members import Member
+from trioetcd.compat.etcd3.members import Alarm, Member
 from trioetcd.compat.etcd3.transactions import (
     BaseCompare,
     Create,
@@ -32,7 +32,7 @@ from trioetcd.compat.etcd3.transactions import (
     request_ops,
 )
 from trioetcd.compat.etcd3.utils import response_to_event_iterator, to_bytes
-from trioetcd.compat.etcd3.watch import Callback, ResponseQueue, Watcher, WatchResponse
+from trioetcd.compat.etcd3.watch import Callback, ResponseQueue, Watcher
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb import mvccpb
 
@@ -74,14 +74,6 @@ class Status:
     leader: Member | None
     raft_index: int
     raft_term: int
-
-
-@dataclass(eq=False)
-class Alarm:
-    """An active alarm."""
-
-    alarm_type: int  # `etcdrpc.NOSPACE` or `etcdrpc.CORRUPT`
-    member_id: int
 
 
 @dataclass(frozen=True)

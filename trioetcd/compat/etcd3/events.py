@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Any
 
+from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb import mvccpb
 
 
@@ -34,6 +36,14 @@ class PutEvent(Event):
 
 class DeleteEvent(Event):
     """A key was deleted, or its lease has expired."""
+
+
+@dataclass(eq=False)
+class WatchResponse:
+    """One message of a watch.  It has no events if it reports progress."""
+
+    header: pb.ResponseHeader
+    events: list[Event]
 
 
 def new_event(event: mvccpb.Event) -> Event:

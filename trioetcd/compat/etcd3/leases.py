@@ -2,23 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, cast
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Protocol, cast
 
 if TYPE_CHECKING:
-    from trioetcd.compat.etcd3.client import MultiEndpointEtcd3Client
-    from trioetcd.wire.pb.etcdserverpb import LeaseKeepAliveResponse
+    from trioetcd.wire.pb.etcdserverpb import LeaseKeepAliveResponse, LeaseTimeToLiveResponse
+
+
+class LeaseClient(Protocol):
+    """The methods of the client that a lease calls."""
+
+    def refresh_lease(self, lease_id: int) -> Iterator[LeaseKeepAliveResponse]: ...
+    def revoke_lease(self, lease_id: int) -> None: ...
+    def get_lease_info(self, lease_id: int) -> LeaseTimeToLiveResponse: ...
 
 
 class Lease:
     """A lease, which expires after `ttl` seconds unless the program calls `refresh`."""
 
-    def __init__(
-        self, lease_id: int, ttl: int, etcd_client: MultiEndpointEtcd3Client | None = None
-    ) -> None:
+    def __init__(self, lease_id: int, ttl: int, etcd_client: LeaseClient | None = None) -> None:
         self.id = lease_id
         self.ttl = ttl
-        self.etcd_client = cast("MultiEndpointEtcd3Client", etcd_client)
+        self.etcd_client = cast(LeaseClient, etcd_client)
 
     def refresh(self) -> list[LeaseKeepAliveResponse]:
         """Restart the TTL.  The list has one response, whose `TTL` is 0 if the lease is gone."""

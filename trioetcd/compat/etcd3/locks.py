@@ -9,13 +9,14 @@ from __future__ import annotations
 import os
 import threading
 import time
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from math import inf
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Any, Protocol, Self
 from uuid import uuid4
 
 from trioetcd.client.values import Data
-from trioetcd.compat.etcd3.events import DeleteEvent
+from trioetcd.compat.etcd3.events import DeleteEvent, Event
 from trioetcd.compat.etcd3.exceptions import (
     Etcd3Exception,
     RevisionCompactedError,
@@ -23,11 +24,32 @@ from trioetcd.compat.etcd3.exceptions import (
     WatchTimedOut,
 )
 from trioetcd.compat.etcd3.leases import Lease
-from trioetcd.compat.etcd3.transactions import Create, Delete, Get, Put, Value
+from trioetcd.compat.etcd3.transactions import (
+    BaseCompare,
+    Create,
+    Delete,
+    Get,
+    Operation,
+    Put,
+    Value,
+)
 
 if TYPE_CHECKING:
-    from trioetcd.compat.etcd3.client import MultiEndpointEtcd3Client
     from trioetcd.wire.pb.etcdserverpb import LeaseKeepAliveResponse
+
+
+class LockClient(Protocol):
+    """The methods of the client that a lock calls."""
+
+    def get(self, key: Data) -> tuple[bytes | None, Any]: ...
+    def lease(self, ttl: int) -> Lease: ...
+    def transaction(
+        self,
+        compare: Iterable[BaseCompare],
+        success: Iterable[Operation],
+        failure: Iterable[Operation],
+    ) -> tuple[bool, list[Any]]: ...
+    def watch(self, key: Data, **kwargs: Any) -> tuple[Iterator[Event], Callable[[], None]]: ...
 
 
 class Lock:
@@ -39,9 +61,7 @@ class Lock:
 
     lock_prefix = "/locks/"
 
-    def __init__(
-        self, name: Data, ttl: int = 60, etcd_client: MultiEndpointEtcd3Client | None = None
-    ) -> None:
+    def __init__(self, name: Data, ttl: int = 60, etcd_client: LockClient | None = None) -> None:
         self.name = name
         self.ttl = ttl
         if etcd_client is not None:  # otherwise a subclass provides it

@@ -1,12 +1,26 @@
-"""The member objects that `Etcd3Client.members` yields."""
+"""The member objects that `Etcd3Client.members` yields, and their alarms."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, cast
+from dataclasses import dataclass
+from typing import Protocol, cast
 
-if TYPE_CHECKING:
-    from trioetcd.compat.etcd3.client import Alarm, MultiEndpointEtcd3Client
+
+@dataclass(eq=False)
+class Alarm:
+    """An active alarm."""
+
+    alarm_type: int  # `etcdrpc.NOSPACE` or `etcdrpc.CORRUPT`
+    member_id: int
+
+
+class MemberClient(Protocol):
+    """The methods of the client that a member calls."""
+
+    def update_member(self, member_id: int, peer_urls: Sequence[str]) -> None: ...
+    def remove_member(self, member_id: int) -> None: ...
+    def list_alarms(self, member_id: int) -> Iterator[Alarm]: ...
 
 
 class Member:
@@ -18,13 +32,13 @@ class Member:
         name: str,
         peer_urls: Sequence[str],
         client_urls: Sequence[str],
-        etcd_client: MultiEndpointEtcd3Client | None = None,
+        etcd_client: MemberClient | None = None,
     ) -> None:
         self.id = id
         self.name = name
         self.peer_urls = peer_urls
         self.client_urls = client_urls
-        self._etcd_client = cast("MultiEndpointEtcd3Client", etcd_client)
+        self._etcd_client = cast(MemberClient, etcd_client)
 
     def update(self, peer_urls: Sequence[str]) -> None:
         """Change the URLs at which other members reach this one.  This object keeps the old."""

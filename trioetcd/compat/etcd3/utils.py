@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from trioetcd.compat.etcd3.events import Event
-    from trioetcd.compat.etcd3.watch import WatchResponse
+from trioetcd.compat.etcd3.events import Event, WatchResponse
 
 
 def to_bytes(maybe_bytestring: bytes | str) -> bytes:

@@ -10,14 +10,15 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import count
 from queue import Empty, Queue, SimpleQueue
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
 from weakref import WeakSet
 
 from trioetcd.client.errors import CallTimeout, WatchCompacted
 from trioetcd.client.values import Data
 from trioetcd.client.watch import WatchRange
 from trioetcd.compat.etcd3.endpoints import Connections, was_unreachable
-from trioetcd.compat.etcd3.events import Event, new_event
+from trioetcd.compat.etcd3.events import WatchResponse as WatchResponse
+from trioetcd.compat.etcd3.events import new_event
 from trioetcd.compat.etcd3.exceptions import (
     RevisionCompactedError,
     WatchTimedOut,
@@ -31,7 +32,6 @@ from trioetcd.wire.support import portability
 
 if TYPE_CHECKING:
     from trioetcd.blocking.interface import WatchResponses
-    from trioetcd.compat.etcd3.client import MultiEndpointEtcd3Client
 
 STAYS_IN_PARENT = "a watch stays with the parent process: start it after the fork"
 MAX_WAITING = 1000  # responses that wait for their callbacks; then the watches stop reading
@@ -39,12 +39,10 @@ Callback: TypeAlias = Callable[[Any], object]  # gets a WatchResponse, or the er
 log = logging.getLogger("etcd3.watch")  # python-etcd3's logger, which programs configure
 
 
-@dataclass(eq=False)
-class WatchResponse:
-    """One message of a watch.  It has no events if it reports progress."""
+class WatchClient(Protocol):
+    """The methods of the client that a watch calls."""
 
-    header: pb.ResponseHeader
-    events: list[Event]
+    def cancel_watch(self, watch_id: int) -> None: ...
 
 
 @dataclass(eq=False)
@@ -53,7 +51,7 @@ class Watch:
 
     watch_id: int
     iterator: Iterator[Any] | None = None
-    etcd_client: MultiEndpointEtcd3Client | None = None
+    etcd_client: WatchClient | None = None
 
     def cancel(self) -> None:
         if self.etcd_client is None:
