@@ -1,4 +1,4 @@
-"""Lets the blocking client work in a process that gevent has monkey-patched.
+"""Lets trioetcd work in a process that gevent has monkey-patched, and refuses what cannot work.
 
 gevent turns threads into greenlets and removes `select.epoll` and `select.kqueue`, but Trio blocks
 in one of them.  So Trio and its worker threads run on native threads, and greenlets wait for them
@@ -25,6 +25,25 @@ def is_patched() -> bool:
     """Whether gevent has patched this process, which may happen after trioetcd is imported."""
     monkey = sys.modules.get("gevent.monkey")
     return monkey is not None and bool(monkey.is_anything_patched())
+
+
+def refuse_eventlet() -> None:
+    """Raise RuntimeError if eventlet has replaced what Trio needs."""
+    patcher = sys.modules.get("eventlet.patcher")
+    if patcher is not None and any(map(patcher.is_monkey_patched, ("select", "thread"))):
+        raise RuntimeError(
+            "trioetcd does not support eventlet's monkey patching of `select` and threads: use "
+            "gevent or ordinary threads instead"
+        )
+
+
+def refuse_data_directory(data_dir: object) -> None:
+    """Raise RuntimeError for a member that would hang, because its disk threads were greenlets."""
+    if data_dir is not None and is_patched():
+        raise RuntimeError(
+            "a member with a data directory needs real threads, which gevent has replaced: "
+            "keep its data in memory, or run `trioetcd serve` and connect to it with a client"
+        )
 
 
 def current_greenlet() -> object:

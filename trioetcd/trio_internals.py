@@ -25,9 +25,13 @@ from typing import Any
 
 import trio
 from trio._core import _run, _thread_cache
+from trio._core._entry_queue import EntryQueue
 
-from trioetcd.gevent_support import NativeThread, native, native_select
+from trioetcd.gevent_support import NativeThread, is_patched, native, native_select, refuse_eventlet
+from trioetcd.wire.support import portability
 from trioetcd.wire.support.portability import steady_seconds
+
+_init_entry_queue = EntryQueue.__init__
 
 
 class SteadyClock(trio.abc.Clock):
@@ -57,19 +61,25 @@ def forget_run() -> None:
     _run.GLOBAL_RUN_CONTEXT.__dict__.clear()
 
 
-def bypass_gevent() -> trio.abc.Instrument:
-    """Make Trio use what gevent has replaced; pass the returned instrument to `trio.run`."""
+def bypass_gevent() -> None:
+    """Make Trio use what gevent has replaced, if anything.  Call it before each run of Trio.
+
+    Raises:
+        RuntimeError: eventlet has patched the process.
+    """
+    refuse_eventlet()
+    if not is_patched():
+        return
     io_manager = vars(_run)["TheIOManager"]  # for epoll, kqueue or Windows
-    vars(sys.modules[io_manager.__module__]).update(select=native_select())
+    for module in (sys.modules[io_manager.__module__], portability):  # the latter serves ports
+        vars(module).update(select=native_select())
     vars(_thread_cache).update(Thread=NativeThread, Lock=native("allocate_lock"))
-    return _NativeEntryLock()
+    EntryQueue.__init__ = _init_with_native_lock  # type: ignore[method-assign, assignment]
 
 
-class _NativeEntryLock(trio.abc.Instrument):
-    """Replaces the lock of `TrioToken.run_sync_soon`, which native threads share."""
-
-    def before_run(self) -> None:
-        trio.lowlevel.current_trio_token()._reentry_queue.lock = native("RLock")()
+def _init_with_native_lock(queue: EntryQueue) -> None:
+    """Replace the lock of `TrioToken.run_sync_soon`, which native threads share."""
+    _init_entry_queue(queue, lock=native("RLock")())
 
 
 @contextmanager

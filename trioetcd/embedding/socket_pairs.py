@@ -31,15 +31,17 @@ class SocketPairs(trio.abc.Listener[trio.abc.Stream]):
             near, far = trio.socket.socketpair()
         except OSError as error:
             raise NetworkError(error.errno, f"socketpair: {error.strerror}") from error
+        descriptor = far.detach()  # under gevent, a socket object belongs to one thread
         try:
-            self._token.run_sync_soon(self._arrive, far)
+            self._token.run_sync_soon(self._arrive, descriptor)
         except trio.RunFinishedError:
             near.close()
-            far.close()
+            trio.socket.socket(fileno=descriptor).close()
             raise NetworkError(errno.ECONNREFUSED, "the embedded member has stopped") from None
         return trio.SocketStream(near)
 
-    def _arrive(self, connection: trio.socket.SocketType) -> None:
+    def _arrive(self, descriptor: int) -> None:
+        connection = trio.socket.socket(fileno=descriptor)
         try:
             self._arrivals.send_nowait(connection)
         except trio.ClosedResourceError:

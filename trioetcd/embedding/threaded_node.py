@@ -80,11 +80,7 @@ class ThreadedNode:
         self, settings: NodeSettings | None, listen: Sequence[str], tls: TLSSettings | None
     ) -> None:
         """Wait until the member has joined its cluster.  Raises what `open_node` raises."""
-        if settings is not None and settings.data_dir is not None and gevent_support.is_patched():
-            raise RuntimeError(
-                "a member with a data directory needs real threads, which gevent has replaced: "
-                "run `trioetcd serve`, and connect to it with a client"
-            )
+        gevent_support.refuse_data_directory(settings and settings.data_dir)
         self.node = await self.thread.enter(self._open(settings, listen, tls))
 
     async def leave(self) -> None:

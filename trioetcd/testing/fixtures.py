@@ -109,7 +109,15 @@ def etcd_cluster(request: pytest.FixtureRequest) -> Cluster | Server:
 
 
 @pytest.fixture
-async def etcd_node() -> AsyncIterator[Node]:
+def _etcd_trio() -> None:
+    """Prepare Trio before the test's plugin starts it, in case a conftest.py has applied gevent."""
+    from trioetcd.trio_internals import bypass_gevent
+
+    bypass_gevent()
+
+
+@pytest.fixture
+async def etcd_node(_etcd_trio: None) -> AsyncIterator[Node]:
     from trioetcd.actors.kernel import InlineWorker
     from trioetcd.server.startup.start import open_node
 
@@ -124,7 +132,7 @@ async def etcd_node_client(etcd_node: Node) -> AsyncIterator[Client]:
 
 
 @pytest.fixture
-async def etcd_node_cluster() -> AsyncIterator[Cluster]:
+async def etcd_node_cluster(_etcd_trio: None) -> AsyncIterator[Cluster]:
     from trioetcd.testing.nodes import open_cluster
 
     async with open_cluster(3) as cluster:

@@ -14,7 +14,7 @@ from typing import TypeVar
 
 import trio
 
-from trioetcd import blocking
+from trioetcd import blocking, gevent_support
 from trioetcd.blocking.client import Client as BlockingClient
 from trioetcd.client.bridge.thread import Portal
 from trioetcd.client.client import Client, open_client
@@ -162,6 +162,7 @@ def serve(
     urls = [listen] if isinstance(listen, str) else list(listen)
     if not urls:
         raise ValueError("a server needs a URL to listen at")
+    gevent_support.refuse_data_directory(settings and settings.data_dir)
     urls_of_members = [[url] for url in urls] if len(urls) == members else [urls] * members
     opened, thread = _open(members, settings, urls_of_members), MemberThread(ENDED)
     try:

@@ -21,7 +21,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.member import Environment, Member, find_leader
 from trioetcd.testing.network import Route, SimulatedNetwork
 from trioetcd.testing.trace import Trace
-from trioetcd.trio_internals import repeatable
+from trioetcd.trio_internals import bypass_gevent, repeatable
 from trioetcd.wire.support.tasks import background_tasks, is_in_trio
 
 LEADER_SECONDS = 60.0  # within which a majority that can talk elects a leader
@@ -272,6 +272,7 @@ def simulate(
             cluster._check()
             return result
 
+    bypass_gevent()
     try:
         with _seeded_random(seed), repeatable(seed):
             return trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))

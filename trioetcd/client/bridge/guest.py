@@ -19,7 +19,7 @@ import trio
 
 from trioetcd.client.bridge.interrupts import Undisturbed
 from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
-from trioetcd.trio_internals import SteadyClock, forget_run
+from trioetcd.trio_internals import SteadyClock, bypass_gevent, forget_run
 from trioetcd.wire.support import portability
 
 T = TypeVar("T")
@@ -167,6 +167,7 @@ class Guest:
 
     def begin(self) -> None:
         """Start Trio.  Call it in an `Undisturbed` block, so that Trio does not handle Ctrl-C."""
+        bypass_gevent()
         loop_hooks = sys.get_asyncgen_hooks()
         trio.lowlevel.start_guest_run(
             self._main,

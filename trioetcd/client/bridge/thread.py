@@ -58,9 +58,8 @@ class Loop(Generic[T]):
         self.is_lingering = False  # it has stopped, except for the claims of overrunning jobs
         self._scope = trio.CancelScope()
         self._failure: BaseException | None = None
-        under_gevent = gevent_support.is_patched()
-        self._instruments = [trio_internals.bypass_gevent()] if under_gevent else []
-        thread = gevent_support.NativeThread if under_gevent else threading.Thread
+        trio_internals.bypass_gevent()
+        thread = gevent_support.NativeThread if gevent_support.is_patched() else threading.Thread
         self._thread = thread(target=self._run, name="trioetcd", daemon=True)
 
     @property
@@ -128,7 +127,7 @@ class Loop(Generic[T]):
 
     def _run(self) -> None:
         try:
-            trio.run(self._hold, clock=trio_internals.SteadyClock(), instruments=self._instruments)
+            trio.run(self._hold, clock=trio_internals.SteadyClock())
         except BaseException as error:
             self._failure = error
         finally:

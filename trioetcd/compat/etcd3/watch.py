@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import logging
+import queue  # not its classes, which gevent may replace after this import
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
 from itertools import count
-from queue import Empty, Queue, SimpleQueue
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
 from weakref import WeakSet
 
@@ -63,7 +63,7 @@ class ResponseQueue:
     """The callback behind an iterator.  As in python-etcd3, it buffers without a limit."""
 
     def __init__(self) -> None:
-        self._items: SimpleQueue[WatchResponse | Exception | None] = SimpleQueue()
+        self._items: queue.SimpleQueue[WatchResponse | Exception | None] = queue.SimpleQueue()
         self._has_ended = False
 
     def __call__(self, item: WatchResponse | Exception) -> None:
@@ -77,7 +77,7 @@ class ResponseQueue:
         """Wait for a response.  Raises WatchTimedOut, or the watch's error."""
         try:
             item = self._items.get(timeout=timeout)
-        except Empty:
+        except queue.Empty:
             raise WatchTimedOut from None
         assert item is not None
         return _unwrapped(item)
@@ -103,7 +103,7 @@ class _CallbackThread:
     """Runs functions in the order of their arrival.  It exists while any watch is attached."""
 
     def __init__(self) -> None:
-        self._waiting: Queue[Callable[[], None] | None] = Queue(MAX_WAITING)
+        self._waiting: queue.Queue[Callable[[], None] | None] = queue.Queue(MAX_WAITING)
         self._attached = 0
         self._lock = threading.Lock()
 
