@@ -5,6 +5,7 @@ import random
 from datetime import UTC, date, datetime, time, timedelta
 from typing import Annotated
 
+import freezegun
 import pydantic
 import pytest
 
@@ -121,7 +122,15 @@ def test_a_subclass_is_read_like_its_base():
 
     kind = dataclass_of("Config", at=(Opening, ...))
     assert repr(parse(kind, {"at": "9:30"}).at) == repr(Opening(9, 30))
-    assert "03:04" in error_of(kind, {"at": "10.30"})
+    assert "not a valid Opening" in error_of(kind, {"at": "10.30"})
+
+
+@pytest.mark.slow
+def test_dates_are_read_while_freezegun_replaces_their_classes():
+    with freezegun.freeze_time("2020-01-01"):
+        kind = dataclass_of("Config", at=(datetime, ...), day=(date, ...))
+        found = parse(kind, {"at": "2030-01-02 15:04Z", "day": "2030-01-02"})
+    assert (found.at, found.day) == (MOMENT, MOMENT.date())
 
 
 def test_a_validator_may_give_an_ambiguous_value_its_meaning():

@@ -26,6 +26,7 @@ _PYDANTIC_DATES = {  # classes that only stand for a constraint
     **dict.fromkeys(("PastDate", "FutureDate"), date),
 }
 _BYTE_SIZE = "ByteSize"  # stands for pydantic's class, because pydantic is optional
+_GUESSED_BY_PYDANTIC = (int, timedelta, datetime, date, time, _BYTE_SIZE)
 
 
 def is_choice(hint: Any) -> bool:
@@ -56,7 +57,7 @@ def read_scalar(hint: Any, text: str) -> Any:
 def pydantic_misreads(hint: Any, stored: Any, text: str) -> bool:
     """Whether pydantic accepts a value, although `read_scalar` refuses its `text` or disagrees."""
     key = _reader_key(hint)
-    if key not in (int, timedelta, datetime, date, time, _BYTE_SIZE):
+    if key not in _GUESSED_BY_PYDANTIC:
         return False
     try:
         guess = _pydantic_reader(key)(stored)
@@ -85,9 +86,9 @@ def _reader_key(hint: Any) -> Any:
 
 
 def _construct(hint: Any, text: str) -> Any:
-    for base in (datetime, date, time):
+    for base, read in ((datetime, read_datetime), (date, read_date), (time, read_time)):
         if is_subclass(hint, base):
-            return hint.fromisoformat(read_scalar(base, text).isoformat())
+            return hint.fromisoformat(read(text).isoformat())
     return getattr(hint, "fromisoformat", hint)(text)
 
 
