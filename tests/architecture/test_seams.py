@@ -73,6 +73,10 @@ ALLOWED: dict[str, dict[str, str]] = {
     "clock": {
         "actors/backup/s3.py": "pauses between the attempts of a request, on its thread",
         "trioetcd/client/recipes/settings_parser/scalars.py": "parses dates and durations",
+        "trioetcd/client/recipes/settings_parser/dates.py": "parses dates and times",
+        "trioetcd/client/recipes/settings_parser/durations.py": "parses durations",
+        "trioetcd/client/recipes/settings.py": "the type of a duration handed in",
+        "trioetcd/blocking/client.py": "the type of a duration handed in",
         "wire/certificates/asn1.py": "parses the times in a certificate",
         "wire/certificates/certificate.py": "the type of a time handed in",
         "wire/tls/endpoint.py": "certificates are valid for a period",
@@ -121,6 +125,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/trio_internals.py": "seeds the scheduler of a simulation",
         "trioetcd/cli/ctl/ui/command.py": "the secrets that open the page",
         "trioetcd/compat/etcd3/endpoints.py": "python-etcd3 begins at a random endpoint",
+        "trioetcd/compat/etcd3/sharing.py": "hands a generator in",
         "trioetcd/compat/etcd3/locks.py": "the unique value of a lock's holder",
     },
 }
