@@ -33,8 +33,8 @@ class Settings(Generic[T]):
     after a fork.
     """
 
-    def __init__(self, cache: Cache, kind: type[T], fallback: T | None) -> None:
-        """Raises InvalidSettings if the keys are invalid, and there is no `fallback`."""
+    def __init__(self, cache: Cache, kind: type[T], inherited: T | None) -> None:
+        """`inherited` is the fallback.  Without it, invalid keys raise InvalidSettings."""
         self._cache = cache
         self._kind = kind
         self._error: InvalidSettings | None = None
@@ -42,10 +42,10 @@ class Settings(Generic[T]):
         try:
             self._current = self._parse()
         except InvalidSettings as error:
-            if fallback is None:
+            if inherited is None:
                 raise
             log.warning("starting with fallback settings: %s", error)
-            self._current, self._error = fallback, error
+            self._current, self._error = inherited, error
         cache._on_change = self._update
 
     @property
