@@ -113,7 +113,6 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/server/peer/rafthttp/handlers.py": "words for a time handed in",
         "wire/tls/self_signed.py": "the type of a time handed in",
         "trioetcd/compat/etcd3/endpoints.py": "when an endpoint has failed",
-        "trioetcd/compat/etcd3/locks.py": "the timeout of a call that blocks",
     },
     "chance": {
         "actors/backup/destination.py": "names of temporary files",

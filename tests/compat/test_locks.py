@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
-from types import SimpleNamespace
 
+import freezegun
 import pytest
 
 from tests.compat.conftest import PATIENCE
@@ -52,7 +52,7 @@ def test_with_waits_however_long_the_lock_is_held(client, monkeypatch):
         holder.release()  # before the watch exists, which must still see it
         return watch(*arguments, **named)
 
-    monkeypatch.setattr(locks, "time", SimpleNamespace(monotonic=count(step=3600).__next__))
+    monkeypatch.setattr(locks, "steady_seconds", count(step=3600).__next__)
     monkeypatch.setattr(client, "watch", release_and_watch)
     with client.lock("a") as lock:
         assert lock.is_acquired()
@@ -69,3 +69,9 @@ def test_threads_exclude_each_other(client):
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(add, range(8)))
     assert client.get("counter")[0] == b"|" * 8
+
+
+@pytest.mark.slow
+def test_the_timeout_passes_while_freezegun_stops_the_time(client):
+    with client.lock("frozen", ttl=600), freezegun.freeze_time("2020-01-01"):
+        assert not client.lock("frozen").acquire(timeout=0.1)

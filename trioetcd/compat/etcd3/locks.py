@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import threading
-import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from math import inf
@@ -33,6 +32,7 @@ from trioetcd.compat.etcd3.transactions import (
     Put,
     Value,
 )
+from trioetcd.wire.support.portability import steady_seconds
 
 if TYPE_CHECKING:
     from trioetcd.wire.pb.etcdserverpb import LeaseKeepAliveResponse
@@ -82,9 +82,9 @@ class Lock:
 
     def acquire(self, timeout: float | None = 10) -> bool:
         """Wait for the lock for `timeout` seconds, or without limit; whether it was acquired."""
-        deadline = inf if timeout is None else time.monotonic() + timeout
+        deadline = inf if timeout is None else steady_seconds() + timeout
         while not self._try_once():
-            remaining = deadline - time.monotonic()
+            remaining = deadline - steady_seconds()
             if remaining <= 0:
                 return False
             with suppress(WatchTimedOut, RevisionCompactedError):
