@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.actors.backend.engine import Engine
-from trioetcd.actors.kernel import InlineWorker, Worker
+from trioetcd.actors.kernel import InlineWorker, TimedWorker, Worker
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import Answers, PeerTLS, make_port
 from trioetcd.server.node.running_node import Node
-from trioetcd.server.startup.start import start_node
+from trioetcd.server.startup.start import may_start_again, start_node
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount, Process, SimulatedEngine, SlowWorker
@@ -84,7 +84,7 @@ class Member:
         """Return an empty disk."""
         return SimulatedDisk(self._rng)
 
-    def new_worker(self, mount: Mount) -> Worker:
+    def new_worker(self, mount: Mount) -> TimedWorker:
         """Return a thread for the disk work of one boot."""
         return SlowWorker(self._rng, SYNC_SECONDS, mount, self._process)
 
@@ -168,7 +168,11 @@ class Member:
         mount = self._mount = Mount(self.disk, self.lose_power, self._process)
         try:
             with self._scope:
-                await self._serve(mount)
+                while True:
+                    with may_start_again():
+                        await self._serve(mount)
+                        break
+                    self.node = None
         except Exception as error:
             self.last_error = error
             self._note(f"ended: {_reason(error)}")
