@@ -273,7 +273,7 @@ async def test_a_stream_that_is_not_read_is_closed_and_reopened(autojump_clock: 
         began = trio.current_time()
         one.links.send([append(number, bytes(1 << 20)) for number in range(16)])
         await one.unreached(2)
-        assert trio.current_time() - began < 4 * ELECTION_TIMEOUT
+        assert trio.current_time() - began < 5 + 4 * ELECTION_TIMEOUT
         assert 2 in one.raft.lost
         await one.reached(2)
         one.links.send([append(99, b"again")])
@@ -297,4 +297,4 @@ async def test_an_idle_link_to_a_silent_member_is_closed(autojump_clock: Clock):
         two.freeze()
         began = trio.current_time()
         await one.unreached(2)
-        assert trio.current_time() - began <= 3 * ELECTION_TIMEOUT
+        assert 5 < trio.current_time() - began <= 5 + 3 * ELECTION_TIMEOUT
