@@ -15,6 +15,7 @@ from math import inf
 
 import trio
 
+from tests.client.interception import intercept
 from tests.sim.process import PausableProcess
 from tests.sim.recipes.requests import RequestFaults
 from tests.sim.recipes.store import NAMESPACE
@@ -63,7 +64,7 @@ class Program:
             rng=cluster.generator(),
             timeout=self.rng.choice((None, 2.0)),
         ) as client:
-            self.requests.install(client)
+            intercept(client, self.requests.call)
             self.client = client.namespace(NAMESPACE)
             await self._main(*tasks, partial(self.in_trio, trio.sleep_forever))
 

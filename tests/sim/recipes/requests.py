@@ -9,8 +9,8 @@ from contextlib import suppress
 import trio
 
 from tests.sim.recipes.world import TTL, World
-from trioetcd import Client, EtcdError
-from trioetcd.client.transport.channels import Connection, ServerChannel
+from trioetcd import EtcdError
+from trioetcd.client.transport.channels import Connection
 from trioetcd.wire.errors import RequestTimeout
 from trioetcd.wire.grpc.client.errors import Unavailable
 from trioetcd.wire.http2.headers import Headers
@@ -28,10 +28,6 @@ class RequestFaults:
         self._rng = world.cluster.generator()
         self._chance = self._rng.choice((0.05, 0.2))
         self._losses = Counter[trio.lowlevel.Task]()
-
-    def install(self, client: Client) -> None:
-        channels = client._endpoints.channels
-        channels[:] = [_Channel(channel, self) for channel in channels]
 
     async def call(self, real: Connection, path: str, request: bytes, metadata: Headers) -> bytes:
         self.on_message()
@@ -63,28 +59,3 @@ class RequestFaults:
         self._world.cluster.trace.note("fault", f"late-request: {what} arrives")
         with suppress(EtcdError), trio.move_on_after(1):
             await self._rng.choice(self._world.admin._endpoints.channels).unary(path, request)
-
-
-class _Channel:
-    def __init__(self, real: ServerChannel, faults: RequestFaults) -> None:
-        self._real = real
-        self._faults = faults
-
-    def __getattr__(self, name: str):
-        return getattr(self._real, name)
-
-    def free_connection(self) -> Connection | None:
-        found = self._real.free_connection()
-        return found and _Connection(found, self._faults)
-
-    async def usable_connection(self) -> Connection:
-        return _Connection(await self._real.usable_connection(), self._faults)
-
-
-class _Connection:
-    def __init__(self, real: Connection, faults: RequestFaults) -> None:
-        self._real = real
-        self._faults = faults
-
-    async def call(self, path: str, request: bytes, metadata: Headers) -> bytes:
-        return await self._faults.call(self._real, path, request, metadata)

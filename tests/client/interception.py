@@ -1,0 +1,38 @@
+"""Puts a test's function between a Trio client and its connections, for all unary calls."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from types import SimpleNamespace
+
+from trioetcd import Client
+from trioetcd.client.transport.channels import Connection, ServerChannel
+from trioetcd.wire.http2.headers import Headers
+
+# Receives the real connection, and the arguments of its `call`.
+Interceptor = Callable[[Connection, str, bytes, Headers], Awaitable[bytes]]
+
+
+def intercept(client: Client, interceptor: Interceptor) -> None:
+    channels = client._endpoints.channels
+    channels[:] = [_Channel(channel, interceptor) for channel in channels]
+
+
+class _Channel:
+    def __init__(self, real: ServerChannel, interceptor: Interceptor) -> None:
+        self._real = real
+        self._interceptor = interceptor
+
+    def __getattr__(self, name: str):
+        return getattr(self._real, name)
+
+    def free_connection(self) -> Connection | None:
+        found = self._real.free_connection()
+        return found and self._intercepted(found)
+
+    async def usable_connection(self) -> Connection:
+        return self._intercepted(await self._real.usable_connection())
+
+    def _intercepted(self, connection: Connection) -> Connection:
+        return SimpleNamespace(call=partial(self._interceptor, connection))
