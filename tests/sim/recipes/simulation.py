@@ -43,6 +43,8 @@ from trioetcd.testing.trace import Trace
 from trioetcd.wire.support.tasks import background_tasks
 
 FINISH_SECONDS = 8 * TTL  # for all work, once no fault strikes
+# Too short for a block's lease to expire, and long enough for the lease of a queue's waiting line.
+EXIT_SECONDS = TTL / 2
 
 trio.testing.MockClock.register(SimulatedClock)  # so that recipes use it as their wall clock
 
@@ -153,6 +155,6 @@ async def _check_exit(world: World) -> None:
     # A program that could not revoke a lease leaves it to expire.
     since = trio.current_time() - TTL
     may_linger = any(one.had(Trouble.OUT_OF_TOUCH, since) for one in world.programs)
-    await until(lambda: not leased(), 2 * TTL if may_linger else 1)
+    await until(lambda: not leased(), 2 * TTL if may_linger else EXIT_SECONDS)
     if keys := leased():
         raise LeftBehind(f"all programs have exited, and {keys} still exist")

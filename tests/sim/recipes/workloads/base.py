@@ -9,7 +9,7 @@ from itertools import count
 
 import trio
 
-from tests.sim.recipes.program import Function, Program, Trouble
+from tests.sim.recipes.program import Function, Program, Trouble, ungrouped
 from tests.sim.recipes.violations import UnexpectedError
 from tests.sim.recipes.world import World
 from trioetcd.errors import EtcdError, LeaseLost, NoAnswer, NoSpace, QuotaExceeded
@@ -88,7 +88,7 @@ class Workload(ABC):
         """Do a round, which may be cancelled.  False after an error that a fault explains."""
         began = trio.current_time()
         try:
-            with self.world.reporting():
+            with self.world.reporting(), ungrouped():
                 await program.maybe_cancelled(round_)
         except JobFailed:
             pass
