@@ -1,22 +1,26 @@
-"""Workers of release 0.4.0 and of this one share queues, schedules and locks."""
+"""Workers of releases 0.4.0 and 0.5.0 and of this one share queues, schedules and locks."""
 
 from __future__ import annotations
 
 import json
 import subprocess
 import sys
-from contextlib import suppress
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
 
 import pytest
 
-from trioetcd import LeaseLost
+from trioetcd import LeaseLost, blocking
 
 pytestmark = pytest.mark.slow
+V040, V050 = "dc8c2036", "a2ae131c"
+both_kinds = pytest.mark.parametrize("kind", ["queue", "priority_queue"])
 WORKER = """
-import json, sys, trioetcd
+import contextlib, json, sys, trioetcd
 
 client = trioetcd.blocking.open_client(sys.argv[1])
-assert not hasattr(client, "run_on_schedule")
+assert not hasattr(client, "queues")
 
 def drain(queue):
     values = []
@@ -27,6 +31,12 @@ def drain(queue):
     except trioetcd.errors.NotAcquired:
         return values
 
+def attempt(queue, fails=False):
+    with contextlib.suppress(KeyError), queue.take(wait=30) as job:
+        if fails:
+            raise KeyError
+    return job.text, job.attempt
+
 def run_at(now):
     with next(client.schedule("job", 60, clock=lambda: now)) as run:
         return run.due, run.missed, run.previous_finished
@@ -36,14 +46,21 @@ for line in sys.stdin:
 """
 
 
-@pytest.fixture(scope="module")
-def source(sources):
-    return sources["dc8c2036"]
+@pytest.fixture
+def old(sources, etcd):
+    with evaluator(sources[V040], etcd) as evaluate:
+        yield evaluate
 
 
 @pytest.fixture
-def old(source, etcd):
-    """A function that evaluates an expression in a process of 0.4.0."""
+def v050(sources, etcd):
+    with evaluator(sources[V050], etcd) as evaluate:
+        yield evaluate
+
+
+@contextmanager
+def evaluator(source, etcd):
+    """A function that evaluates an expression in a process of an older release."""
     command, pipe = [sys.executable, "-c", WORKER, etcd.url], subprocess.PIPE
     with subprocess.Popen(command, cwd=source, stdin=pipe, stdout=pipe, text=True) as worker:
 
@@ -55,7 +72,7 @@ def old(source, etcd):
         worker.kill()
 
 
-@pytest.mark.parametrize("kind", ["queue", "priority_queue"])
+@both_kinds
 def test_both_releases_share_a_queue(etcd, old, kind):
     make, theirs = getattr(etcd.client, kind), f"client.{kind}('jobs')"
     ours = make("jobs", retry_delay=300)
@@ -83,6 +100,53 @@ def test_both_releases_share_a_queue(etcd, old, kind):
     with ours.take(wait=0) as job:
         assert job.text == "a"
     assert etcd.client.count("jobs/") == etcd.client.count("__claims/") == 0
+
+
+@both_kinds
+def test_three_releases_drain_one_backlog_together(etcd, old, v050, kind):
+    ours, theirs = getattr(etcd.client, kind)("jobs"), f"client.{kind}('jobs')"
+    for number in range(0, 120, 3):
+        old(f"{theirs}.put({number})")
+        v050(f"{theirs}.put({number + 1})")
+        ours.put(number + 2, id=str(number))
+    done = []
+
+    def work(job):
+        done.append(job.text)
+        etcd.client.put("result", job.text)
+
+    with blocking.open_client(etcd.url) as client, ThreadPoolExecutor() as pool:
+        drains = [pool.submit(release, f"drain({theirs})") for release in (old, v050)]
+        for _ in range(2):
+            getattr(client, kind)("jobs").run_worker(work, grace=60)
+        shares = [drain.result() for drain in drains]
+    rest = v050(f"drain({theirs})")  # what the shutdown has handed back
+    assert sorted(map(int, done + shares[0] + shares[1] + rest)) == list(range(120))
+    assert all(share == sorted(share, key=int) for share in shares)
+
+
+@both_kinds
+def test_release_0_5_respects_delays_ids_and_hand_backs(etcd, v050, kind):
+    ours, theirs = getattr(etcd.client, kind)("jobs"), f"client.{kind}('jobs', retry_delay=0)"
+    ours.put("later", delay=300)
+    ours.put("a", id="a")
+    assert v050(f"attempt({theirs}, fails=True)") == ["a", 1]
+    assert not ours.put("a", id="a")
+
+    started = threading.Event()
+    with blocking.open_client(etcd.url) as client:
+        getattr(client, kind)("jobs").run_worker(
+            lambda: (started.set(), client.queue("empty").get()), grace=0
+        )
+        assert started.wait(60)
+    assert v050(f"attempt({theirs})") == ["a", 2]
+
+    assert ours.put("again", id="a")
+    with suppress(KeyError), getattr(etcd.client, kind)("jobs", max_attempts=1).take():
+        raise KeyError
+    assert v050(f"{theirs}.requeue(*{theirs}.dead_letters())")
+    assert v050(f"drain({theirs})") == ["again"]
+    assert v050(f"{theirs}.length()") == 1
 
 
 def test_both_releases_share_a_schedule_and_a_lock(etcd, old):

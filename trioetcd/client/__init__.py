@@ -76,6 +76,7 @@ if TYPE_CHECKING:
     from trioetcd.client.recipes.queue_store.claims import Job
     from trioetcd.client.recipes.queue_store.failures import DeadLetter
     from trioetcd.client.recipes.queue_store.status import QueueStatus
+    from trioetcd.client.recipes.queue_store.worker import Worker
     from trioetcd.client.recipes.schedule.control import ScheduleControl, ScheduleStatus
     from trioetcd.client.recipes.schedule.records import RunRecord
     from trioetcd.client.recipes.schedule.runs import Run, Schedule
@@ -91,6 +92,7 @@ _HOMES = {
     "Presence": "recipes.presence",
     "Job": "recipes.queue_store.claims",
     "QueueStatus": "recipes.queue_store.status",
+    "Worker": "recipes.queue_store.worker",
     **dict.fromkeys(("PriorityQueue", "Queue"), "recipes.queue"),
     **dict.fromkeys(("Quota", "SavedSnapshot", "SnapshotChunks"), "maintenance"),
     **dict.fromkeys(("Run", "Schedule"), "recipes.schedule.runs"),
@@ -162,6 +164,7 @@ __all__ = [
     "Txn",
     "Watch",
     "WatchCompacted",
+    "Worker",
     "all_of",
     "any_of",
     "delete",

@@ -28,6 +28,9 @@ from typing import TYPE_CHECKING, ClassVar
 
 import trio
 
+from trioetcd.client.background.caller import JobFunction
+from trioetcd.client.background.durations import duration_seconds
+from trioetcd.client.background.work import Work
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import LeaseLost, MaybeApplied, shown
 from trioetcd.client.lease import Lease, lease_seconds
@@ -41,6 +44,7 @@ from trioetcd.client.recipes.queue_store.memory import QueueMemories, recall
 from trioetcd.client.recipes.queue_store.producer import NewItem, Producer, new_item
 from trioetcd.client.recipes.queue_store.refusals import explained
 from trioetcd.client.recipes.queue_store.status import QueueStatus, read_status
+from trioetcd.client.recipes.queue_store.worker import Dispatcher, Worker
 from trioetcd.client.txn import Operation, delete, key
 from trioetcd.client.values import Data, Value, prefix_end, to_bytes
 from trioetcd.wire.errors import EtcdError
@@ -49,6 +53,7 @@ if TYPE_CHECKING:
     from datetime import timedelta
 
 DEFAULT_TTL = 30  # seconds after which a crashed worker's item goes to another worker
+DEFAULT_GRACE = 5  # seconds; Docker kills a process 10 s after SIGTERM
 
 
 class _Queue:
@@ -119,6 +124,45 @@ class _Queue:
         """
         what = f"`take()` of the queue {shown(self._keys.name)!r}"
         return RequiredBlock(what, partial(self._take, ttl, wait))
+
+    def run_worker(
+        self,
+        function: JobFunction,
+        concurrency: int = 1,
+        time_limit: float | timedelta | None = None,
+        grace: float | timedelta = DEFAULT_GRACE,
+        *,
+        ttl: float = DEFAULT_TTL,
+    ) -> Worker:
+        """Pass each item to a function in the background, until the client closes.
+
+            async def resize(job):
+                print("resizing", job.text)
+
+            client.queue("images", max_attempts=5).run_worker(resize, concurrency=8)
+
+        The call returns at once.  The function gets a `Job`, and up to `concurrency` calls run at
+        the same time.  A plain function runs on a thread.  The item is removed when the function
+        returns.  If it raises an exception, or takes more than `time_limit` seconds, the failure is
+        logged and the item is retried.  The worker waits through outages.
+
+        When the client closes, the worker stops claiming items, and running jobs get `grace`
+        seconds to finish.  The remaining jobs are cancelled, and their items are handed back
+        without counting the attempt.  If the process is killed, other workers get its items after
+        `ttl` seconds.
+
+        A thread cannot be cancelled.  It keeps its item and its slot until the function returns,
+        also after `time_limit` or `grace`.
+        """
+        seconds = lease_seconds(ttl)
+        limit = inf if time_limit is None else duration_seconds("time_limit", time_limit, 0.001)
+
+        async def main(work: Work) -> None:
+            consumer = self._consumer(inf)
+            await Dispatcher(self._client, self._keys, consumer, work, seconds, limit).run()
+
+        name, jobs = f"the worker of the queue {shown(self._keys.name)!r}", self._client._jobs
+        return Worker(jobs.start(name, function, main, grace=grace, concurrency=concurrency))
 
     async def dead_letters(
         self, *, limit: int = 0, after: DeadLetter | str | None = None
@@ -229,7 +273,7 @@ class _Queue:
                     await consumer.fail(claim, job, error)
                     await consumer.leave()
             raise
-        if not lease.remaining:  # the block may have given up; the lease's block raises the error
+        if lease.is_lost:  # the block may have given up; the lease's block raises the error
             return
         consumer.outcomes.acknowledge(job)
         try:

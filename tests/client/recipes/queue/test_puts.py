@@ -77,6 +77,20 @@ async def test_items_are_added_in_order_if_and_only_if_their_transaction_succeed
         assert await drain(queue) == ["first", *"abdef"]
 
 
+async def test_an_stm_adds_the_item_of_its_last_attempt(local, autojump_clock):
+    queue = local.queue("jobs")
+
+    async def sell(stm):
+        stock = await stm.text("stock", "none")
+        stm.add(await queue.prepare_put(stock))
+        if stock == "none":
+            await local.put("stock", 3)
+
+    await local.stm(sell)
+    assert await local.queues() == ["jobs"]
+    assert await drain(queue) == ["3"]
+
+
 async def test_wrong_arguments_of_a_put_are_refused(local, autojump_clock):
     delays = [{"delay": delay} for delay in (-1, inf, nan, "1", 1e12)]
     for given in (*delays, {"id": ""}, {"id": 17}):

@@ -28,6 +28,11 @@ class Job:
         """The value, decoded as UTF-8."""
         return self.value.decode()
 
+    @property
+    def is_lost(self) -> bool:
+        """Whether the claim has expired or may expire soon, so that the job should stop."""
+        return self.lease.is_lost
+
 
 class Claim(NamedTuple):
     """A claim that a worker holds, or has asked for."""

@@ -144,7 +144,8 @@ class Consumer:
 
     async def wait(self) -> None:
         """Wait until another `look` may find items."""
-        self._is_frugal = self._awaits_space = False
+        # Workers that wait for space take no tickets, whose removal would wake the others.
+        self._is_frugal, self._awaits_space = self._awaits_space, False
         await self._ticket.wait(self._view.revision, self._next_due)
 
     async def _read_view(self, wanted: int) -> View:
@@ -222,11 +223,15 @@ class Consumer:
                     raise
             return await self._claim(items, {}, lease)
         except EtcdError as error:
-            if self._is_frugal and isinstance(error, QuotaExceeded) and self._view.held:
+            if self._is_frugal and isinstance(error, QuotaExceeded) and await self._is_shared():
                 self._awaits_space, self._next_due = True, wall_clock() + FULL_QUOTA_SECONDS
             else:
                 self._become_frugal(error)
             return []
+
+    async def _is_shared(self) -> bool:
+        """Whether other claims or tickets, before or after a refusal, may have taken the space."""
+        return any(view.held or view.line for view in (self._view, await self._read_view(0)))
 
     async def _movable(self, items: Sequence[Item]) -> dict[bytes, KeyValue]:
         """Read the delayed items that can get their original keys back, by their present keys.

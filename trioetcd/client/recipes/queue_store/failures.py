@@ -10,10 +10,11 @@ import json
 from dataclasses import dataclass
 from datetime import timedelta
 
+from trioetcd.client.background.durations import duration_seconds
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import log, shown
 from trioetcd.client.recipes.causes import describe_failure
-from trioetcd.client.recipes.clock import duration_seconds, wall_clock
+from trioetcd.client.recipes.clock import wall_clock
 from trioetcd.client.recipes.queue_store.keys import (
     Attempt,
     Item,
@@ -227,7 +228,8 @@ class Failures:
         reserve = keep_reserve(self._keys)
         record = [delete(claim_key(item_key)), put(attempt_key(item_key), failure.attempt.encode())]
         # The record may use up the reserve only if its item is the next one to be claimed.
-        choices = [[*record, reserve], *([record] if self._policy.is_ordered else [])]
+        is_next = self._policy.is_ordered and not failure.attempt.fatal_error
+        choices = [[*record, reserve], record] if is_next else [[*record, reserve]]
         try:
             return await self._write(when, *choices)
         except EtcdError as error:

@@ -19,11 +19,13 @@ import trio
 from trioetcd.client.base import BaseClient
 from trioetcd.client.lease import KEEP_ALIVES, TRY_AGAIN
 from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
+from trioetcd.client.recipes.leased_keys import until_deleted
 from trioetcd.client.recipes.queue_store.keys import QueueKeys
 from trioetcd.client.recipes.queue_store.memory import QueueMemory
 from trioetcd.client.recipes.queue_store.search import View
 from trioetcd.client.txn import Operation, delete, put
-from trioetcd.client.values import KeyValue
+from trioetcd.client.values import KeyValue, prefix_range
+from trioetcd.client.watch import Watch, WatchRange
 from trioetcd.wire.errors import EtcdError
 
 LINE_TTL = 2  # seconds for which dead workers can delay an item; the least that etcd grants
@@ -92,16 +94,28 @@ class Ticket:
 
     async def wait(self, revision: int, next_due: float) -> None:
         """Wait until something has happened after this revision that may give this worker items."""
-        watch = partial(self._client.watch, start_revision=revision + 1, relist=True)
         if self._ahead:
-            await watch(self._ahead[-1].key, puts=False).once()
-        else:
-            await _first_of(
-                watch(prefix=self._keys.items, deletes=False).once,
-                watch(prefix=self._keys.claims, puts=False).once,
-                partial(_sleep_until, next_due),
-                self._keep_line_alive,
-            )
+            last = self._ahead[-1]
+            await until_deleted(self._client._endpoints, last.key, last.create_revision, revision)
+            return
+        new_items = self._client.watch(
+            prefix=self._keys.items, start_revision=revision + 1, deletes=False, relist=True
+        )
+        await _first_of(
+            new_items.once,
+            partial(self._until_released, revision),
+            partial(_sleep_until, next_due),
+            self._keep_line_alive,
+        )
+
+    async def _until_released(self, revision: int) -> None:
+        """Wait for the end of a claim or ticket.  `until_deleted` explains the start revision."""
+        claims = prefix_range(self._keys.claims)
+        wanted = WatchRange(*claims, start_revision=revision, puts=False, relist=True)
+        async with Watch(self._client._endpoints, wanted, is_patient=True) as batches:
+            async for batch in batches:
+                if batch.revision != revision:
+                    return
 
     async def _keep_line_alive(self) -> None:
         if self._stored is None:

@@ -9,9 +9,10 @@ from dataclasses import dataclass
 from hashlib import sha256
 from typing import TYPE_CHECKING
 
+from trioetcd.client.background.durations import duration_seconds
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import NotApplied
-from trioetcd.client.recipes.clock import duration_seconds, wall_clock
+from trioetcd.client.recipes.clock import wall_clock
 from trioetcd.client.recipes.queue_store.keys import MICROSECONDS, SEQUENCE, QueueKeys, stamp
 from trioetcd.client.recipes.queue_store.memory import QueueMemory
 from trioetcd.client.recipes.queue_store.refusals import keep_reserve

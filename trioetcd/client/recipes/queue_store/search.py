@@ -106,7 +106,8 @@ class QueueSearch:
         items = self._in_order([aged, sequenced, delayed], view.held, failures, now)
         next_due = min((item.due for item in items if item.due > now), default=inf)
         if self._is_ordered:
-            items = list(takewhile(lambda item: item.due <= now or item.key not in failures, items))
+            retried = {name for name, one in failures.items() if not one.attempt.fatal_error}
+            items = list(takewhile(lambda item: item.due <= now or item.key not in retried, items))
         return Available([item for item in items if item.due <= now][:count], next_due)
 
     def _unrecorded(self, view: View) -> dict[bytes, Failure]:

@@ -1,0 +1,168 @@
+"""Workers that share a queue: the cost of an item, dead workers, outages and cancellation."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+import trio
+
+from tests.client.conftest import cut_off
+from tests.client.recipes.queue.conftest import drain, finish
+from trioetcd import MaybeApplied, open_node
+from trioetcd.client import NoAnswer
+from trioetcd.client.recipes.queue_store.line import LINE_TTL, Ticket
+from trioetcd.client.transport.endpoints import Endpoints
+from trioetcd.wire.errors import Status
+from trioetcd.wire.support.tasks import background_tasks
+
+pytestmark = pytest.mark.slow
+all_ways = pytest.mark.parametrize("way", ["get", "take", "run_worker"])
+
+
+async def consume(queue, way, done):
+    async def note(job):
+        done.append(job.text)
+
+    if way == "run_worker":
+        queue.run_worker(note, concurrency=2)
+        await trio.sleep_forever()
+    while True:
+        done.append((await queue.get()).decode() if way == "get" else (await finish(queue)).text)
+
+
+@pytest.fixture
+def requests(monkeypatch):
+    """Counts the calls and streams of all clients."""
+    counts = Counter()
+
+    def counting(name):
+        send = getattr(Endpoints, name)
+
+        def counted(self, path, *arguments, **named):
+            counts[path] += 1
+            return send(self, path, *arguments, **named)
+
+        monkeypatch.setattr(Endpoints, name, counted)
+
+    counting("call")
+    counting("open_stream")
+    return counts
+
+
+@all_ways
+@pytest.mark.parametrize("is_backlog", [False, True])
+async def test_the_cost_of_an_item_does_not_depend_on_the_workers(
+    autojump_clock, requests, way, is_backlog
+):
+    items = [str(number) for number in range(200 if is_backlog else 20)]
+
+    async def work(node, done):
+        async with node.client() as client:
+            await consume(client.queue("jobs"), way, done)
+
+    async def cost(workers):
+        done = []
+        async with open_node() as node, node.client() as client, background_tasks() as nursery:
+            for _ in range(0 if is_backlog else workers):
+                nursery.start_soon(work, node, done)
+            await trio.sleep(1)
+            requests.clear()
+            for item in items:
+                await client.queue("jobs").put(item)
+                await trio.sleep(0.01)
+            for _ in range(workers if is_backlog else 0):
+                nursery.start_soon(work, node, done)
+            await trio.sleep(0.5)
+            assert sorted(done) == sorted(items)
+            return requests.total()
+
+    assert await cost(16) < 1.3 * await cost(2)
+
+
+@all_ways
+async def test_any_number_of_frozen_workers_delay_an_item_only_briefly(
+    local, autojump_clock, monkeypatch, way
+):
+    queue, done = local.queue("jobs"), []
+    async with background_tasks() as nursery:
+        with monkeypatch.context() as frozen:
+            frozen.setattr(Ticket, "wait", lambda *_: trio.Event().wait())
+            for _ in range(10):
+                nursery.start_soon(finish, queue)
+            await trio.sleep(0.01)
+        await queue.put("at once")
+        assert await drain(queue) == ["at once"]
+        nursery.start_soon(consume, queue, way, done)
+        await trio.sleep(0.01)
+        await queue.put("a")
+        await queue.put("b")
+        await trio.sleep(LINE_TTL + 0.1)
+        assert done == ["a", "b"]
+
+
+async def test_idle_workers_write_nothing_and_leave_nothing_behind(local, autojump_clock):
+    async with background_tasks() as nursery:
+        for _ in range(5):
+            nursery.start_soon(finish, local.queue("jobs"))
+        await trio.sleep(1)
+        before = await local.get_prefix("")
+        await trio.sleep(20)
+        assert await local.get_prefix("") == before
+    assert (await local.count(""), await local.leases()) == (0, [])
+
+
+@all_ways
+@pytest.mark.parametrize("begins_in_outage", [False, True])
+async def test_an_idle_worker_waits_through_an_outage(autojump_clock, way, begins_in_outage):
+    async with cut_off() as (direct, client, served), background_tasks() as nursery:
+        queue, done = client.with_timeout(5).queue("jobs"), []
+        async with served():
+            await drain(queue)
+            if not begins_in_outage:
+                nursery.start_soon(consume, queue, way, done)
+                await trio.sleep(1)
+        if begins_in_outage:
+            nursery.start_soon(consume, queue, way, done)
+        await trio.sleep(100)
+        await direct.compact((await direct.put("jobs/x", "after")).revision)
+        async with served():
+            await trio.sleep(10)
+        assert done == ["after"]
+
+
+async def test_a_wrong_address_and_a_limited_wait_end_with_an_error(autojump_clock):
+    async with cut_off() as (_, client, served):
+        queue = client.with_timeout(5).queue("jobs")
+        with trio.fail_after(10), pytest.raises(NoAnswer):
+            await finish(queue)
+        async with served():
+            await drain(queue)
+        with trio.fail_after(30), pytest.raises(NoAnswer):
+            await finish(queue, wait=20)
+
+
+@pytest.mark.parametrize("fault", ["lost request", "lost response", "cancellation"])
+@pytest.mark.parametrize("faulty", range(4))
+async def test_a_fault_in_any_transaction_neither_repeats_nor_buries_an_item(
+    local, autojump_clock, monkeypatch, fault, faulty
+):
+    queue, send, numbers, runs = local.queue("jobs", max_attempts=1), local.txn, iter(range(99)), []
+    await queue.put("a")
+
+    async def txn(*arguments, **named):
+        if next(numbers) != faulty:
+            return await send(*arguments, **named)
+        if fault != "lost request":
+            await send(*arguments, **named)
+        if fault == "cancellation":
+            scope.cancel()
+            await trio.lowlevel.checkpoint()
+        raise MaybeApplied(Status.UNAVAILABLE, "lost")
+
+    monkeypatch.setattr(local, "txn", txn)
+    with trio.CancelScope() as scope:
+        async with queue.take() as job:
+            runs.append(job.text)
+    assert runs + await drain(queue, wait=3) == ["a"]
+    assert await queue.length() == await queue.dead_count() == 0

@@ -1,0 +1,168 @@
+"""Queues with a full quota, a full database, or a role that lacks some prefixes."""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager, suppress
+from traceback import format_exception_only
+
+import pytest
+import trio
+
+from tests.client.recipes.queue.conftest import both_kinds, crash, drain, fail, finish
+from trioetcd import NodeSettings, open_client, open_node
+from trioetcd.errors import NoSpace, PermissionDenied, QuotaExceeded
+from trioetcd.wire.support.tasks import background_tasks
+
+pytestmark = pytest.mark.slow
+all_quotas = pytest.mark.parametrize(
+    ("prefix", "unit"), [("app/", "keys"), ("app/", "bytes"), ("app/jobs/", "bytes")]
+)
+ITEMS = [str(number) for number in range(8)]
+
+
+async def fill(client, queue, prefix, unit):
+    """Put the items, and set a quota that leaves no space at all."""
+    for item in ITEMS:
+        await queue.put(item, id=item if int(item) % 2 else None)
+    found = await client.get_prefix(prefix)
+    used = len(found) if unit == "keys" else sum(len(kv.key + kv.value) for kv in found)
+    await client.maintenance.set_quota(prefix, **{f"max_{unit}": used})
+    with pytest.raises(QuotaExceeded):
+        await queue.put("")
+
+
+def text_of(caught):
+    return "".join(format_exception_only(caught.value))
+
+
+@all_quotas
+@both_kinds
+@pytest.mark.parametrize("ordered", [False, True])
+@pytest.mark.parametrize("way", ["take", "run_worker"])
+async def test_a_full_queue_drains_although_every_item_fails(
+    local, autojump_clock, prefix, unit, kind, ordered, way
+):
+    make, runs = getattr(local.namespace("app/"), kind), []
+    queue = make("jobs", max_attempts=2, retry_delay=0.1, ordered=ordered)
+    await fill(local, queue, prefix, unit)
+
+    async def work(job):
+        runs.append((job.text, job.attempt))
+        await trio.sleep(0.01)
+        if job.attempt == 1 or job.text == "0":
+            raise KeyError("x" * 100)
+
+    async def take_all():
+        while True:
+            with suppress(KeyError):
+                async with queue.take() as job:
+                    await work(job)
+
+    async with background_tasks(*[take_all] * (3 if way == "take" else 0)):
+        if way == "run_worker":
+            queue.run_worker(work, concurrency=3)
+        await trio.sleep(5)
+    assert sorted(runs) == [(item, attempt) for item in ITEMS for attempt in (1, 2)]
+    assert (await queue.length(), await queue.dead_count()) == (0, 1)
+
+
+@all_quotas
+async def test_producers_cannot_take_the_space_that_workers_need(
+    local, autojump_clock, prefix, unit
+):
+    queue = local.namespace("app/").queue("jobs")
+    await fill(local, queue, prefix, unit)
+
+    async def refill():
+        with suppress(QuotaExceeded):
+            while True:
+                await queue.put("more")
+
+    await crash(queue)
+    for item in ITEMS[1:]:
+        await refill()
+        async with queue.take(wait=0) as job:
+            assert job.text == item
+            await refill()
+
+
+async def test_a_full_quota_without_a_reserve_names_a_way_out_that_works(local, autojump_clock):
+    queue = local.namespace("app/").queue("jobs")
+    await local.maintenance.set_quota("app/", max_keys=len(ITEMS))
+    for item in ITEMS:
+        await local.put(f"app/jobs/{item}", item)
+    with pytest.raises(QuotaExceeded) as caught:
+        await finish(queue)
+    assert "`get`" in text_of(caught)
+    assert [(await queue.get()).decode() for _ in range(2)] + await drain(queue) == ITEMS
+
+
+async def test_a_full_database_names_the_way_out_and_accepts_what_frees_space():
+    settings = NodeSettings(quota_bytes=1 << 20)
+    async with open_node(settings) as node, node.client() as client:
+        queue, puts = client.queue("jobs"), 0
+        await queue.put("running")
+        async with queue.take():
+            with suppress(NoSpace):
+                while await queue.put(bytes(100_000)):
+                    puts += 1
+        with pytest.raises(NoSpace) as caught:
+            await finish(queue)
+        assert "alarm disarm" in text_of(caught)
+        assert [len(await queue.get(wait=1)) for _ in range(puts)] == [100_000] * puts
+
+
+ROLES = {
+    "producer": {"jobs/": "readwrite"},
+    "getter": {"jobs/": "readwrite", "__claims/jobs/": "read"},
+    "worker": {"jobs/": "readwrite", "__claims/jobs/": "readwrite"},
+}
+
+
+@pytest.fixture
+async def queue_of(url):
+    """Opens the queue as a user with the least permissions that release 0.5.0 needed."""
+    async with open_client(url) as admin:
+        for name, grants in {**ROLES, "root": {}}.items():
+            await admin.auth.add_user(name, "secret")
+            await admin.auth.add_role(name)
+            await admin.auth.grant_role(name, name)
+            for prefix, access in grants.items():
+                await admin.auth.grant(name, access=access, prefix="app/" + prefix)
+        await admin.auth.enable()
+
+    @asynccontextmanager
+    async def opened(user):
+        async with open_client(url, user=user, password="secret") as client:
+            yield client.namespace("app/").queue("jobs", max_attempts=1)
+
+    return opened
+
+
+async def test_narrow_roles_keep_working_and_errors_name_the_prefixes(queue_of, caplog):
+    async with (
+        queue_of("root") as root,
+        queue_of("producer") as producer,
+        queue_of("getter") as getter,
+        queue_of("worker") as worker,
+    ):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(getter.get)
+            nursery.start_soon(finish, worker)
+            await trio.sleep(0.1)
+            await producer.put("a")
+            await producer.put("b")
+        await root.put("c", id="c")
+        assert await getter.get() == b"c"
+        await root.put("d", id="c")
+        assert await drain(worker) == ["d"]
+
+        with pytest.raises(PermissionDenied) as caught:
+            await finish(producer)
+        assert "'app/__claims/jobs/'" in text_of(caught)
+        await producer.put("dies")
+        await fail(worker)
+        assert "'app/__jobs/'" in caplog.text
+        with pytest.raises(PermissionDenied) as caught:
+            await finish(worker)
+        assert "'app/__jobs/'" in text_of(caught)
