@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import signal
 
 import trio
 
@@ -13,15 +14,18 @@ from trioetcd.client import Cache
 
 async def shout(item: str, config: Cache) -> str:
     """The work: it takes as long as the settings say."""
-    await trio.sleep(float(config.text(f"{CONFIG}seconds", "0.5")))
     result = f"{config.text(f'{CONFIG}word', 'done')}: {item.upper()}"
+    await trio.sleep(float(config.text(f"{CONFIG}seconds", "0.5")))
     print(result, flush=True)
     return result
 
 
 async def main(endpoints: list[str], name: str) -> None:
-    async with trioetcd.open_client(*endpoints) as client:
-        await run_pool(client, name, shout)
+    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
+        async with trioetcd.open_client(*endpoints) as client, trio.open_nursery() as nursery:
+            nursery.start_soon(run_pool, client, name, shout)
+            await anext(signals)
+            nursery.cancel_scope.cancel()  # closing the client lets the running jobs finish
 
 
 if __name__ == "__main__":

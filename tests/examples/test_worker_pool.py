@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections import Counter
+import sys
+from functools import partial
+from pathlib import Path
 
 import pytest
 import trio
 
-from examples.worker_pool.pool import CONFIG, JOBS, PLAN, RESULTS, run_pool
+from examples.worker_pool.pool import CONFIG, JOBS, LEADER, PLAN, RESULTS, run_pool
 from tests.client.conftest import SERVERS, cut_off, open_server
 from trioetcd import open_client
 from trioetcd.client import Cache
@@ -21,35 +23,8 @@ async def url(request, tmp_path):
         yield found
 
 
-class Pool:
-    """Several processes of it, as tasks, each with a client of its own."""
-
-    def __init__(self, url: str, nursery: trio.Nursery) -> None:
-        self._url = url
-        self._nursery = nursery
-        self.scopes: dict[str, trio.CancelScope] = {}
-        self.done: Counter[str] = Counter()  # by process
-        self.stuck: dict[str, trio.Event] = {}  # items that take for ever, until they are begun
-        self.holder: dict[str, str] = {}
-
-    def start(self, name: str) -> None:
-        self.scopes[name] = trio.CancelScope()
-        self._nursery.start_soon(self._run, name)
-
-    async def _run(self, name: str) -> None:
-        async def work(item: str, config: Cache) -> str:
-            begun = self.stuck.pop(item, None)
-            if begun is not None:
-                self.holder[item] = name
-                begun.set()
-                await trio.sleep_forever()
-            await trio.lowlevel.checkpoint()
-            self.done[name] += 1
-            return f"{config.text(f'{CONFIG}word', 'done')} {item}"
-
-        with self.scopes[name]:
-            async with open_client(self._url) as client:
-                await run_pool(client, name, work)
+async def work(item: str, config: Cache) -> str:
+    return f"{config.text(f'{CONFIG}word', 'done')} {item}"
 
 
 async def plan(client, items: list[str]) -> None:
@@ -70,53 +45,57 @@ async def until_empty(client, prefix: str) -> None:
             await anext(changes)
 
 
-@pytest.mark.slow
-async def test_no_item_is_lost_or_done_twice(url):
-    first, second = ([f"{word}{number}" for number in range(20)] for word in ("a", "b"))
-    with trio.fail_after(SECONDS):
+@pytest.mark.realtime
+async def test_no_item_is_lost_when_workers_and_the_leader_are_deployed_and_killed(url):
+    items, processes = [f"item{number}" for number in range(30)], {}
+
+    async def start(name: str) -> None:
+        command = [sys.executable, "-m", "examples.worker_pool", "--endpoints", url, "--name", name]
+        run = partial(trio.run_process, command, cwd=Path(__file__).parents[2], check=False)
+        processes[name] = await nursery.start(run)
+        changes = candidates.changes()
+        while name not in [kv.text for kv in candidates]:
+            await anext(changes)
+
+    async def occupy_all(batch: list[str]) -> None:
+        """Plan items, and return when each process runs two of them."""
+        await plan(client, batch)
+        async with client.watch(prefix="__claims/") as claims:
+            while (await client.queue(JOBS).status()).running < 2 * len(processes):
+                await anext(claims)
+
+    with trio.fail_after(2 * SECONDS):
         async with (
             open_client(url) as client,
             client.cache(RESULTS) as results,
+            client.cache(LEADER) as candidates,
             trio.open_nursery() as nursery,
         ):
-            pool = Pool(url, nursery)
-            for name in ("x", "y", "z"):
-                pool.start(name)
-            await plan(client, first)
-            await until(results, 20)
-            assert {kv.text for kv in results} == {f"done {item}" for item in first}
+            await start("old leader")
+            await start("old worker")
+            await occupy_all(items[:10])
+            for process in processes.values():
+                process.terminate()
+            assert [await process.wait() for process in processes.values()] == [0, 0]
+            status = await client.queue(JOBS).status()
+            assert (status.running, status.delayed) == (0, 0)
 
-            # The leader is lost: another one hands out what comes.
-            leading = await client.leader("pool/leader")
-            pool.scopes[leading.text].cancel()
-            await plan(client, second)
-            await until(results, 40)
-            async for now in client.observe("pool/leader"):
-                if now.text != leading.text:
-                    break
-
-            # A worker is lost in the middle of an item: another one does it.
-            begun = pool.stuck["slow"] = trio.Event()
-            await plan(client, ["slow"])
-            await begun.wait()
-            lost = pool.holder["slow"]
-            pool.start("fresh")
-            pool.scopes[lost].cancel()
-            await until(results, 41)
-            assert results[f"{RESULTS}slow"].text == "done slow"
-            assert {kv.key.decode() for kv in results} == {
-                f"{RESULTS}{item}" for item in (*first, *second, "slow")
-            }
+            processes.clear()
+            for name in ("leader", "worker", "survivor"):
+                await start(name)
+            await occupy_all(items[10:25])
+            assert (await client.leader(LEADER)).text == "leader"
+            processes["leader"].kill()
+            processes["worker"].kill()
+            await plan(client, items[25:])
+            await until(results, len(items))
             await until_empty(client, f"{JOBS}/")
-            await until_empty(client, PLAN)
+            assert {kv.text for kv in results} == {f"done: {item.upper()}" for item in items}
             nursery.cancel_scope.cancel()
 
 
 @pytest.mark.slow
 async def test_it_continues_after_a_long_outage(autojump_clock):
-    async def work(item: str, config: Cache) -> str:
-        return item
-
     async with (
         cut_off() as (direct, client, served),
         direct.cache(RESULTS) as results,
@@ -141,8 +120,7 @@ async def test_settings_are_followed_while_it_runs(url):
             trio.open_nursery() as nursery,
         ):
             await client.put(f"{CONFIG}workers", "0")
-            pool = Pool(url, nursery)
-            pool.start("x")
+            nursery.start_soon(run_pool, client, "x", work)
             await plan(client, ["one"])
             async with client.watch(prefix=f"{JOBS}/", start_revision=1) as batches:
                 await anext(batches)  # handed out, and nobody works
