@@ -16,6 +16,7 @@ from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, Quota, Sa
 from trioetcd.client.recipes.cache import Change
 from trioetcd.client.recipes.queue_store.failures import DeadLetter
 from trioetcd.client.recipes.queue_store.status import QueueStatus
+from trioetcd.client.recipes.queue_store.worker import Worker
 from trioetcd.client.recipes.schedule.control import ScheduleStatus
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob
 from trioetcd.client.recipes.stm import Isolation
@@ -801,11 +802,11 @@ class Job:
     lease: Lease
     attempt: int
     @property
+    def is_lost(self) -> bool:
+        """Whether the claim has expired or may expire soon, so that the job should stop."""
+    @property
     def text(self) -> str:
         """The value, decoded as UTF-8."""
-    @property
-    def is_lost(self) -> bool:
-        """Whether the lease has expired or may expire soon: stop the work that depends on it."""
 
 class Leaders:
     """An iterator over the leaders of an election, as returned by `Client.observe`.
@@ -1039,6 +1040,35 @@ class PriorityQueue:
         Its attempts are counted from 1 again.  Returns False if the letter does not exist, so the
         call is safe to repeat.
         """
+    def run_worker(
+        self,
+        function: JobFunction,
+        concurrency: int = 1,
+        time_limit: float | timedelta | None = None,
+        grace: float | timedelta = 5,
+        *,
+        ttl: float = 30,
+    ) -> Worker:
+        """Pass each item to a function in the background, until the client closes.
+
+            async def resize(job):
+                print("resizing", job.text)
+
+            client.queue("images", max_attempts=5).run_worker(resize, concurrency=8)
+
+        The call returns at once.  The function gets a `Job`, and up to `concurrency` calls run at
+        the same time.  A plain function runs on a thread.  The item is removed when the function
+        returns.  If it raises an exception, or takes more than `time_limit` seconds, the failure is
+        logged and the item is retried.  The worker waits through outages.
+
+        When the client closes, the worker stops claiming items, and running jobs get `grace`
+        seconds to finish.  The remaining jobs are cancelled, and their items are handed back
+        without counting the attempt.  If the process is killed, other workers get its items after
+        `ttl` seconds.
+
+        A thread cannot be cancelled.  It keeps its item and its slot until the function returns,
+        also after `time_limit` or `grace`.
+        """
     def status(self) -> QueueStatus:
         """Count the waiting, running, delayed and dead items, and find the age of the oldest.
 
@@ -1112,6 +1142,35 @@ class Queue:
 
         Its attempts are counted from 1 again.  Returns False if the letter does not exist, so the
         call is safe to repeat.
+        """
+    def run_worker(
+        self,
+        function: JobFunction,
+        concurrency: int = 1,
+        time_limit: float | timedelta | None = None,
+        grace: float | timedelta = 5,
+        *,
+        ttl: float = 30,
+    ) -> Worker:
+        """Pass each item to a function in the background, until the client closes.
+
+            async def resize(job):
+                print("resizing", job.text)
+
+            client.queue("images", max_attempts=5).run_worker(resize, concurrency=8)
+
+        The call returns at once.  The function gets a `Job`, and up to `concurrency` calls run at
+        the same time.  A plain function runs on a thread.  The item is removed when the function
+        returns.  If it raises an exception, or takes more than `time_limit` seconds, the failure is
+        logged and the item is retried.  The worker waits through outages.
+
+        When the client closes, the worker stops claiming items, and running jobs get `grace`
+        seconds to finish.  The remaining jobs are cancelled, and their items are handed back
+        without counting the attempt.  If the process is killed, other workers get its items after
+        `ttl` seconds.
+
+        A thread cannot be cancelled.  It keeps its item and its slot until the function returns,
+        also after `time_limit` or `grace`.
         """
     def status(self) -> QueueStatus:
         """Count the waiting, running, delayed and dead items, and find the age of the oldest.
