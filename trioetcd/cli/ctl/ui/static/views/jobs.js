@@ -52,7 +52,7 @@ export function jobView({ cluster, parameters, main, signal }, view, title, load
 
 function selection(cluster, view, parameters) {
   const field = (label, placeholder, value) => el("input", { type: "text", "aria-label": label, placeholder, value });
-  const namespace = field("Namespace", "Namespace, such as shop/", parameters.namespace);
+  const namespace = field("Namespace", "Namespace, if any", parameters.namespace);
   const name = field("Name", "Name, or empty for all", parameters.name);
   const onsubmit = (event) => {
     event.preventDefault();

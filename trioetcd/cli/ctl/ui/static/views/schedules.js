@@ -4,7 +4,7 @@ import { read } from "../api.js";
 import { el, notice } from "../dom.js";
 import { jobView, quoted, table } from "./jobs.js";
 import { address } from "../places.js";
-import { duration, milliseconds, moment } from "../text.js";
+import { duration, milliseconds } from "../text.js";
 
 const LISTED_RUNS = 3; // of each schedule, unless it is selected
 const TAGS = { succeeded: "created", failed: "critical", interrupted: "warning", running: "advice" };
@@ -40,7 +40,8 @@ function tags(one) {
   ];
 }
 
-const time = (seconds, otherwise = "–") => (seconds === null ? otherwise : moment(seconds));
+// With the browser's zone, which may differ from the schedule's.
+const time = (seconds, otherwise = "–") => (seconds === null ? otherwise : new Date(seconds * 1000).toLocaleString([], { timeZoneName: "short" }));
 const fact = (label, text) => el("span", {}, el("span", { class: "muted" }, `${label}: `), text);
 
 const row = (run) => [
