@@ -249,6 +249,23 @@ async def test_a_worker_that_is_cancelled_during_its_claim_gives_the_run_back(
     assert {outcome for _, outcome in await outcomes(control)} == {"succeeded"}
 
 
+async def test_a_job_that_is_stopped_during_its_claim_leaves_the_run_to_others(
+    local, autojump_clock, monkeypatch
+):
+    send = local.txn
+
+    async def txn(when=(), then=(), otherwise=()):
+        if otherwise:
+            job.stop()
+        return await send(when, then, otherwise)
+
+    monkeypatch.setattr(local, "txn", txn)
+    job = local.run_on_schedule("job", trio.lowlevel.checkpoint, every=2)
+    await trio.sleep(1)
+    assert not job.is_running
+    assert (await one_run(local, every=2)).due == 0
+
+
 async def test_a_list_keeps_schedules_with_nested_names_apart(local, autojump_clock, monkeypatch):
     monkeypatch.setattr("trioetcd.client.recipes.schedule.control.SCHEDULES_PER_READ", 2)
     expected = [("a", 1, 1), ("a/b", 2, 1), ("b", 3, 1)]

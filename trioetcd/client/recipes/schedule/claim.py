@@ -46,6 +46,7 @@ class Claim:
         self.before = before
         self.missed = missed
         self.token = 0  # until the claim has succeeded
+        self.can_withdraw = state.has_meta  # otherwise `NAME/last` does not say whose claim it is
         self._client = client
         self._state = state
         self._keys = state.keys
@@ -99,8 +100,6 @@ class Claim:
 
         If the claim is still on its way, rewriting `NAME/last` makes it fail.
         """
-        if not self._state.has_meta:  # `NAME/last` does not say whose claim it is
-            return
         last = self._keys.last
         await settle(
             self._client,

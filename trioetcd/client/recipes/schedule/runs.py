@@ -38,6 +38,7 @@ from trioetcd.client.lease import Lease, lease_seconds
 from trioetcd.client.recipes.blocks import BlockSequence
 from trioetcd.client.recipes.causes import describe_failure
 from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
+from trioetcd.client.recipes.leased_keys import until_deleted
 from trioetcd.client.recipes.lock import Locks, ends_term
 from trioetcd.client.recipes.schedule.claim import Claim
 from trioetcd.client.recipes.schedule.directory import DirectoryEntry
@@ -181,7 +182,7 @@ class Schedule:
         while True:
             with waiting():
                 state, now = await self._wait_until_due(has_meta)
-            if (claim := await self._try_to_claim(stack, state, now)) is not None:
+            if (claim := await self._try_to_claim(stack, waiting, state, now)) is not None:
                 return claim
             await trio.sleep(self._endpoints.retry.pause(0, self._endpoints.rng))
 
@@ -220,13 +221,16 @@ class Schedule:
 
     async def _wait_for_change(self, state: ScheduleState, until_next_period: float) -> None:
         """Wait for the end of the current run, or else for the next period or an operator."""
-        watch = partial(self._client.watch, start_revision=state.revision + 1, relist=True)
+        running, seen = state.get(self._keys.running), state.revision
         with trio.move_on_after(MAX_SLEEP_SECONDS):  # also since a restore lowers the revisions
-            if state.is_occupied:
-                await watch(self._keys.running).once()
+            if running is not None and state.is_occupied:
+                await until_deleted(self._endpoints, running.key, running.create_revision, seen)
             elif state.has_meta:
+                watch = self._client.watch(
+                    prefix=self._keys.meta, start_revision=seen + 1, relist=True
+                )
                 with trio.move_on_after(until_next_period):
-                    await watch(prefix=self._keys.meta).once()
+                    await watch.once()
             else:
                 await trio.sleep(until_next_period)
 
@@ -262,26 +266,37 @@ class Schedule:
         ]
 
     async def _try_to_claim(
-        self, stack: AsyncExitStack, state: ScheduleState, now: int
+        self, stack: AsyncExitStack, waiting: Waiting, state: ScheduleState, now: int
     ) -> Claim | None:
         """None if another worker was faster, if the period was skipped, or in an outage."""
         unused: Claim | None = None  # a claim that may be stored, although its run will not begin
-        try:
-            with suppress(LeaseLost, LeaseNotFound, NoAnswer):
-                async with AsyncExitStack() as attempt:
-                    lease = await attempt.enter_async_context(self._client.lease(self._ttl))
-                    unused = claim = self._new_claim(state, now, lease)
-                    is_won = await claim.acquire(also=self._times_writes(state))
-                    if not lease.is_lost:  # a pause of the process may have used up the lease
-                        unused = None
-                        if is_won and not await self._skip_if_late(claim):
-                            stack.push_async_exit(attempt.pop_all())
-                            return claim
-        except trio.Cancelled:
+        with suppress(LeaseLost, LeaseNotFound, NoAnswer):
+            async with AsyncExitStack() as attempt:
+                lease = await attempt.enter_async_context(self._client.lease(self._ttl))
+                unused = claim = self._new_claim(state, now, lease)
+                is_won = await self._acquire(claim, state, waiting)
+                if not lease.is_lost:  # the process may have been paused meanwhile
+                    unused = None
+                    if is_won and not await self._skip_if_late(claim):
+                        stack.push_async_exit(attempt.pop_all())
+                        return claim
+        if unused is not None:
             await _withdraw(unused)
-            raise
-        await _withdraw(unused)
         return None
+
+    async def _acquire(self, claim: Claim, state: ScheduleState, waiting: Waiting) -> bool:
+        """Write the claim, and give it back if this worker is cancelled or stopped meanwhile."""
+        try:
+            is_won = await claim.acquire(also=self._times_writes(state))
+            if is_won and claim.can_withdraw:
+                with waiting():
+                    await trio.lowlevel.checkpoint_if_cancelled()
+        except (EtcdError, GeneratorExit):
+            raise
+        except BaseException:
+            await _withdraw(claim)
+            raise
+        return is_won
 
     def _new_claim(self, state: ScheduleState, now: int, lease: Lease) -> Claim:
         period = self._timetable.latest(now)
@@ -357,8 +372,8 @@ async def _recording_outcome(claim: Claim) -> AsyncIterator[None]:
     await finish(SUCCEEDED, "")
 
 
-async def _withdraw(claim: Claim | None) -> None:
-    if claim is not None:
+async def _withdraw(claim: Claim) -> None:
+    if claim.can_withdraw:
         with suppress(EtcdError):
             await _despite_cancellation(claim.withdraw)
 

@@ -76,7 +76,7 @@ async def _next_run(schedule: Schedule, work: Work, stack: AsyncExitStack) -> Ru
 
 @contextmanager
 def _waiting(work: Work) -> Iterator[None]:
-    """Only the wait for a period is cancelled: a cancelled claim could lose the period silently."""
+    """Let a stop end the wait for a period.  A claim under way completes, and is given back."""
     with work.until_stopped():
         yield
     if work.is_stopping:
