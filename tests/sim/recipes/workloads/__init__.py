@@ -7,6 +7,7 @@ from tests.sim.recipes.workloads.locks import Leadership, Lock
 from tests.sim.recipes.workloads.presence import Presence
 from tests.sim.recipes.workloads.queue import Queue
 from tests.sim.recipes.workloads.schedule import Schedule
+from tests.sim.recipes.workloads.steering import Steering
 from tests.sim.recipes.workloads.stm import STM
 
 RECIPES: dict[str, type[Workload]] = {
@@ -14,6 +15,7 @@ RECIPES: dict[str, type[Workload]] = {
     "leadership": Leadership,
     "queue": Queue,
     "schedule": Schedule,
+    "steering": Steering,
     "barrier": Barrier,
     "double-barrier": DoubleBarrier,
     "stm": STM,
