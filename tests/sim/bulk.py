@@ -20,9 +20,7 @@ import trio
 from tests.sim.checks.final_checks import Findings, check_members, final_events, hashes
 from tests.sim.checks.history import Event, Range, WatchRecord
 from tests.sim.checks.serializability import FIRST_REVISION, Log, check_replay, log_of
-from tests.sim.checks.violations import (
-    Violation,
-)
+from tests.sim.checks.violations import Violation
 from tests.sim.checks.watches import check_watch
 from tests.sim.cluster import Cluster, run_cluster, simple_settings, until
 from tests.sim.faults import FAULTS

@@ -14,6 +14,7 @@ For example:
 from __future__ import annotations
 
 import gc
+import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
@@ -25,9 +26,7 @@ from typing import Any
 import trio
 
 from tests.sim.checks.observer import Observer
-from tests.sim.checks.violations import (
-    Stall,
-)
+from tests.sim.checks.violations import Stall
 from tests.sim.clock import SimulatedClock
 from tests.sim.member import FaultyMember
 from tests.sim.process import processes
@@ -113,6 +112,11 @@ class Cluster:
     def serving(self) -> list[FaultyMember]:
         return [member for member in self.members if member.node is not None]
 
+    @property
+    def leaders(self) -> list[FaultyMember]:
+        """The members that believe that they lead."""
+        return [member for member in self.serving if member.node.parts.raft.status.is_leader]
+
     async def until_serving(self, within: float) -> None:
         """Raises Violation if not all members serve in time."""
         with trio.move_on_after(within) as waiting:
@@ -152,6 +156,12 @@ async def until(condition: Callable[[], object], seconds: float = 20.0) -> None:
     with trio.move_on_after(seconds):
         while not condition():  # noqa: ASYNC110 - no event tells
             await trio.sleep(LOOK_SECONDS)
+
+
+async def at_once(condition: Callable[[], object], seconds: float = math.inf) -> None:
+    """Like `until`, but return before any time passes.  The condition must be cheap."""
+    with trio.move_on_after(seconds):
+        await trio.lowlevel.current_clock().wait_for(condition)
 
 
 def simple_settings(members: int) -> list[NodeSettings]:

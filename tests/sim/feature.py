@@ -29,6 +29,9 @@ class Feature:
         """Return the members' settings with this feature."""
         return members
 
+    async def start(self, cluster: Cluster) -> None:
+        """Boot members in a particular way.  The simulation then boots those that are down."""
+
     async def prepare(self, cluster: Cluster) -> None:
         """Called when all members serve."""
 

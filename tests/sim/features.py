@@ -6,10 +6,12 @@ switched on and never had anything to do is not reported as tested.
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
+from itertools import permutations
 from typing import Any
+from unittest.mock import patch
 
 import trio
 
@@ -19,9 +21,7 @@ from tests.sim.checks.final_checks import LEASED_RANGE
 from tests.sim.checks.history import WatchRecord
 from tests.sim.checks.liveness import check_liveness
 from tests.sim.checks.slowness import check_slow_cluster
-from tests.sim.checks.violations import (
-    Violation,
-)
+from tests.sim.checks.violations import Violation
 from tests.sim.cluster import Cluster, replica_settings, until
 from tests.sim.feature import Feature, Settings
 from tests.sim.member import FaultyMember
@@ -35,10 +35,12 @@ from trioetcd.actors.apply import actor as apply
 from trioetcd.actors.apply import quotas
 from trioetcd.actors.apply.applier import Applier
 from trioetcd.actors.backup.layout import History
-from trioetcd.actors.mvcc import incremental_txn, store
+from trioetcd.actors.mvcc import change_feed, incremental_txn, store
 from trioetcd.actors.mvcc import txn as comparisons
 from trioetcd.actors.snapshot.actor import Retention
+from trioetcd.actors.watch import catchup
 from trioetcd.cli.util.archive_points import PointRequest, keys_at
+from trioetcd.server.api.services import watch
 from trioetcd.server.config.node_settings import SimpleTokenSettings
 from trioetcd.server.healing import origins
 from trioetcd.server.node import components
@@ -66,16 +68,20 @@ class RealStorage(Feature):
         return members
 
 
-class _OtherPath(Feature):
-    """Turns off a shortcut that every call takes.  A use is a successful call."""
+class _ForAllCalls(Feature):
+    """A feature that affects every call.  A use is a successful call."""
+
+    async def check(self, cluster: Cluster) -> None:
+        self.uses = sum(operation.is_known for operation in cluster.notes.operations)
+
+
+class _OtherPath(_ForAllCalls):
+    """Turns off a shortcut that every call takes."""
 
     setting: str
 
     def configure(self, members: Settings) -> Settings:
         return _changed(members, **{self.setting: False})
-
-    async def check(self, cluster: Cluster) -> None:
-        self.uses = sum(operation.is_known for operation in cluster.notes.operations)
 
 
 class NoFastPath(_OtherPath):
@@ -112,6 +118,40 @@ class SmallSteps(Feature):
         return members
 
 
+class SmallBuffers(_ForAllCalls):
+    """One entry in a message, and watch streams that are often full."""
+
+    chance = 0.3
+
+    def configure(self, members: Settings) -> Settings:
+        offer = watch.StreamSink.offer
+
+        def offer_or_block(*arguments: Any) -> bool:
+            is_full = self._rng.random() < 0.15
+            with patch.object(watch, "UNSENT_BYTES", 0) if is_full else nullcontext():
+                return offer(*arguments)
+
+        self._patch(components, "Config", partial(components.Config, max_message_entries=1))
+        self._patch(watch.StreamSink, "offer", offer_or_block)
+        self._patch(change_feed, "LIMIT_BYTES", 4000)
+        self._patch(change_feed, "FEW_CHANGES", 2)
+        self._patch(catchup, "FIRST_CHANGES", 1)
+        self._patch(catchup, "CHANGES_PER_STEP", 3)
+        return members
+
+
+class Distance(_ForAllCalls):
+    """Links take tens of milliseconds, which widens every race."""
+
+    chance = 0.3
+
+    async def work(self, cluster: Cluster) -> None:
+        for source, target in permutations(cluster.members, 2):
+            route = Route(delay=self._rng.choice((0.002, 0.01, 0.04)), jitter=0.005)
+            if not target.settings.replica:
+                cluster.network.change(source.name, target.name, route)
+
+
 class ShortLog(Feature):
     """A member that falls behind soon needs a snapshot.  A use is a snapshot that was installed."""
 
@@ -133,7 +173,8 @@ class Watches(Feature):
     async def watch(self, cluster: Cluster) -> None:
         some = self._rng.choice([(self._rng.choice(KEYS), b""), (KEYS[0], KEYS[3])])
         async with cluster.new_client() as client, trio.open_nursery() as nursery:
-            nursery.start_soon(client.watch, WatchRecord(1, b"\0", b"\0"))
+            for server in range(len(cluster.members)):  # any of them may install a snapshot
+                nursery.start_soon(client.at(server).watch, WatchRecord(1, b"\0", b"\0"))
             nursery.start_soon(client.watch, WatchRecord(1, *some))
 
     async def check(self, cluster: Cluster) -> None:
@@ -142,9 +183,10 @@ class Watches(Feature):
 
 
 class Leases(Feature):
-    """Leases, with or without checkpoints.  A use is a granted lease."""
+    """Leases that expire, with or without checkpoints.  A use is a granted lease."""
 
     def configure(self, members: Settings) -> Settings:
+        self._patch(components, "CHECKPOINT_SECONDS", 1.0)
         return _changed(members, lease_checkpoints=self._rng.random() < 0.5)
 
     async def watch(self, cluster: Cluster) -> None:
@@ -153,11 +195,16 @@ class Leases(Feature):
             await client.watch(WatchRecord(1, *LEASED_RANGE))
 
     async def work(self, cluster: Cluster) -> None:
-        async with cluster.new_client() as client:
-            await client.hold_leases()
+        async with (
+            cluster.new_client() as one,
+            cluster.new_client() as other,
+            trio.open_nursery() as nursery,
+        ):
+            nursery.start_soon(one.hold_leases)
+            nursery.start_soon(other.hold_leases)
 
     async def check(self, cluster: Cluster) -> None:
-        self.uses = len(cluster.notes.leases)
+        self.uses = sum(bool(held.renewed) for held in cluster.notes.leases)
 
 
 class Locks(Feature):
@@ -401,6 +448,8 @@ FEATURES: dict[str, type[Feature]] = {
     "no-inline-steps": NoInlineSteps,
     "no-pre-vote": NoPreVote,
     "small-steps": SmallSteps,
+    "small-buffers": SmallBuffers,
+    "distance": Distance,
     "short-log": ShortLog,
     "watches": Watches,
     "leases": Leases,

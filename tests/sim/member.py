@@ -8,7 +8,7 @@ from pathlib import Path
 import trio
 
 from tests.sim.disk_thread import DiskThread
-from tests.sim.process import PausableProcess
+from tests.sim.process import PausableProcess, current_process
 from tests.sim.real_storage import MirroredDisk, MountedLMDB
 from trioetcd import Node
 from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, META
@@ -45,6 +45,7 @@ class FaultyMember(Member):
         self.may_exit_as_removed = False
         self.sync_seconds = 0.0
         self.power_losses = 0
+        self.logs_lost = 0  # how often a fault has replaced or damaged its log
         self._errors_at_boot = 0
         self._nodes: list[Node] = []  # of all boots that have served
         super().__init__(environment, settings, rng)
@@ -54,6 +55,11 @@ class FaultyMember(Member):
     def is_intact(self) -> bool:
         """Whether it serves, and knows of no damage to its log or its database."""
         return self.node is not None and not self.node.parts.gate.damage
+
+    @property
+    def is_current(self) -> bool:
+        """Whether the calling task belongs to this member, and the member has not been killed."""
+        return current_process.get(None) is self._process and not self._process.has_ended
 
     @property
     def is_paused(self) -> bool:
@@ -133,6 +139,7 @@ class FaultyMember(Member):
         """Replace it by a member with an empty disk, which is to be booted."""
         assert not self.is_up
         self.settings = settings
+        self.logs_lost += 1
         self.disk = self.new_disk()
         self._engine = None
 

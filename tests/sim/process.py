@@ -43,7 +43,7 @@ class PausableProcess(Process):
         self._turn_seconds = turn_seconds
         self._until = 0.0  # it is paused until then
         self._behind: float | None = None  # on a thread: how far its clock is behind
-        self._ended = False
+        self.has_ended = False
         self._woken: list[trio.lowlevel.Task] = []
         self._overdue: dict[trio.CancelScope, float] = {}
 
@@ -52,7 +52,7 @@ class PausableProcess(Process):
 
     def pause(self, seconds: float) -> None:
         """Pause it, or prolong its pause.  A process whose last tasks end is not paused."""
-        if self._ended or seconds <= 0:
+        if self.has_ended or seconds <= 0:
             return
         self._until = max(self._until, trio.current_time()) + seconds
         if self not in _still:
@@ -84,7 +84,7 @@ class PausableProcess(Process):
 
     def end(self) -> None:
         """Kill it, also during a pause."""
-        self._ended = True
+        self.has_ended = True
         self._until = 0.0
         self._go_on()
 

@@ -20,9 +20,7 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
-from tests.sim.checks.violations import (
-    Violation,
-)
+from tests.sim.checks.violations import Violation
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.wal.disk import DiskFull, Lock, ReadableFile, RealDisk, WritableFile

@@ -21,6 +21,8 @@ from dataclasses import dataclass, replace
 from tests.sim.faults import FAULTS
 from tests.sim.features import FEATURES
 
+AIMED = 0.6  # the share of seeds with a fault that waits for the worst moment
+
 
 @dataclass(frozen=True, kw_only=True)
 class Scenario:
@@ -41,13 +43,19 @@ class Scenario:
         chosen = self._with_defaults(
             members=members,
             features=tuple(name for name in FEATURES if name in drawn),
-            seconds=rng.choices((1.0, 3.0, 10.0), (4, 5, 1))[0],
+            seconds=rng.choices((1.0, 3.0, 10.0), (12, 7, 1))[0],
             pause=rng.choices((0.1, 1.0), (1, 19))[0],
         )
         possible = [
             name for name in FAULTS if FAULTS[name].applies_to(chosen.members, chosen.features)
         ]
-        return chosen._with_defaults(faults=tuple(rng.sample(possible, rng.randint(1, 5))))
+        aimed = [name for name in possible if FAULTS[name].is_aimed]
+        others = [name for name in possible if name not in aimed]
+        if rng.random() < AIMED:
+            faults = [rng.choice(aimed), *rng.sample(others, rng.randint(0, 2))]
+        else:
+            faults = rng.sample(others, rng.randint(1, 5))
+        return chosen._with_defaults(faults=tuple(faults))
 
     def _with_defaults(self, **values: object) -> Scenario:
         return replace(

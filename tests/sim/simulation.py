@@ -20,31 +20,39 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from collections.abc import Awaitable
 from contextlib import AsyncExitStack, ExitStack
 from dataclasses import dataclass, field, replace
 
 import trio
 
+from tests.sim.checks.auditor import Auditor
 from tests.sim.checks.availability import check_availability
-from tests.sim.checks.final_checks import Findings, check_findings, final_events, hashes
-from tests.sim.checks.history import Put
-from tests.sim.checks.violations import (
-    Stall,
-    UnrequestedWrite,
+from tests.sim.checks.final_checks import (
+    Findings,
+    check_contents,
+    check_findings,
+    final_events,
+    hashes,
 )
+from tests.sim.checks.history import Put
+from tests.sim.checks.violations import Stall, UnrequestedWrite
 from tests.sim.cluster import Cluster, run_cluster, simple_settings, until
 from tests.sim.faults import FAULTS
 from tests.sim.faults.injector import WARNING_SECONDS, FaultInjector
 from tests.sim.features import FEATURES
 from tests.sim.scenario import Scenario
 from tests.sim.workloads.client import KEYS, Client
+from tests.sim.workloads.probes import Prober
 from tests.sim.workloads.rpc import ROOT
+from tests.sim.workloads.standing_leases import StandingLeases
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.support.tasks import background_tasks
 
 RECOVERY_TIMEOUTS = 20  # election timeouts for each step of the recovery after the last fault
 CALLERS = 3  # tasks that read and write concurrently
+LEASE_CHANCE = 0.12  # that a call moves a key to another lease
 BURST_CALLS = 2  # of each caller when a fault is imminent
 REPEAT_SECONDS = 2.5  # of a scenario's length, for each fault that occurs again
 AFTERMATH_SECONDS = 3.0  # at most, between the last fault and the second phase
@@ -77,9 +85,11 @@ def simulate(seed: int, scenario: Scenario | None = None, trace: Trace | None = 
         world = _Simulation(seed, scenario, cleanup)
         settings, is_real = world.settings(), "real-storage" in scenario.features
         try:
-            run_cluster(seed, world.play, lambda _: settings, trace, real_storage=is_real)
+            run_cluster(
+                seed, world.play, lambda _: settings, trace, real_storage=is_real, boot=False
+            )
         except ExceptionGroup as group:
-            error = _first_error(group)
+            error = world.auditor.explain(_first_error(group))
         else:
             return world.outcome
     error.add_note(f"seed {seed} of {scenario}")
@@ -92,11 +102,13 @@ def _first_error(error: Exception) -> Exception:
 
 class _Simulation:
     cluster: Cluster
+    auditor: Auditor
     patience: float  # RECOVERY_TIMEOUTS, in seconds
 
     def __init__(self, seed: int, scenario: Scenario, cleanup: ExitStack) -> None:
         self.outcome = Outcome(seed)
         self.scenario = scenario
+        self.leases = StandingLeases()
         self.rng = random.Random(f"simulation {seed}")
         self.features = {
             name: FEATURES[name](random.Random(f"{name} {seed}"), cleanup)
@@ -119,24 +131,38 @@ class _Simulation:
         return members
 
     async def play(self, cluster: Cluster) -> None:
-        self.cluster = cluster
+        self.cluster, self.auditor = cluster, Auditor(cluster)
         self.patience = RECOVERY_TIMEOUTS * cluster.members[0].settings.election_timeout
         cluster.trace.note("world", str(self.scenario))
-        await cluster.until_serving(self.patience)
-        for feature in self.features.values():
-            await feature.prepare(cluster)
-        async with background_tasks() as nursery:
-            injector = FaultInjector(cluster, nursery)
-            for feature in self.features.values():
-                nursery.start_soon(feature.watch, cluster)
-            await self._run_with_faults(injector)
-            cluster.trace.note("world", "ends all faults")
-            await injector.end(2 * self.patience)
-            check_findings(await self._settle())
+        with self.auditor.looking_inside():
+            await self._start()
+            injector = await self._run_and_recover()
         for name, feature in self.features.items():
             await feature.check(cluster)
             self.outcome.features[name] = feature.uses
         self._report(injector)
+
+    async def _start(self) -> None:
+        cluster = self.cluster
+        for feature in self.features.values():
+            await feature.start(cluster)
+        for member in cluster.members:
+            if not member.is_up:
+                member.boot()
+        await cluster.until_serving(self.patience)
+        for feature in self.features.values():
+            await feature.prepare(cluster)
+
+    async def _run_and_recover(self) -> FaultInjector:
+        async with background_tasks() as nursery:
+            injector = FaultInjector(self.cluster, nursery)
+            for feature in self.features.values():
+                nursery.start_soon(feature.watch, self.cluster)
+            await self._run_with_faults(injector)
+            self.cluster.trace.note("world", "ends all faults")
+            await injector.end(2 * self.patience)
+            check_findings(await self._settle())
+        return injector
 
     def _report(self, injector: FaultInjector) -> None:
         outcome, cluster = self.outcome, self.cluster
@@ -147,10 +173,18 @@ class _Simulation:
         outcome.faults = injector.effects
         outcome.refusals = cluster.notes.refusals
 
+    async def _in_time(self, calls: Awaitable[None], what: str) -> None:
+        with trio.move_on_after(self.patience):
+            return await calls
+        raise Stall(f"{what} takes more than {self.patience} s without a fault")
+
     # -- With faults
 
     async def _run_with_faults(self, injector: FaultInjector) -> None:
         async with self.cluster.new_client() as client, background_tasks() as nursery:
+            await self._in_time(self.leases.grant(client), "granting leases")
+            prober = Prober(self.cluster, client, self.auditor.acknowledgements, self.leases)
+            nursery.start_soon(prober.run)
             for _ in range(CALLERS):
                 nursery.start_soon(self._read_and_write, client, injector)
             for feature in self.features.values():
@@ -168,7 +202,7 @@ class _Simulation:
             await trio.sleep_until(began + at)
             injector.begin(name, FAULTS[name].cause)
         await injector.until_in_place()
-        await trio.sleep(self.rng.uniform(0, AFTERMATH_SECONDS))
+        await trio.sleep(self.rng.triangular(0, AFTERMATH_SECONDS, 0))
 
     async def _read_and_write(self, client: Client, injector: FaultInjector) -> None:
         while True:
@@ -176,7 +210,10 @@ class _Simulation:
                 await injector.imminent.wait()
             for _ in range(1 if pause.cancelled_caught else BURST_CALLS):
                 await trio.sleep(client.rng.uniform(0, WARNING_SECONDS / BURST_CALLS))
-                await client.do(client.choose())
+                if client.rng.random() < LEASE_CHANCE:
+                    await self.leases.move_key(client)
+                else:
+                    await client.do(client.choose())
 
     # -- After the faults
 
@@ -190,8 +227,14 @@ class _Simulation:
             for member in cluster.members:
                 clients.append(await stack.enter_async_context(cluster.new_client(member)))
                 await self._write(clients[-1], member.name)
+            await self._in_time(
+                self.leases.revoke_rest(self.rng.choice(clients)), "revoking leases"
+            )
             await until(self._is_idle, self.patience)
             findings = await self._find(clients)
+            for client, (last, compacted, _) in zip(clients, findings.hashes, strict=True):
+                at = self.rng.choice((last, self.rng.randint(max(compacted, 1), last)))
+                await check_contents(client, at, cluster.observer.events_at(at))
         await until(lambda: findings.are_watches_current, self.patience)
         cluster.check()
         if {revision for revision, _ in self._revisions()} != {findings.revision}:

@@ -12,9 +12,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.sim.checks.violations import (
-    Violation,
-)
+from tests.sim.checks.violations import Violation
 from tests.sim.cluster import Cluster, run_scenario, simple_settings
 from tests.sim.scenario import Scenario
 from tests.sim.simulation import Outcome, simulate

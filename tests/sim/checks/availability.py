@@ -12,9 +12,7 @@ from functools import partial
 import trio
 
 from tests.sim.checks.history import Put
-from tests.sim.checks.violations import (
-    Stall,
-)
+from tests.sim.checks.violations import Stall
 from tests.sim.cluster import Cluster, until
 from tests.sim.faults import processes
 from tests.sim.faults.injector import FaultInjector
@@ -46,7 +44,7 @@ async def check_availability(cluster: Cluster, injector: FaultInjector) -> None:
 
         def have_committed() -> bool:
             """A leader outside the majority may reach only some of its members."""
-            leaders = [one for one in _leaders(cluster) if one in majority]
+            leaders = [one for one in cluster.leaders if one in majority]
             return not waiting or (len(waiting) < len(majority) and not leaders)
 
         bound = COMMIT_TIMEOUTS * majority[0].settings.election_timeout
@@ -56,7 +54,7 @@ async def check_availability(cluster: Cluster, injector: FaultInjector) -> None:
                 f"no write commits through {[one.name for one in waiting]} for {bound} s "
                 f"during {[fault.name for fault in injector.active]}"
             )
-        for leader in _leaders(cluster):
+        for leader in cluster.leaders:
             if leader in majority and leader.sync_seconds and _is_unchallenged(leader, injector):
                 await _check_leader_stays(leader)
 
@@ -77,10 +75,6 @@ async def _keep_writing(
         while True:
             nursery.start_soon(write, client)
             await trio.sleep(WRITE_SECONDS * member.settings.election_timeout)
-
-
-def _leaders(cluster: Cluster) -> list[FaultyMember]:
-    return [one for one in cluster.serving if one.node.parts.raft.status.is_leader]
 
 
 def _is_unchallenged(leader: FaultyMember, injector: FaultInjector) -> bool:

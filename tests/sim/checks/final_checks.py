@@ -10,7 +10,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 import trio
@@ -24,6 +25,7 @@ from tests.sim.checks.violations import (
     MissedEvent,
     MissedExpiry,
     Violation,
+    WrongResult,
 )
 from tests.sim.checks.watches import check_watch
 from tests.sim.workloads.client import (
@@ -35,6 +37,7 @@ from tests.sim.workloads.client import (
     event_of,
 )
 from tests.sim.workloads.locks import LOCK, check_ownerships
+from trioetcd.wire.errors import Compacted
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 LEASED_RANGE = LEASED, LEASED[:-1] + b"0"
@@ -105,6 +108,17 @@ async def final_events(client: Client, revision: int, compacted: int) -> list[Ev
     return found
 
 
+async def check_contents(client: Client, revision: int, expected: Mapping[bytes, Event]) -> None:
+    """Check a member's list of all keys at a revision, unless that has been compacted."""
+    with suppress(Compacted):
+        listed = await client.rpc(
+            "KV/Range", key=b"\0", range_end=b"\0", revision=revision, serializable=True
+        )
+        found = {event_of(mvccpb.Event(kv=row)) for row in listed.kvs}
+        if wrong := {event.key for event in found ^ set(expected.values())}:
+            raise WrongResult(f"a list at revision {revision} is wrong about {sorted(wrong)}")
+
+
 def check_findings(findings: Findings) -> None:
     """Raises Violation."""
     notes = findings.notes
@@ -119,6 +133,7 @@ def check_findings(findings: Findings) -> None:
         check_watch(watching, log, None if watching.is_over else findings.revision)
     for held in notes.leases:
         _check_lease(held, notes, log)
+    _check_leased_keys(log)
     _check_backups(notes, log)
     check_ownerships(notes.lock_ownerships)
     _check_lock_is_free(log)
@@ -172,6 +187,19 @@ def _check_lease(held: LeasedKey, notes: ClientRecords, log: Log) -> None:
     for asked, _ in held.renewed:
         if seen < asked + held.ttl:
             raise EarlyExpiry(f"{held} was gone at {seen}, {asked + held.ttl - seen} s too early")
+
+
+def _check_leased_keys(log: Log) -> None:
+    """Check that the end of a lease deletes all keys that are attached to it, and no others."""
+    leases: dict[bytes, int] = {}
+    for revision in sorted(log):
+        events = [event for event in log[revision] if event.key.startswith(LEASED)]
+        ended = {leases.pop(event.key) for event in events if event.value is None}
+        leases |= {event.key: event.lease for event in events if event.value is not None}
+        if 0 in ended or len(ended) > 1:
+            raise EarlyExpiry(f"the end of one lease deletes keys of the leases {ended}: {events}")
+        if ended.intersection(leases.values()):
+            raise MissedExpiry(f"{events} leave another key of the lease {ended}")
 
 
 def _first_seen(key: bytes, notes: ClientRecords) -> float:

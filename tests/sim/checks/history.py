@@ -6,6 +6,7 @@ after it was called, or never.  One that was certainly refused is not part of a 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -79,6 +80,11 @@ class Operation:
     def is_known(self) -> bool:
         return self.result is not None
 
+    def __str__(self) -> str:
+        """Leaves out the dots with which long values are padded."""
+        times = f"{self.called:.4f} to {self.returned:.4f}"
+        return re.sub(r"\.{4,}", "...", f"{self.request} -> {self.result} ({times})")
+
 
 class Range(NamedTuple):
     """One range of a listing, with the fields of a `RangeRequest`."""
@@ -134,7 +140,7 @@ class WatchRecord:
     key: bytes
     range_end: bytes = b""
     deliveries: list[Delivery] = field(default_factory=list)
-    is_over: bool = False  # the revision it would continue from was compacted
+    is_over: bool = False  # its client has ended it, or its next revision was compacted
 
     def covers(self, key: bytes) -> bool:
         if not self.range_end:
@@ -163,6 +169,12 @@ def keys_of(request: Request) -> tuple[bytes, ...]:
 
 def is_serializable(one: Operation) -> bool:
     return isinstance(one.request, Get) and one.request.serializable
+
+
+def has_changed_keys(one: Operation) -> bool:
+    """Whether the operation is known to have created the revision of its result."""
+    is_write = isinstance(one.result, WriteResult)
+    return is_write and (not isinstance(one.request, Delete) or one.result.deleted > 0)
 
 
 def by_key(operations: Iterable[Operation]) -> dict[bytes, list[Operation]]:

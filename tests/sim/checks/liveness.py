@@ -7,9 +7,7 @@ from __future__ import annotations
 
 import trio
 
-from tests.sim.checks.violations import (
-    Violation,
-)
+from tests.sim.checks.violations import Violation
 from tests.sim.cluster import Cluster
 from tests.sim.member import FaultyMember
 from tests.sim.workloads.admin import take_snapshot

@@ -16,11 +16,7 @@ import trio
 
 from tests.sim.checks.history import Event
 from tests.sim.checks.serializability import FIRST_REVISION
-from tests.sim.checks.violations import (
-    Divergence,
-    TwoLeaders,
-    Violation,
-)
+from tests.sim.checks.violations import Divergence, TwoLeaders, Violation
 from tests.sim.member import FaultyMember
 from trioetcd import Node
 from trioetcd.actors.mvcc.change_feed import Event as StoredEvent

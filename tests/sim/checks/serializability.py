@@ -23,6 +23,7 @@ from tests.sim.checks.history import (
     Request,
     Swap,
     WriteResult,
+    has_changed_keys,
     is_serializable,
 )
 from tests.sim.checks.violations import (
@@ -297,9 +298,7 @@ def check_time(operations: Sequence[Operation]) -> None:
         if one.result is None or is_serializable(one):
             continue
         known = done.before(one.called)
-        changed = isinstance(one.result, WriteResult) and (
-            not isinstance(one.request, Delete) or one.result.deleted > 0
-        )
+        changed = has_changed_keys(one)
         if one.result.revision < known or (changed and one.result.revision == known):
             kind = LostWrite if changed else StaleRead
             raise kind(f"{one}, but revision {known} had been seen before it was called")

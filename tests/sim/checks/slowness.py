@@ -15,9 +15,7 @@ from tests.sim.checks.history import keys_of
 from tests.sim.checks.linearizability import check_keys
 from tests.sim.checks.liveness import check_liveness
 from tests.sim.checks.serializability import decided
-from tests.sim.checks.violations import (
-    Violation,
-)
+from tests.sim.checks.violations import Violation
 from tests.sim.cluster import Cluster
 from tests.sim.workloads.client import KEYS
 from trioetcd.testing.network import Route

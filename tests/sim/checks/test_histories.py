@@ -24,9 +24,7 @@ from tests.sim.checks.history import (
 from tests.sim.checks.linearizability import check_keys
 from tests.sim.checks.operations import K, L, gone, op, put
 from tests.sim.checks.serializability import check_replay, decided, log_of
-from tests.sim.checks.violations import (
-    Violation,
-)
+from tests.sim.checks.violations import Violation
 from tests.sim.checks.watches import check_watch
 from tests.sim.workloads.locks import LockOwnership, check_ownerships
 

@@ -17,9 +17,7 @@ from tests.sim.checks.history import (
 from tests.sim.checks.linearizability import check_keys
 from tests.sim.checks.operations import K, L, gone, op, put
 from tests.sim.checks.serializability import check_replay, check_time, log_of
-from tests.sim.checks.violations import (
-    Violation,
-)
+from tests.sim.checks.violations import Violation
 
 GOOD = {
     "nothing": ([], []),

@@ -25,10 +25,6 @@ class SplitBrain(Violation):
     """Two groups of members acknowledge writes, each in a history of its own."""
 
 
-class TwoLeaders(Violation):
-    """Two members have led in the same term."""
-
-
 class Divergence(Violation):
     """Two members have different states at the same position in the log."""
 
@@ -51,3 +47,30 @@ class MissedExpiry(Violation):
 
 class Stall(Violation):
     """Members do not serve although no fault prevents it."""
+
+
+# Broken rules of Raft, which no client needs to have noticed yet
+
+
+class TwoLeaders(Violation):
+    """Two members have led in the same term."""
+
+
+class DoubleVote(Violation):
+    """A member has voted for two candidates in the same term."""
+
+
+class ForgottenState(Violation):
+    """A member has restarted without a vote or an entry that it had reported to others."""
+
+
+class IncompleteLeader(Violation):
+    """A member was elected although it lacks a committed entry."""
+
+
+class UnsafeCommit(Violation):
+    """An entry was committed although a later leader might not have it."""
+
+
+class UnsafeRead(Violation):
+    """A read index is below an entry that was committed before the read began."""

@@ -9,10 +9,7 @@ from __future__ import annotations
 
 from tests.sim.checks.history import Delivery, Event, WatchRecord
 from tests.sim.checks.serializability import Log
-from tests.sim.checks.violations import (
-    MissedEvent,
-    WrongEvent,
-)
+from tests.sim.checks.violations import MissedEvent, WrongEvent
 
 
 def check_watch(watching: WatchRecord, log: Log, complete_to: int | None = None) -> list[Event]:

@@ -2,10 +2,14 @@
 
 from functools import partial
 
-from tests.sim.faults import disks, links, processes, volumes
+from tests.sim.faults import disks, links, moments, processes, volumes
 from tests.sim.faults.injector import Kind
 
 FAULTS = {
+    "power-failure": Kind(moments.lose_power_together, is_aimed=True),
+    "deposed-leader": Kind(moments.depose_leader, voters=3, is_aimed=True),
+    "disturbed-election": Kind(moments.disturb_election, voters=3, is_aimed=True),
+    "left-behind": Kind(moments.leave_behind, voters=3, is_aimed=True),
     "power-loss": Kind(processes.lose_power),
     "torn-write": Kind(processes.lose_power_during_write),
     "kill": Kind(processes.kill),

@@ -16,9 +16,7 @@ from typing import NamedTuple
 
 import trio
 
-from tests.sim.checks.violations import (
-    Stall,
-)
+from tests.sim.checks.violations import Stall
 from tests.sim.cluster import Cluster, until
 from tests.sim.member import FaultyMember
 
@@ -26,6 +24,8 @@ WARNING_SECONDS = 0.02  # at most, between `imminent` and the fault
 RENEW_SECONDS = 0.5
 RESTART_SECONDS = 1.0  # within which a member that has exited is started again
 SETUP_SECONDS = 60.0  # at most, for all the steps that cause a fault
+STEP_SECONDS = 4.0  # for which a fault of several steps waits for the cluster
+LEADER_CHANCE = 0.25  # that a fault goes for a leader, instead of any member
 LASTING = 0.3  # the share of faults that do not end by themselves
 
 
@@ -36,6 +36,7 @@ class Kind(NamedTuple):
     voters: int = 1  # at least
     needs: str = ""  # a feature
     excludes: str = ""  # a feature
+    is_aimed: bool = False  # it waits for the worst moment; most seeds have one such fault
 
     def applies_to(self, voters: int, features: Collection[str]) -> bool:
         has_feature = not self.needs or self.needs in features
@@ -69,7 +70,9 @@ class Fault:
         running = [one for one in members if one.is_up and one not in self.injector.held]
         if not running:
             raise NoVictim
-        member = self.rng.choice(running)
+        leaders = [one for one in self.cluster.leaders if one in running]
+        prefers_leader = leaders and self.rng.random() < LEADER_CHANCE
+        member = self.rng.choice(leaders if prefers_leader else running)
         self.note(f"chooses {member.name}")
         return member
 
@@ -92,6 +95,24 @@ class Fault:
                 await self.over.wait()
         self.note("ends")
 
+    async def take_down(
+        self, members: Iterable[FaultyMember], crash: Callable[[FaultyMember], None]
+    ) -> list[FaultyMember]:
+        """Crash members in one instant.  Returns those that no other fault holds, for `start`."""
+        free = [member for member in members if member not in self.injector.held]
+        self.injector.held += free
+        for member in free:
+            crash(member)
+        for member in free:
+            await member.ended()
+        return free
+
+    def start(self, members: Iterable[FaultyMember]) -> None:
+        """Boot members that this fault has taken down."""
+        for member in members:
+            self.injector.held.remove(member)
+            member.boot()
+
     @asynccontextmanager
     async def downtime(
         self, member: FaultyMember, take_down: Callable[[], None]
@@ -105,8 +126,7 @@ class Fault:
             member.kill()
             await member.ended()
         yield
-        self.injector.held.remove(member)
-        member.boot()
+        self.start([member])
 
 
 class FaultInjector:

@@ -11,14 +11,12 @@ import trio
 from tests.sim.checks.history import Put
 from tests.sim.cluster import until
 from tests.sim.damage.images import Image
-from tests.sim.faults.injector import Fault, NoVictim
+from tests.sim.faults.injector import STEP_SECONDS, Fault, NoVictim
 from tests.sim.member import FaultyMember
 from tests.sim.workloads.client import KEYS
 from tests.sim.workloads.member_replacement import MemberReplacer
 from tests.sim.workloads.rpc import ROOT
 from trioetcd.actors.backend.buckets import KEY, MEMBERS
-
-STEP_SECONDS = 4.0  # for which a fault of several steps waits for the cluster
 
 
 @asynccontextmanager
@@ -63,6 +61,7 @@ async def truncate_log(fault: Fault) -> None:
         size = int(fault.rng.random() * len(written))
         fault.note(f"cuts {path} from {len(written)} to {size} bytes")
         member.disk.poke(path, written[:size])
+        member.logs_lost += 1
 
 
 async def wipe(fault: Fault) -> None:

@@ -1,13 +1,251 @@
 """Planted bugs of the server."""
 
-from tests.sim.checks.violations import StaleRead
+from tests.sim.checks.violations import (
+    Divergence,
+    DoubleVote,
+    EarlyExpiry,
+    ForgottenState,
+    IncompleteLeader,
+    LostWrite,
+    MissedEvent,
+    MissedExpiry,
+    SplitBrain,
+    StaleRead,
+    UnsafeCommit,
+    Violation,
+    WrongEvent,
+    WrongResult,
+)
 from tests.sim.planted.bug import Bug, Edit
 
-BUGS = [
-    Bug(
-        "read-without-read-index",
+CORE = "actors/raft/core"
+PIPELINE = "trioetcd/server/api/pipeline"
+
+
+def _focus(faults: str = "", features: str = "", members: int = 3, pause: float = 1.0) -> str:
+    return (
+        f"--faults={faults} --features={features} --members={members} --pause={pause} --seconds=1"
+    )
+
+
+def _bug(name: str, shows_as: type[Violation], path: str, old: str, new: str, focus: str) -> Bug:
+    return Bug(name, shows_as, [Edit(path, old, new)], focus)
+
+
+READS = [
+    _bug(
+        "read-without-quorum",
         StaleRead,
-        [Edit("actors/raft/reads.py", "reply.answer(index)", "reply.answer(0)")],
-        focus="--members=3 --features= --faults=slow-sync --pause=0.1",
+        f"{CORE}/read_rounds.py",
+        "proven = configuration.agreed_index(self._returned)",
+        "proven = self._last_number",
+        _focus("deposed-leader"),
+    ),
+    _bug(
+        "read-before-commit-in-term",
+        StaleRead,
+        f"{CORE}/read_rounds.py",
+        "return self._raft.log.term(self._raft.log.committed) == self._raft.term",
+        "return True",
+        _focus("deposed-leader"),
+    ),
+    _bug(
+        "read-before-apply",
+        StaleRead,
+        f"{PIPELINE}/reads.py",
+        "while applying and reads.has_applied(applying[0].index):",
+        "while applying:",
+        _focus("power-failure"),
+    ),
+    _bug(
+        "read-joins-earlier-round",
+        StaleRead,
+        f"{PIPELINE}/reads.py",
+        "now + reads.timeout, reads.attempts + 1)",
+        "now + reads.timeout, reads.attempts)",
+        _focus("", "distance", pause=0.05),
     ),
 ]
+
+RAFT = [
+    _bug(
+        "follower-acknowledges-before-sync",
+        LostWrite,
+        f"{CORE}/follower.py",
+        "raft.send_after_write(reply)",
+        "raft.send(reply)",
+        _focus("power-failure"),
+    ),
+    _bug(
+        "leader-counts-itself-before-sync",
+        LostWrite,
+        f"{CORE}/replication.py",
+        "stable = self._raft.log.stable",
+        "stable = self._raft.log.last_index",
+        _focus("power-failure"),
+    ),
+    _bug(
+        "commit-with-minority",
+        SplitBrain,
+        f"{CORE}/replication.py",
+        "sorted((stable, one, other))[1]",
+        "sorted((stable, one, other))[2]",
+        _focus("deposed-leader"),
+    ),
+    _bug(
+        "commit-counts-learners",
+        UnsafeCommit,
+        f"{CORE}/replication.py",
+        "return self._raft.configuration.agreed_index(reached)",
+        "return sorted(reached.values())[-1 - len(self._raft.configuration.voters) // 2]",
+        _focus("", "replicas"),
+    ),
+    _bug(
+        "commit-of-earlier-term",
+        UnsafeCommit,
+        f"{CORE}/leader.py",
+        " and raft.log.term(index) == raft.term:",
+        ":",
+        _focus("deposed-leader", "small-buffers"),
+    ),
+    _bug(
+        "double-vote",
+        DoubleVote,
+        f"{CORE}/election.py",
+        "free = raft.vote == NO_NODE and raft.leader == NO_NODE",
+        "free = raft.leader == NO_NODE",
+        _focus("disturbed-election"),
+    ),
+    _bug(
+        "vote-not-stored",
+        ForgottenState,
+        f"{CORE}/ready.py",
+        "snapshot, entries, hard_state)",
+        "snapshot, entries, hard_state and hard_state._replace(vote=0))",
+        _focus("power-failure"),
+    ),
+    _bug(
+        "vote-for-outdated-log",
+        IncompleteLeader,
+        f"{CORE}/log.py",
+        "return (term, index) >= (self.last_term, self.last_index)",
+        "return True",
+        _focus("power-failure"),
+    ),
+    _bug(
+        "conflicting-entries-kept",
+        Divergence,
+        f"{CORE}/log.py",
+        "if self.term(entry.index) != entry.term:",
+        "if self.term(entry.index) is None:",
+        _focus("deposed-leader"),
+    ),
+]
+
+STORAGE = [
+    _bug(
+        "log-reports-before-sync",
+        LostWrite,
+        "actors/wal/actor.py",
+        "        self._report(writes, await self._with_room(",
+        "        if writes:\n            self._persisted(writes[-1].receipt)\n"
+        "        self._report(writes, await self._with_room(",
+        _focus("power-failure", members=1),
+    ),
+    _bug(
+        "entry-applied-twice-after-restart",
+        Divergence,
+        "trioetcd/server/node/components.py",
+        "applied=self.rows.applied_index,",
+        "applied=self.rows.applied_index - 1,",
+        _focus("stop"),
+    ),
+    _bug(
+        "compaction-drops-visible-revision",
+        WrongResult,
+        "actors/mvcc/index.py",
+        "                older -= 1\n",
+        "                pass\n",
+        _focus("", "compaction", members=1, pause=0.1),
+    ),
+]
+
+LEASES = [
+    _bug(
+        "lease-lost-in-snapshot",
+        Divergence,
+        "trioetcd/server/storage/state.py",
+        "for _, value in rows.scan(LEASE))",
+        "for _, value in rows.scan(LEASE) if not self._prepared)",
+        _focus("left-behind", "short-log"),
+    ),
+    _bug(
+        "lease-renewed-by-deposed-leader",
+        MissedExpiry,
+        f"{PIPELINE}/primary_lessor.py",
+        "if self._status.reads_open or not self._status.is_leader:",
+        "if True:",
+        _focus("deposed-leader"),
+    ),
+    _bug(
+        "lease-shortened-by-election",
+        EarlyExpiry,
+        "actors/lease/queue.py",
+        "lease.deadline = now + extend + lease.start_ttl",
+        "lease.deadline = now + extend",
+        _focus("kill", members=1),
+    ),
+    _bug(
+        "lease-renewal-ignored",
+        EarlyExpiry,
+        "actors/lease/queue.py",
+        "            if lease.deadline > now:",
+        "            if False:",
+        _focus("", "leases", members=1),
+    ),
+    _bug(
+        "lease-keeps-overwritten-key",
+        EarlyExpiry,
+        "actors/mvcc/store.py",
+        "self.leases.detach(old_lease, key)",
+        "pass",
+        _focus(members=1, pause=0.1),
+    ),
+]
+
+WATCHES = [
+    _bug(
+        "watch-gap-at-catch-up",
+        MissedEvent,
+        "actors/watch/catchup.py",
+        "watcher.end, watcher.next_revision, now)",
+        "watcher.end, watcher.next_revision, now - 1)",
+        _focus(members=1, pause=0.1),
+    ),
+    _bug(
+        "watch-gap-at-snapshot",
+        MissedEvent,
+        "actors/watch/hub.py",
+        "        self.store = store\n        revision = store.revision",
+        "        self.store = store\n        revision = self.position = store.revision",
+        _focus("left-behind", "short-log,watches"),
+    ),
+    _bug(
+        "watch-repeats-after-blocking",
+        WrongEvent,
+        "actors/watch/hub.py",
+        "max(watcher.next_revision, self.position + 1)",
+        "max(watcher.next_revision, self.position)",
+        _focus("", "small-buffers,watches", members=1),
+    ),
+    _bug(
+        "watch-progress-ahead-of-events",
+        MissedEvent,
+        "actors/watch/hub.py",
+        "if all(map(self._is_settled, stream.watchers.values())):",
+        "if True:",
+        _focus("", "small-buffers", members=1, pause=0.1),
+    ),
+]
+
+BUGS = [*READS, *RAFT, *STORAGE, *LEASES, *WATCHES]

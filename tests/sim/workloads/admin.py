@@ -8,9 +8,7 @@ from hashlib import sha256
 
 import trio
 
-from tests.sim.checks.violations import (
-    Violation,
-)
+from tests.sim.checks.violations import Violation
 from tests.sim.workloads.client import Client
 from tests.sim.workloads.rpc import ROOT, Connection
 from trioetcd.actors.bolt.reader import BoltCorrupt, BoltReader

@@ -6,9 +6,10 @@ if the answer leaves open whether the server did it, the operation's outcome is 
 
 from __future__ import annotations
 
+import copy
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
 from itertools import count
 from typing import Any
@@ -30,10 +31,7 @@ from tests.sim.checks.history import (
     WatchRecord,
     WriteResult,
 )
-from tests.sim.checks.violations import (
-    MissedExpiry,
-    StaleRead,
-)
+from tests.sim.checks.violations import MissedExpiry, StaleRead
 from tests.sim.workloads.locks import LockOwnership
 from tests.sim.workloads.rpc import Connection, User, describe
 from trioetcd.testing.trace import Trace
@@ -55,7 +53,9 @@ from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 PATIENCE = (0.7, 2.0, 9.0)  # seconds a client waits for an answer: some give up before servers do
 KEYS = tuple(b"key/%d" % number for number in range(5))
+RETRY_SECONDS = 0.1
 COMPACTIONS = 0.02  # of all that a client does
+READS_IN_TXNS = 0.25  # of all reads
 LEASED = b"lease/"  # in front of keys that go with a lease
 UNRECORDED = b"other/"  # in front of keys whose operations are not part of the history
 CERTAINLY_NOT = (
@@ -70,6 +70,7 @@ CERTAINLY_NOT = (
 
 _KV = "/etcdserverpb.KV/"
 _WATCH = "/etcdserverpb.Watch/Watch"
+_PROGRESS = etcdserverpb.WatchRequest(progress_request={}).SerializeToString()
 HOUR = 3600.0
 PATIENT = ChannelOptions(connect_seconds=HOUR, keep_alive=ClientKeepAlive(HOUR, HOUR))
 _OPTIONS = ChannelOptions(
@@ -109,6 +110,7 @@ class ClientRecords:
     listings: list[Listing] = field(default_factory=list)
     backups: list[list[mvccpb.KeyValue]] = field(default_factory=list)  # the puts in each
     refusals: dict[str, int] = field(default_factory=dict)
+    on_result: Callable[[Operation], None] = lambda _: None  # may raise a Violation
 
     def refused(self, error: EtcdError) -> None:
         words = str(error)
@@ -138,6 +140,12 @@ class Client:
 
     def channel(self) -> Channel:
         return self.rng.choice(self._channels)
+
+    def at(self, server: int) -> Client:
+        """This client with only one of its connections, which is given by its position."""
+        pinned = copy.copy(self)
+        pinned._channels = [self._channels[server]]
+        return pinned
 
     def value(self) -> bytes:
         """A unique value of varying length."""
@@ -239,6 +247,7 @@ class Client:
         else:
             operation.returned = trio.current_time()
             trace.note(self.name, f"gets {operation.result}")
+            self.notes.on_result(operation)
         return operation
 
     def _find(self, operation: Operation, position: int) -> int:
@@ -251,6 +260,10 @@ class Client:
 
     async def _ask(self, request: Request) -> ReadResult | WriteResult:
         match request:
+            case Get(key, serializable) if self.rng.random() < READS_IN_TXNS:
+                read = {"request_range": {"key": key, "serializable": serializable}}
+                done = await self.rpc("KV/Txn", success=[read])
+                return _found_by(done)
             case Get(key, serializable):
                 message = etcdserverpb.RangeRequest(key=key, serializable=serializable)
                 answer = await self.call(_KV + "Range", message.SerializeToString())
@@ -270,8 +283,7 @@ class Client:
                 done = etcdserverpb.TxnResponse.FromString(answer)
                 if done.succeeded:
                     return WriteResult(done.header.revision)
-                found = _found(done.responses[0].response_range)
-                return found._replace(revision=done.header.revision)
+                return _found_by(done)
 
     def _txn(self, request: Swap | PutAll) -> etcdserverpb.TxnRequest:
         if isinstance(request, PutAll):
@@ -315,7 +327,14 @@ class Client:
             watching.drop_fragments()
             await trio.sleep(self.rng.uniform(0.05, 0.5))
 
-    async def _watch_once(self, watching: WatchRecord) -> int:
+    async def watch_briefly(self, watching: WatchRecord, seconds: float) -> None:
+        """Watch on one stream for a while, and ask at once how far the watch has come."""
+        watching.is_over = True
+        self.notes.watches.append(watching)
+        with trio.move_on_after(seconds), suppress(EtcdError, trio.BrokenResourceError):
+            await self._watch_once(watching, asks_progress=True)
+
+    async def _watch_once(self, watching: WatchRecord, *, asks_progress: bool = False) -> int:
         """Watch until the stream ends.
 
         Returns the revision to begin again from if the next one was compacted, else 0.
@@ -333,6 +352,8 @@ class Client:
             connection.channel.stream(_WATCH, metadata=connection.metadata) as stream,
         ):
             await stream.send(request)
+            if asks_progress:
+                await stream.send(_PROGRESS)
             while (message := await stream.receive()) is not None:
                 response = etcdserverpb.WatchResponse.FromString(message)
                 if response.canceled:
@@ -351,7 +372,7 @@ class Client:
     async def hold_leases(self) -> None:
         """Grant leases, keep each alive for a while and let it go, until cancelled."""
         for number in count(1):
-            ttl = self.rng.randrange(2, 6)
+            ttl = self.rng.choice((2, 2, 3))
             lease = self.number * 1000 + number
             held = LeasedKey(lease, ttl, LEASED + b"%d" % lease)
             asked = trio.current_time()
@@ -390,6 +411,13 @@ class Client:
         """Raises Violation: the lease is reported or renewed after its revoke was acknowledged."""
         held.revoked = trio.current_time()
         await self.rpc("Lease/LeaseRevoke", ID=held.lease)
+        await self._ask_for_revoked(held)
+
+    async def expect_gone(self, held: LeasedKey) -> None:
+        """Raises MissedExpiry if a server reports or renews this lease, which was revoked."""
+        await self._try(self._ask_for_revoked(held))
+
+    async def _ask_for_revoked(self, held: LeasedKey) -> None:
         if self.rng.random() < 0.5:
             if (await self.rpc("Lease/LeaseTimeToLive", ID=held.lease)).grantedTTL:
                 raise MissedExpiry(f"{held} has a time to live after its revoke")
@@ -401,12 +429,12 @@ class Client:
             await call
         except EtcdError as error:
             self.notes.refused(error)
-            await trio.sleep(0.1)
+            await trio.sleep(RETRY_SECONDS)
             return False
         return True
 
     async def _keep(self, held: LeasedKey) -> None:
-        for _ in range(self.rng.randrange(4)):
+        for _ in range(self.rng.choice((0, 1, 1, 2, 3))):
             await trio.sleep(self.rng.uniform(0.1, held.ttl))
             asked = trio.current_time()
             try:
@@ -468,6 +496,10 @@ def _found(response: etcdserverpb.RangeResponse) -> ReadResult:
         return ReadResult(revision)
     kv = response.kvs[0]
     return ReadResult(revision, kv.value, kv.mod_revision, kv.version)
+
+
+def _found_by(txn: etcdserverpb.TxnResponse) -> ReadResult:
+    return _found(txn.responses[0].response_range)._replace(revision=txn.header.revision)
 
 
 def _put(key: bytes, value: bytes) -> etcdserverpb.RequestOp:

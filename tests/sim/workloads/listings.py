@@ -15,9 +15,7 @@ from sortedcontainers import SortedDict
 
 from tests.sim.checks.history import Event, Listing, Operation, Range
 from tests.sim.checks.serializability import Horizon, Log
-from tests.sim.checks.violations import (
-    Violation,
-)
+from tests.sim.checks.violations import Violation
 from tests.sim.workloads.client import Client
 from trioetcd.wire.errors import Compacted, EtcdError, FutureRevision
 from trioetcd.wire.pb import etcdserverpb, mvccpb

@@ -15,9 +15,7 @@ from itertools import pairwise
 import trio
 
 from tests.sim.checks.history import NEVER
-from tests.sim.checks.violations import (
-    Violation,
-)
+from tests.sim.checks.violations import Violation
 from tests.sim.workloads.rpc import User
 from trioetcd.client import open_client
 from trioetcd.testing.trace import Trace

@@ -8,9 +8,7 @@ import pytest
 
 from tests.sim.checks.history import Event, Listing, Operation, Put, Range, WriteResult
 from tests.sim.checks.serializability import log_of
-from tests.sim.checks.violations import (
-    Violation,
-)
+from tests.sim.checks.violations import Violation
 from tests.sim.workloads.listings import check_listings
 from trioetcd.wire.errors import Compacted, FutureRevision
 from trioetcd.wire.pb import etcdserverpb, mvccpb

@@ -1,0 +1,82 @@
+"""The checks that run throughout a simulation, and the choice of the violation to report."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from unittest.mock import patch
+
+from tests.sim.checks.acknowledgements import Acknowledgements
+from tests.sim.checks.raft_rules import RaftRules
+from tests.sim.checks.serializability import check_time
+from tests.sim.checks.violations import Divergence, Stall, Violation
+from tests.sim.cluster import Cluster
+from trioetcd.actors.raft.core.raft import Raft
+from trioetcd.server.node.components import Components
+
+
+class Auditor:
+    """Checks acknowledged writes, the rules of Raft, and the state after each applied entry."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self.acknowledgements = Acknowledgements(lambda: cluster.leaders)
+        self._rules = RaftRules(cluster.members, self._note)
+        self.finding: Violation | None = None  # the first one inside a member
+        self._states: dict[int, dict[str, object]] = {}  # by applied index
+        cluster.notes.on_result = self.acknowledgements.add
+
+    @contextmanager
+    def looking_inside(self) -> Iterator[None]:
+        """Check the members' steps during the block, and raise the first finding at its end."""
+        applied = Raft.applied
+
+        def compare_and_continue(raft: Raft, index: int) -> None:
+            for member in self._cluster.members:
+                if member.is_intact and member.node.parts.core is raft:
+                    self._compare_state(member.name, member.node.parts)
+            applied(raft, index)
+
+        with (
+            self._rules.checking(),
+            patch.object(Raft, "applied", compare_and_continue),
+        ):
+            yield
+        if self.finding is not None:
+            raise self.finding
+
+    def explain(self, error: Exception) -> Exception:
+        """Return the violation of safety that came before a stall or a crash, or else the error."""
+        if isinstance(error, Violation) and not isinstance(error, Stall):
+            return error
+        try:
+            check_time(self._cluster.notes.operations)
+        except Violation as violation:
+            return violation
+        return self.finding or error
+
+    def _note(self, violation: Violation) -> None:
+        if self.finding is None:
+            self.finding = violation
+            self._cluster.trace.note("auditor", repr(violation))
+
+    def _compare_state(self, name: str, parts: Components) -> None:
+        if not parts.rows.is_whole or parts.apply_actor.is_installing:
+            return
+        index, state = parts.rows.applied_index, _state_of(parts)
+        for part, expected in self._states.setdefault(index, state).items():
+            if state[part] != expected:
+                found = f"{name} has the {part} {state[part]} after entry {index}"
+                self._note(Divergence(f"{found}, others {expected}"))
+
+
+def _state_of(parts: Components) -> dict[str, object]:
+    """The replicated state apart from the keys, which the observer compares."""
+    leases = parts.leases
+    return {
+        "revision": parts.store.revision,
+        "compacted revision": parts.store.compact_revision,
+        "leases": {lease: (*ttls, leases.keys_of(lease)) for lease, *ttls in leases.leases()},
+        "voters": sorted(voter.id for voter in parts.membership.voters),
+        "auth revision": parts.auth.revision,
+    }
