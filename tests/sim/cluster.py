@@ -164,6 +164,21 @@ async def at_once(condition: Callable[[], object], seconds: float = math.inf) ->
         await trio.lowlevel.current_clock().wait_for(condition)
 
 
+async def changed(value: Callable[[], object]) -> None:
+    """Return as soon as a value has changed."""
+    before = value()
+    await at_once(lambda: value() != before)
+
+
+@contextmanager
+def within(seconds: float, what: str) -> Iterator[None]:
+    """Raises Stall if the block takes longer."""
+    with trio.move_on_after(seconds) as waiting:
+        yield
+    if waiting.cancelled_caught:
+        raise Stall(f"{what} takes more than {seconds} s")
+
+
 def simple_settings(members: int) -> list[NodeSettings]:
     return settings_of([f"m{number}" for number in range(1, members + 1)])
 

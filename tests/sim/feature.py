@@ -19,6 +19,8 @@ class Feature:
     """One feature in one run.  The simulation calls the methods in this order."""
 
     chance = 0.2  # that a seed chooses it
+    voters = 1  # that it needs at least
+    excludes: tuple[str, ...] = ()  # features that a seed does not choose together with it
 
     def __init__(self, rng: random.Random, cleanup: ExitStack) -> None:
         self.uses = 0

@@ -17,6 +17,7 @@ import trio
 
 from tests.actors.apply.test_quotas import counted, recount
 from tests.actors.backup.world import World
+from tests.sim import beginnings, endings
 from tests.sim.checks.final_checks import LEASED_RANGE
 from tests.sim.checks.history import WatchRecord
 from tests.sim.checks.liveness import check_liveness
@@ -409,6 +410,20 @@ class Replicas(Feature):
         self.uses = cluster.members[-1].node.parts.store.revision - 1
 
 
+class NoClientURLs(_ForAllCalls):
+    """Most voters advertise no client URLs, like members that are embedded in a program."""
+
+    chance, voters = 0.25, 3
+    excludes = ("replicas", "founders")  # which join through those URLs
+
+    def configure(self, members: Settings) -> Settings:
+        *embedded, last = members
+        return [
+            *_changed(embedded, client_urls=()),
+            replace(last, client_urls=self._rng.choice(((), last.client_urls))),
+        ]
+
+
 # -- Checks that write, and therefore come last
 
 
@@ -463,6 +478,15 @@ FEATURES: dict[str, type[Feature]] = {
     "corruption-checks": CorruptionChecks,
     "founders": Founders,
     "replicas": Replicas,
+    "no-client-urls": NoClientURLs,
+    "rough-start": beginnings.RoughStart,
+    "growth": beginnings.Growth,
     "every-call": EveryCall,
     "high-latency": HighLatency,
+    "first-member-rollback": endings.FirstMemberRollback,
+    "cluster-rollback": endings.ClusterRollback,
+    "member-runs-twice": endings.MemberRunsTwice,
+    "hung-follower": endings.HungFollower,
+    "hung-leader": endings.HungLeader,
+    "starved-cluster": endings.Starvation,
 }

@@ -3,14 +3,12 @@
 Small random subsets find more than everything at once, where each fault hides the consequences of
 the others.  This is known as swarm testing.
 
-Faults of a member's first startup are left out:
+The exceptions in docs/guarantees.md are left out, and so are these cases:
 
-- late member: faults begin when all members have served, and a member that is being added is never
-  part of the majority that has to serve;
-- second cluster: only one member at a time loses its volume;
+- a member that is being added is never part of the majority that has to serve;
 - outdated answer: an empty founder takes its old id from a member that has not yet applied its
   removal, and may exit before its next startup joins;
-- restored or copied directories, and `--force-new-cluster`.
+- restores from a snapshot or a backup, and `--force-new-cluster`.
 """
 
 from __future__ import annotations
@@ -18,6 +16,7 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass, replace
 
+from tests.sim.endings import Ending
 from tests.sim.faults import FAULTS
 from tests.sim.features import FEATURES
 
@@ -37,19 +36,20 @@ class Scenario:
     def decided(self, seed: int) -> Scenario:
         rng = random.Random(f"scenario {seed}")
         kinds = [FAULTS[name] for name in self.faults or ()]
-        members = max([rng.choices((1, 3, 5), (3, 16, 1))[0], *(kind.voters for kind in kinds)])
+        given = [*kinds, *(FEATURES[name] for name in self.features or ())]
+        members = max([rng.choices((1, 3, 5), (3, 16, 1))[0], *(one.voters for one in given)])
         drawn = {name for name, feature in FEATURES.items() if rng.random() < feature.chance}
         drawn = (drawn | {kind.needs for kind in kinds}) - {kind.excludes for kind in kinds}
         chosen = self._with_defaults(
             members=members,
-            features=tuple(name for name in FEATURES if name in drawn),
+            features=_compatible(drawn, self.members or members),
             seconds=rng.choices((1.0, 3.0, 10.0), (12, 7, 1))[0],
             pause=rng.choices((0.1, 1.0), (1, 19))[0],
         )
         possible = [
             name for name in FAULTS if FAULTS[name].applies_to(chosen.members, chosen.features)
         ]
-        aimed = [name for name in possible if FAULTS[name].is_aimed]
+        aimed = [name for name in possible for _ in range(FAULTS[name].aimed)]
         others = [name for name in possible if name not in aimed]
         if rng.random() < AIMED:
             faults = [rng.choice(aimed), *rng.sample(others, rng.randint(0, 2))]
@@ -61,3 +61,14 @@ class Scenario:
         return replace(
             self, **{name: values[name] for name in values if getattr(self, name) is None}
         )
+
+
+def _compatible(drawn: set[str], voters: int) -> tuple[str, ...]:
+    """The drawn features that fit together.  In a conflict, the later one in FEATURES stays."""
+    kept: list[str] = []
+    for name, feature in reversed(FEATURES.items()):
+        is_excluded = any(name in FEATURES[later].excludes for later in kept)
+        is_too_early = issubclass(feature, Ending) and bool(kept)  # nothing can follow an ending
+        if name in drawn and voters >= feature.voters and not (is_excluded or is_too_early):
+            kept.insert(0, name)
+    return tuple(kept)

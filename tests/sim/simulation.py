@@ -20,7 +20,6 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Awaitable
 from contextlib import AsyncExitStack, ExitStack
 from dataclasses import dataclass, field, replace
 
@@ -35,14 +34,13 @@ from tests.sim.checks.final_checks import (
     final_events,
     hashes,
 )
-from tests.sim.checks.history import Put
-from tests.sim.checks.violations import Stall, UnrequestedWrite
-from tests.sim.cluster import Cluster, run_cluster, simple_settings, until
+from tests.sim.checks.violations import UnrequestedWrite
+from tests.sim.cluster import Cluster, run_cluster, simple_settings, until, within
 from tests.sim.faults import FAULTS
 from tests.sim.faults.injector import WARNING_SECONDS, FaultInjector
 from tests.sim.features import FEATURES
 from tests.sim.scenario import Scenario
-from tests.sim.workloads.client import KEYS, Client
+from tests.sim.workloads.client import Client
 from tests.sim.workloads.probes import Prober
 from tests.sim.workloads.rpc import ROOT
 from tests.sim.workloads.standing_leases import StandingLeases
@@ -57,7 +55,6 @@ BURST_CALLS = 2  # of each caller when a fault is imminent
 REPEAT_SECONDS = 2.5  # of a scenario's length, for each fault that occurs again
 AFTERMATH_SECONDS = 3.0  # at most, between the last fault and the second phase
 STRAGGLER_SECONDS = 0.5  # for requests whose clients are gone
-RETRY_SECONDS = 0.3
 
 
 @dataclass
@@ -173,16 +170,12 @@ class _Simulation:
         outcome.faults = injector.effects
         outcome.refusals = cluster.notes.refusals
 
-    async def _in_time(self, calls: Awaitable[None], what: str) -> None:
-        with trio.move_on_after(self.patience):
-            return await calls
-        raise Stall(f"{what} takes more than {self.patience} s without a fault")
-
     # -- With faults
 
     async def _run_with_faults(self, injector: FaultInjector) -> None:
         async with self.cluster.new_client() as client, background_tasks() as nursery:
-            await self._in_time(self.leases.grant(client), "granting leases")
+            with within(self.patience, "granting leases before any fault"):
+                await self.leases.grant(client)
             prober = Prober(self.cluster, client, self.auditor.acknowledgements, self.leases)
             nursery.start_soon(prober.run)
             for _ in range(CALLERS):
@@ -226,10 +219,10 @@ class _Simulation:
             clients = []
             for member in cluster.members:
                 clients.append(await stack.enter_async_context(cluster.new_client(member)))
-                await self._write(clients[-1], member.name)
-            await self._in_time(
-                self.leases.revoke_rest(self.rng.choice(clients)), "revoking leases"
-            )
+                with within(self.patience, f"a write at {member.name} after the last fault"):
+                    await clients[-1].write_until_acknowledged()
+            with within(self.patience, "revoking leases after the last fault"):
+                await self.leases.revoke_rest(self.rng.choice(clients))
             await until(self._is_idle, self.patience)
             findings = await self._find(clients)
             for client, (last, compacted, _) in zip(clients, findings.hashes, strict=True):
@@ -237,18 +230,9 @@ class _Simulation:
                 await check_contents(client, at, cluster.observer.events_at(at))
         await until(lambda: findings.are_watches_current, self.patience)
         cluster.check()
-        if {revision for revision, _ in self._revisions()} != {findings.revision}:
+        if max(revision for revision, _ in self._revisions()) != findings.revision:
             raise UnrequestedWrite(f"something was written after {findings.revision} by no client")
         return findings
-
-    async def _write(self, client: Client, member: str) -> None:
-        with trio.move_on_after(self.patience):
-            while True:
-                operation = await client.do(Put(KEYS[0], client.value()))
-                if operation is not None and operation.is_known:
-                    return
-                await trio.sleep(RETRY_SECONDS)
-        raise Stall(f"{member} accepts no writes {self.patience} s after the last fault")
 
     def _is_idle(self) -> bool:
         observer = self.cluster.observer

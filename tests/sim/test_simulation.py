@@ -12,7 +12,14 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.sim.checks.violations import Violation
+from tests.sim.checks.violations import (
+    Divergence,
+    IncompleteLeader,
+    LostWrite,
+    SplitBrain,
+    TwoLeaders,
+    Violation,
+)
 from tests.sim.cluster import Cluster, run_scenario, simple_settings
 from tests.sim.scenario import Scenario
 from tests.sim.simulation import Outcome, simulate
@@ -123,8 +130,7 @@ def test_refusing_writes_that_would_fit_is_detected(monkeypatch):
 def test_ignoring_a_failure_to_save_a_healing_is_detected(monkeypatch):
     """As in 0.4.0.  A member on its old volume then elects a leader that lacks entries."""
     monkeypatch.setattr(IdentityFile, "require_saved", lambda file, part: file.save())
-    lost = r"was acknowledged; the log has|applied .* others|both lead in term"
-    with pytest.raises(Violation, match=lost):
+    with pytest.raises((LostWrite, SplitBrain, Divergence, TwoLeaders, IncompleteLeader)):
         find(faults=("failed-identity-write", "old-volume"))
 
 

@@ -20,7 +20,7 @@ class Auditor:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self.acknowledgements = Acknowledgements(lambda: cluster.leaders)
+        self.acknowledgements = Acknowledgements(cluster)
         self._rules = RaftRules(cluster.members, self._note)
         self.finding: Violation | None = None  # the first one inside a member
         self._states: dict[int, dict[str, object]] = {}  # by applied index

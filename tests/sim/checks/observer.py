@@ -59,6 +59,10 @@ class Observer:
                 self._note_leader(member.name, member.node)
                 self._note_events(member.name, member.node)
 
+    def stop(self) -> None:
+        """Stop looking, because members return to earlier states on purpose."""
+        self._members = ()
+
     @property
     def elections(self) -> int:
         """The number of terms in which a leader was seen."""

@@ -35,6 +35,14 @@ async def hang(fault: Fault) -> None:
     await trio.sleep(2 * RENEW_SECONDS)
 
 
+async def hang_database(fault: Fault) -> None:
+    """Hang the disk of a member's database, while the disk of its log works."""
+    member = fault.disables = fault.choose()
+    fault.measure(lambda: member.database_thread.delayed_jobs)
+    await fault.last(12, lambda: member.hang_database(2 * RENEW_SECONDS))
+    await trio.sleep(2 * RENEW_SECONDS)
+
+
 async def run_low(fault: Fault) -> None:
     """Let a disk fill until its database could not be defragmented, although all writes fit."""
     if any(one.disk.ballast_bytes for one in fault.cluster.members):

@@ -36,7 +36,7 @@ class Kind(NamedTuple):
     voters: int = 1  # at least
     needs: str = ""  # a feature
     excludes: str = ""  # a feature
-    is_aimed: bool = False  # it waits for the worst moment; most seeds have one such fault
+    aimed: int = 0  # its weight among the faults that wait for the worst moment; 0: it does not
 
     def applies_to(self, voters: int, features: Collection[str]) -> bool:
         has_feature = not self.needs or self.needs in features

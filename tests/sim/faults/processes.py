@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -11,6 +12,10 @@ from tests.sim.faults.injector import RENEW_SECONDS, Fault
 from tests.sim.member import FaultyMember
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.support.tasks import background_tasks
+
+STARVED_SECONDS = (1.0, 1.6)  # for which a starved member waits for the CPU
+RUNNING_SECONDS = 0.1  # for which it then runs
 
 
 async def lose_power(fault: Fault) -> None:
@@ -53,9 +58,25 @@ async def pause(fault: Fault) -> None:
     await member.resumed()
 
 
+async def starve(fault: Fault) -> None:
+    """Give a member so little CPU that it runs only now and then."""
+    member = fault.disables = fault.choose()
+    fault.took_effect = lambda: True
+    async with background_tasks() as nursery:
+        nursery.start_soon(keep_starving, member, fault.rng)
+        await fault.last(8)
+    await member.resumed()
+
+
+async def keep_starving(member: FaultyMember, rng: random.Random) -> None:
+    while True:
+        member.pause(rng.uniform(*STARVED_SECONDS))
+        await member.resumed()
+        await trio.sleep(RUNNING_SECONDS)
+
+
 async def move_leader(fault: Fault) -> None:
-    leaders = (one for one in fault.cluster.serving if one.node.parts.raft.status.is_leader)
-    parts = fault.choose(leaders).node.parts
+    parts = fault.choose(fault.cluster.leaders).node.parts
     others = sorted(one.id for one in parts.membership.voters if one.id != parts.member_id)
     fault.measure(lambda: parts.raft.status.term)
     with suppress(EtcdError, ActorStopped), trio.move_on_after(5):

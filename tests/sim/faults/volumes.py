@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterator, Iterable
-from contextlib import AsyncExitStack, asynccontextmanager
+import struct
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager
 
-import trio
-
-from tests.sim.checks.history import Put
 from tests.sim.cluster import until
 from tests.sim.damage.images import Image
 from tests.sim.faults.injector import STEP_SECONDS, Fault, NoVictim
 from tests.sim.member import FaultyMember
-from tests.sim.workloads.client import KEYS
 from tests.sim.workloads.member_replacement import MemberReplacer
+from tests.sim.workloads.probes import write_through
 from tests.sim.workloads.rpc import ROOT
 from trioetcd.actors.backend.buckets import KEY, MEMBERS
+from trioetcd.actors.wal.log_end import LogEnd
 
 
 @asynccontextmanager
@@ -50,18 +49,34 @@ async def flip_bit(fault: Fault) -> None:
 
 
 async def truncate_log(fault: Fault) -> None:
-    """Cut a segment of a member's log short."""
+    """Cut a segment of a member's log short.
+
+    The cut is before the recorded end, because a member cannot notice a shorter loss.
+    """
+    await until(lambda: all(any(recorded_log_end(one)) for one in fault.cluster.members), 1.0)
     async with (
         _losing_data(fault, fault.cluster.members) as member,
         fault.downtime(member, member.kill),
     ):
         fault.measure(lambda: member.recoveries)
         path = fault.rng.choice(sorted(one for one in member.disk._files if one.endswith(".wal")))
-        written = member.disk.peek(path).rstrip(b"\0")
-        size = int(fault.rng.random() * len(written))
-        fault.note(f"cuts {path} from {len(written)} to {size} bytes")
-        member.disk.poke(path, written[:size])
-        member.logs_lost += 1
+        written, end = member.disk.peek(path).rstrip(b"\0"), recorded_log_end(member)
+        sequence = int(path.rpartition("/")[2].partition("-")[0], 16)
+        if (sequence, 0) < end:
+            size = int(
+                fault.rng.random() * (len(written) if sequence < end.sequence else end.offset)
+            )
+            fault.note(f"cuts {path} from {len(written)} to {size} bytes")
+            member.disk.poke(path, written[:size])
+            member.logs_lost += 1
+
+
+def recorded_log_end(member: FaultyMember) -> LogEnd:
+    """How far the member's file `log-end` says that its log has come."""
+    for path in member.disk._files:
+        if path.endswith("/log-end"):
+            return LogEnd(*struct.unpack_from("<QQ", member.disk.peek_synced(path)))
+    return LogEnd()
 
 
 async def wipe(fault: Fault) -> None:
@@ -73,6 +88,32 @@ async def wipe(fault: Fault) -> None:
         member.replace_disk(member.settings)
 
 
+async def wipe_untimely(fault: Fault) -> None:
+    async with _losing_data(fault, fault.cluster.voters) as member:
+        await _swap_volume(fault, member, lambda: Image({}, None))
+
+
+async def roll_back(fault: Fault) -> None:
+    """Put back an earlier copy of a member's log and database, once the member can notice that."""
+    async with _losing_data(fault, fault.cluster.voters) as member:
+        copy, end = Image.of(member), member.node.parts.log.end
+        await write_through(fault.cluster, [member], 2, STEP_SECONDS)
+        await until(lambda: recorded_log_end(member) > end, STEP_SECONDS)
+        if recorded_log_end(member) > end:
+            await _swap_volume(fault, member, lambda: rolled_back(member, copy))
+
+
+def rolled_back(member: FaultyMember, copy: Image) -> Image:
+    """The member's disk with the folders `wal` and `snap` of a copy."""
+
+    def is_copied(path: str) -> bool:
+        return "/wal/" in path or "/snap/" in path
+
+    kept = {path: data for path, data in Image.of(member).files.items() if not is_copied(path)}
+    copied = {path: data for path, data in copy.files.items() if is_copied(path)}
+    return Image(kept | copied, copy.database)
+
+
 async def bring_back_old_volume(fault: Fault) -> None:
     """Let a member recover on an empty volume, and then give it the old volume again."""
     async with _losing_data(fault, fault.cluster.voters) as member:
@@ -81,34 +122,27 @@ async def bring_back_old_volume(fault: Fault) -> None:
             member.replace_disk(member.settings)
         await until(lambda: member.is_intact, STEP_SECONDS)
         if member.is_intact:
-            await _swap_volume(fault, member, old)
+            await _swap_volume(fault, member, lambda: old)
 
 
-async def _swap_volume(fault: Fault, member: FaultyMember, old: Image) -> None:
+async def _swap_volume(fault: Fault, member: FaultyMember, volume: Callable[[], Image]) -> None:
     """Swap at the worst moment: the member restarts with only those that have missed a write."""
     cluster = fault.cluster
     others = [one for one in cluster.voters if one is not member]
     fault.rng.shuffle(others)
     behind, current = others[::2], others[1::2]
 
-    async def kill(members: list[FaultyMember], downtimes: AsyncExitStack) -> None:
-        for one in members:
-            if one not in fault.injector.held:
-                await downtimes.enter_async_context(fault.downtime(one, one.kill))
-
-    async with AsyncExitStack() as started_last:
-        async with AsyncExitStack() as started_first:
-            await kill(behind, started_first)
-            async with cluster.new_client(member) as client:
-                with trio.move_on_after(STEP_SECONDS):
-                    await client.do(Put(KEYS[0], client.value()))
-            await kill(current, started_last)
-            await kill([member], started_first)
-            if not member.is_up:
-                fault.note(f"gives {member.name} its old volume")
-                old.install(member)
-                fault.took_effect = lambda: True
-        await trio.sleep(STEP_SECONDS)
+    started_first = await fault.take_down(behind, FaultyMember.kill)
+    await write_through(cluster, [member], 1, STEP_SECONDS)
+    started_last = await fault.take_down(current, FaultyMember.kill)
+    started_first += await fault.take_down([member], FaultyMember.kill)
+    if member in started_first:
+        fault.note(f"swaps the volume of {member.name}")
+        volume().install(member)
+        fault.took_effect = lambda: True
+    fault.start(started_first)
+    await write_through(cluster, [member, *behind], 1, 1.5 * STEP_SECONDS)
+    fault.start(started_last)
 
 
 async def replace_member(fault: Fault) -> None:

@@ -31,7 +31,7 @@ from tests.sim.checks.history import (
     WatchRecord,
     WriteResult,
 )
-from tests.sim.checks.violations import MissedExpiry, StaleRead
+from tests.sim.checks.violations import StaleRead
 from tests.sim.workloads.locks import LockOwnership
 from tests.sim.workloads.rpc import Connection, User, describe
 from trioetcd.testing.trace import Trace
@@ -250,6 +250,13 @@ class Client:
             self.notes.on_result(operation)
         return operation
 
+    async def write_until_acknowledged(self) -> None:
+        while True:
+            operation = await self.do(Put(self.rng.choice(KEYS), self.short_value()))
+            if operation is not None and operation.is_known:
+                return
+            await trio.sleep(RETRY_SECONDS)
+
     def _find(self, operation: Operation, position: int) -> int:
         """Find an operation at `position` or before, as earlier ones may have been removed."""
         operations = self.notes.operations
@@ -414,15 +421,15 @@ class Client:
         await self._ask_for_revoked(held)
 
     async def expect_gone(self, held: LeasedKey) -> None:
-        """Raises MissedExpiry if a server reports or renews this lease, which was revoked."""
+        """Raises StaleRead if a server reports or renews this lease, which was revoked."""
         await self._try(self._ask_for_revoked(held))
 
     async def _ask_for_revoked(self, held: LeasedKey) -> None:
         if self.rng.random() < 0.5:
             if (await self.rpc("Lease/LeaseTimeToLive", ID=held.lease)).grantedTTL:
-                raise MissedExpiry(f"{held} has a time to live after its revoke")
+                raise StaleRead(f"{held} has a time to live after its revoke")
         elif await self.renew(held.lease) > 0:
-            raise MissedExpiry(f"{held} is renewed after its revoke")
+            raise StaleRead(f"{held} is renewed after its revoke")
 
     async def _try(self, call: Awaitable[object]) -> bool:
         try:

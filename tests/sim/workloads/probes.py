@@ -15,9 +15,10 @@ import trio
 
 from tests.sim.checks.acknowledgements import Acknowledgements
 from tests.sim.checks.history import Get, Put, WatchRecord
-from tests.sim.cluster import Cluster, at_once
+from tests.sim.checks.violations import Stall
+from tests.sim.cluster import Cluster, at_once, changed
 from tests.sim.member import FaultyMember
-from tests.sim.workloads.client import KEYS, RETRY_SECONDS, Client
+from tests.sim.workloads.client import KEYS, Client
 from tests.sim.workloads.standing_leases import StandingLeases
 from trioetcd.wire.support.tasks import background_tasks
 
@@ -25,6 +26,7 @@ MAX_CALLS = 5  # that are under way at one member
 FOLLOWER_CHANCE = 0.25  # of a read at a follower that lacks only the latest revision
 WATCH_CHANCE = 0.1  # of a short watch after a write
 WATCH_SECONDS = 0.5
+WRITE_TIMEOUTS = 20  # election timeouts within which writes must succeed
 
 
 class Prober:
@@ -49,7 +51,7 @@ class Prober:
             for member in self._cluster.members:
                 self._nursery.start_soon(self._follow_role, member)
             while True:
-                await _changed(lambda: self._seen.revision)
+                await changed(lambda: self._seen.revision)
                 self._probe_laggards()
                 if self._rng.random() < WATCH_CHANCE:
                     self._start(self._rng.choice(self._cluster.members), self._watch)
@@ -57,7 +59,7 @@ class Prober:
     async def _follow_role(self, member: FaultyMember) -> None:
         """Call a member as soon as it has started, or has won or lost the leadership."""
         while True:
-            await _changed(lambda: member.node and member.node.parts.raft.status.leading_term)
+            await changed(lambda: member.node and member.node.parts.raft.status.leading_term)
             if member.node is not None:
                 self._start(member, self._read)
             if member in self._cluster.leaders:
@@ -101,9 +103,14 @@ class Prober:
         await client.watch_briefly(WatchRecord(start, *keys), WATCH_SECONDS)
 
 
-async def _changed(value: Callable[[], object]) -> None:
-    before = value()
-    await at_once(lambda: value() != before)
+async def expect_writes(
+    cluster: Cluster, members: Sequence[FaultyMember], writes: int, when: str
+) -> None:
+    """Like `write_through`, for members that must serve.  Raises Stall."""
+    seconds = WRITE_TIMEOUTS * members[0].settings.election_timeout
+    if not await write_through(cluster, members, writes, seconds):
+        cluster.check()
+        raise Stall(f"writes through {[one.name for one in members]} fail for {seconds} s {when}")
 
 
 async def write_through(
@@ -115,26 +122,19 @@ async def write_through(
     """
     done = trio.Event()
 
-    async def keep_writing(client: Client) -> None:
+    async def keep_writing(member: FaultyMember) -> None:
         nonlocal writes
-        while writes > 0:
-            operation = await client.do(Put(client.rng.choice(KEYS), client.short_value()))
-            if operation is not None and operation.is_known:
-                writes -= 1
-            else:
-                await trio.sleep(RETRY_SECONDS)
-        done.set()
-
-    async def connect_and_write(member: FaultyMember) -> None:
-        """A write without a leader would wait, or time out and make the history ambiguous."""
         await at_once(lambda: member.node and member.node.parts.raft.status.leader)
         async with cluster.new_client(member) as client:
-            client.patience = (member.settings.election_timeout * 1.5,)
-            await keep_writing(client)
+            client.patience = (1.5 * member.settings.election_timeout,)
+            while writes > 0:
+                await client.write_until_acknowledged()
+                writes -= 1
+            done.set()
 
     with trio.move_on_after(seconds):
         async with background_tasks() as nursery:
             for member in members:
-                nursery.start_soon(connect_and_write, member)
+                nursery.start_soon(keep_writing, member)
             await done.wait()
     return done.is_set()

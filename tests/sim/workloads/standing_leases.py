@@ -11,7 +11,7 @@ from tests.sim.checks.violations import EarlyExpiry
 from tests.sim.workloads.client import HOUR, LEASED, RETRY_SECONDS, Client, LeasedKey
 from trioetcd.wire.errors import EtcdError, LeaseExists, LeaseNotFound
 
-LEASES = 2
+LEASES = (901, 902)  # ids that no other workload uses
 TTL = int(1000 * HOUR)
 SHARED = LEASED + b"shared"  # a key that moves from lease to lease, and sometimes has none
 
@@ -20,7 +20,7 @@ class StandingLeases:
     """Each lease has a key of its own."""
 
     def __init__(self) -> None:
-        self._held = [LeasedKey(id, TTL, LEASED + b"%d" % id) for id in range(1, LEASES + 1)]
+        self._held = [LeasedKey(one, TTL, LEASED + b"%d" % one) for one in LEASES]
 
     async def grant(self, client: Client) -> None:
         for held in self._held:
@@ -30,7 +30,7 @@ class StandingLeases:
             client.notes.leases.append(held)
 
     async def move_key(self, client: Client) -> None:
-        await client.do(Put(SHARED, client.short_value(), client.rng.randint(0, LEASES)))
+        await client.do(Put(SHARED, client.short_value(), client.rng.choice((0, *LEASES))))
 
     async def revoke_one(self, client: Client) -> LeasedKey | None:
         """Return the lease if its revoke was acknowledged.  Raises EarlyExpiry."""
