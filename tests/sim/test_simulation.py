@@ -25,7 +25,7 @@ from tests.sim.scenario import Scenario
 from tests.sim.simulation import Outcome, simulate
 from trioetcd import StartError
 from trioetcd.actors.mvcc.store import Store
-from trioetcd.actors.raft.core.leader import Leader
+from trioetcd.actors.raft.core.leader import StallDetector
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pipeline import reads
 from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
@@ -103,14 +103,13 @@ def test_a_disk_that_ignores_syncs_is_detected(monkeypatch):
 def test_elections_because_of_slow_syncs_are_detected(monkeypatch):
     """As in 0.4.0: `log-end` delays the log, and a write that spans two checks counts as stuck."""
 
-    def is_stuck(leader: Leader) -> bool:
-        before, leader._late_write = leader._late_write, leader._raft.log.oldest_write
-        return leader._late_write == before != 0
+    def is_stuck(stalls: StallDetector, voters) -> bool:
+        return stalls._late_write.count(stalls._log.oldest_write or None) > 0
 
     def shared_thread(*seams, **more) -> Seams:
         return replace(Seams(*seams, **more), file_worker=None)
 
-    monkeypatch.setattr(Leader, "_is_disk_stuck", is_stuck)
+    monkeypatch.setattr(StallDetector, "check", is_stuck)
     monkeypatch.setattr("trioetcd.testing.member.Seams", shared_thread)
     monkeypatch.setattr("tests.sim.faults.disks.SYNC_SECONDS", (0.7,))
     with pytest.raises(Violation, match=r"syncs of 0.7 s have cost m\d the leadership"):

@@ -146,9 +146,8 @@ STORAGE = [
         "log-reports-before-sync",
         LostWrite,
         "actors/wal/actor.py",
-        "        self._report(writes, await self._with_room(",
-        "        if writes:\n            self._persisted(writes[-1].receipt)\n"
-        "        self._report(writes, await self._with_room(",
+        "seconds = await self.finish_late_sync()",
+        "writes and self._persisted(writes[-1].receipt); seconds = await self.finish_late_sync()",
         _focus("power-failure", members=1),
     ),
     _bug(
