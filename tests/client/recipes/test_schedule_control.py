@@ -315,6 +315,23 @@ async def test_a_run_ends_although_it_has_filled_the_quota(local, control, autoj
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("prefix", ["shop/", "shop/job/"])
+@pytest.mark.parametrize(
+    "limit", [{"max_keys": 2}, {"max_keys": 4}, {"max_keys": 7}, {"max_bytes": 100}]
+)
+async def test_records_give_way_to_runs_under_a_quota(local, autojump_clock, caplog, prefix, limit):
+    await local.maintenance.set_quota(prefix, **limit)
+    shop, runs = local.namespace("shop/"), []
+    await trio.sleep_until(0.5)
+    worker = partial(work, shop, runs, 0.2, every=None, cron="* * * * * *")
+    async with background_tasks(worker, worker):
+        await trio.sleep_until(5.5)
+    assert [(run.due, run.previous_finished) for run in runs] == [(n, True) for n in range(1, 6)]
+    assert 5 <= (await shop.schedule_control("job").status()).last_success < 5.5
+    assert "cannot record its runs: etcdserver: quota exceeded" in caplog.text
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("has_prefix", [True, False])
 async def test_a_role_needs_only_the_keys_of_the_schedule(url, has_prefix, caplog):
     async with open_client(url) as admin:

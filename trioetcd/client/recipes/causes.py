@@ -7,6 +7,7 @@ from traceback import format_exception_only
 
 ERROR_CHARACTERS = 500  # of a description
 CANCELLED = "the job was cancelled"
+CRASHED = "the worker crashed or lost its lease"
 
 
 def describe_failure(error: BaseException) -> str:

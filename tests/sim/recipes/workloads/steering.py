@@ -7,13 +7,14 @@ key `run.key` under the run's lease.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from math import inf
 
 import trio
 
-from tests.sim.recipes.program import Program, Trouble
+from tests.sim.recipes.program import AsyncioProgram, Program, Trouble
 from tests.sim.recipes.violations import LostJob, RepeatedJob, WrongJob
 from tests.sim.recipes.workloads.base import JobFailed, Workload
 from tests.sim.recipes.workloads.exclusion import Exclusion, Holder
@@ -21,6 +22,7 @@ from tests.sim.recipes.world import BEAT_SECONDS, TTL, World
 
 EVERY = BEAT_SECONDS
 MAX_LATENESS = 0.6
+CLAIM_SECONDS = 0.03  # about as long as a worker takes to claim a period
 START_SECONDS = 0.05  # from the decision to run a job until its function begins
 SERVE_SECONDS = 4 * EVERY  # within which a request is served once the faults have ended
 LOSES_RECORDS = Trouble.OUT_OF_TOUCH | Trouble.REVOKED | Trouble.FULL
@@ -87,11 +89,32 @@ class Steering(Workload):
         )
 
         async def next_run() -> None:
-            with self.through_outages(program, "the loop"):
+            with self.through_outages(program, "the loop"), self._deadline(program):
                 async with await anext(periods) as run:
                     await self._job(program, run)
 
         await self.endlessly(program, next_run, 1)
+
+    @contextmanager
+    def _deadline(self, program: Program) -> Iterator[None]:
+        """Often cancel a worker while it claims a period, which random cancellations rarely hit."""
+        if not self.world.has_fault("cancellation") or isinstance(program, AsyncioProgram):
+            yield
+            return
+        next_period = (trio.current_time() // EVERY + 1) * EVERY
+        delay = self.rng.choice((inf, self.rng.uniform(0, CLAIM_SECONDS)))
+        scope = trio.CancelScope()
+
+        async def cancel() -> None:
+            await trio.sleep_until(next_period + delay)
+            if not self.world.is_calm:
+                self.world.note_fault("cancellation", program.name)
+                with program.suffering(Trouble.CANCELLED):
+                    scope.cancel()
+
+        self.world.nursery.start_soon(cancel)
+        with scope:
+            yield
 
     async def _job(self, program: Program, run) -> None:
         self.uses += 1
@@ -169,10 +192,14 @@ class Steering(Workload):
         status = await self.world.admin.schedule_control(self.name).status()
         recorded = {(record.due, record.is_requested) for record in status.runs}
         for run in begun[-2:]:
-            if (run.due, run.is_requested) not in recorded:
+            if (run.due, run.is_requested) not in recorded and not self._troubled(
+                Trouble.FULL, run.due
+            ):
                 raise WrongJob(f"steering: {run} is missing from {status.runs}")
         runs = {(run.due, run.is_requested): run for run in self._runs}
         for record in status.runs:
+            if not record.worker and self._troubled(Trouble.FULL, record.due):
+                continue  # records give way to runs under a quota
             self._check_record(record, runs.get((record.due, record.is_requested)), released)
 
     def _check_record(self, record, run: Execution | None, released: list[Execution]) -> None:

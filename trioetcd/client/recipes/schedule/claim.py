@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 
 from trioetcd.client.kv import KV
 from trioetcd.client.lease import Lease
+from trioetcd.client.recipes.schedule.directory import DIRECTORY
 from trioetcd.client.recipes.schedule.records import (
     SKIPPED,
     SUCCEEDED,
@@ -17,7 +19,7 @@ from trioetcd.client.recipes.schedule.records import (
 from trioetcd.client.recipes.schedule.state import CLEARED, ScheduleState
 from trioetcd.client.recipes.settle import settle
 from trioetcd.client.txn import Operation, any_of, delete, get, key, put
-from trioetcd.wire.errors import QuotaExceeded
+from trioetcd.wire.errors import PermissionDenied, QuotaExceeded
 
 KEPT_RUNS = 10  # records of each schedule
 NO_SPACE_FOR_ERROR = "(the error exceeds the quota)"
@@ -45,13 +47,15 @@ class Claim:
         self.record = record
         self.before = before
         self.missed = missed
+        self.why_unrecorded = ""  # the refusal of a quota
         self.token = 0  # until the claim has succeeded
         self.can_withdraw = state.has_meta  # otherwise `NAME/last` does not say whose claim it is
         self._client = client
         self._state = state
         self._keys = state.keys
         self._last = LastPeriod(due, False, claim=f"{lease.id:x}" if state.has_meta else "")
-        self._record_key = b""
+        self._record_key = b""  # empty if the run is not recorded
+        self._records_success = state.has_meta
         self._meta_changes: dict[bytes, bytes | None] = {}  # None deletes a key
         if state.has_meta:
             self._prepare_meta_changes()
@@ -74,6 +78,35 @@ class Claim:
 
     async def acquire(self, also: list[Operation]) -> bool:
         """Write the claim together with `also`.  False if the schedule has changed meanwhile."""
+        if not self._state.has_meta:
+            return await self._write_claim(b"", [])
+        writes = [_write(name, value) for name, value in self._meta_changes.items()]
+        try:
+            return await self._write_claim(encode(self.record), [*writes, *also])
+        except QuotaExceeded as refusal:
+            return await self._acquire_unrecorded(refusal)
+
+    async def _acquire_unrecorded(self, refusal: QuotaExceeded) -> bool:
+        """Claim without a record, and delete as few other records as the quota requires."""
+        keys = self._keys
+        self._last, self._record_key, self.can_withdraw = self._last._replace(claim=""), b"", False
+        runs = [keys.run(number) for number in self._state.run_numbers()]
+        meta = [*runs, keys.times, keys.first_due, keys.success, keys.requested]
+        if not self._state.is_set(keys.paused):
+            meta.append(keys.paused)
+        for deleted in ([], runs, meta, [*meta, DIRECTORY + keys.name]):
+            writes = [delete(name) for name in deleted]
+            if self.record.is_requested and keys.requested not in deleted:
+                writes.append(put(keys.requested, CLEARED))
+            has_success = self._state.get(keys.success) is not None
+            self._records_success = has_success and keys.success not in deleted
+            with suppress(QuotaExceeded, PermissionDenied):
+                is_won = await self._write_claim(b"", writes)
+                self.why_unrecorded = str(refusal)
+                return is_won
+        raise refusal
+
+    async def _write_claim(self, running_value: bytes, writes: list[Operation]) -> bool:
         keys = self._keys
         compared = [keys.last, keys.running]
         if self._state.has_meta:
@@ -83,9 +116,8 @@ class Claim:
             when=[self._state.is_unchanged(name) for name in compared],
             then=[
                 put(keys.last, self._last.encode()),
-                put(keys.running, encode(self.record), lease=self.lease),
-                *(_write(name, value) for name, value in self._meta_changes.items()),
-                *also,
+                put(keys.running, running_value, lease=self.lease),
+                *writes,
                 get(keys.running),
             ],
             otherwise=[get(keys.running)],
@@ -126,12 +158,13 @@ class Claim:
             finished, missed = self.before.finished, self.missed + 1
             last = last._replace(finished=finished, has_run=False, missed=missed)
         writes = [delete(keys.running), put(keys.last, last.encode())]
-        if self._state.has_meta:
+        if self._record_key:
             writes.append(put(self._record_key, encode(record)))
-            if record.outcome == SUCCEEDED:
-                assert record.started is not None
-                assert record.duration is not None
-                writes.append(put(keys.success, encode(Moment(record.started + record.duration))))
+        if self._records_success and record.outcome == SUCCEEDED:
+            assert record.started is not None
+            assert record.duration is not None
+            ended = round(record.started + record.duration, 3)
+            writes.append(put(keys.success, encode(Moment(ended))))
         return writes
 
 

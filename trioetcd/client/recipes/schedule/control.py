@@ -6,8 +6,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 
-import trio
-
 from trioetcd.client.errors import shown
 from trioetcd.client.kv import KV
 from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
@@ -28,7 +26,7 @@ from trioetcd.client.recipes.schedule.state import (
     read_state,
     read_states,
 )
-from trioetcd.client.recipes.settle import settle
+from trioetcd.client.recipes.settle import call_deadline, settle
 from trioetcd.client.txn import Operation, delete, key, put, txn
 from trioetcd.client.values import Data, to_bytes
 
@@ -104,9 +102,7 @@ class ScheduleControl:
         # If the condition fails, another program or an earlier copy has changed the flag.  As each
         # write toggles it, the flag has then had this value at some moment during the call.
         when = [state.is_unchanged(flag)]
-        endpoints = self._client._endpoints
-        deadline = trio.current_time() + min(endpoints.retry.seconds, endpoints.timeout)
-        await settle(self._client, when, then, deadline=deadline)
+        await settle(self._client, when, then, deadline=call_deadline(self._client))
 
 
 async def list_schedules(client: KV) -> list[ScheduleStatus]:

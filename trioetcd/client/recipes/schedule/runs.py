@@ -136,7 +136,7 @@ class Schedule:
         self._not_before = None if cron is None else self._now()
         self._has_begun = False  # a server has answered once; later outages are waited out
         self._has_published_times = False
-        self._has_warned_of_role = False
+        self._has_warned_of_records = False
         self._blocks = BlockSequence(f"a run of {self._name!r}", client._nursery)
         self._warned_of = 0  # the `due` of a record from the future
 
@@ -156,7 +156,10 @@ class Schedule:
                     claim = await self._next_claim(stack, waiting, has_meta=True)
                 except PermissionDenied:
                     claim = await self._next_claim(stack, waiting, has_meta=False)
-                    self._warn_of_role()
+                    prefix = shown(self._endpoints.prefix + self._keys.meta)
+                    self._warn_of_records(f"this user may not read and write the prefix {prefix!r}")
+                if claim.why_unrecorded:
+                    self._warn_of_records(claim.why_unrecorded)
                 guard = self._locks.guard(self._keys.running, claim.token, claim.lease)
                 async with _recording_outcome(claim), guard:
                     yield Run(
@@ -190,13 +193,16 @@ class Schedule:
         """Wait until a run may be claimed, and return the state and the time that allow it."""
         while True:
             state = await self._read(has_meta)
+            last = state.last_period()
+            if last is None and self._not_before is not None:
+                skipped = self._timetable.latest(self._now())
+                if skipped < self._not_before:
+                    await self._record_start(skipped)
+                    continue
             if has_meta:
                 await self._publish(state)
-            last, now = state.last_period(), self._now()
+            now = self._now()
             due = self._timetable.latest(now)
-            if last is None and self._not_before is not None and due < self._not_before:
-                await self._record_start(due)
-                continue
             is_wanted = self._is_open(state, due) or state.is_set(self._keys.requested)
             if is_wanted and not state.is_occupied:
                 return state, now
@@ -324,14 +330,10 @@ class Schedule:
         await _despite_cancellation(partial(claim.finish, SKIPPED, reason, 0.0))
         return True
 
-    def _warn_of_role(self) -> None:
-        if not self._has_warned_of_role:
-            self._has_warned_of_role = True
-            log.warning(
-                "the schedule %r records no runs and ignores `run_now`, because this user may not "
-                "read and write the prefix %r",
-                *(self._name, shown(self._endpoints.prefix + self._keys.meta)),
-            )
+    def _warn_of_records(self, cause: str) -> None:
+        if not self._has_warned_of_records:
+            self._has_warned_of_records = True
+            log.warning("the schedule %r runs, but cannot record its runs: %s", self._name, cause)
 
     def _warn_of_clocks(self, last_due: int, now: int) -> None:
         ahead = (last_due - now) / MILLISECONDS

@@ -12,8 +12,8 @@
 Workers of releases 0.4 and 0.5 use only the first two keys, and so do workers whose role allows no
 more.  To make these workers wait too, a paused schedule occupies `NAME/running` with a marker.
 
-A flag is cleared by a put, never by a delete.  Its revision therefore never repeats, and a delayed
-copy of a write cannot set the flag a second time.
+A flag is cleared by a put, so that its revision does not repeat, and a delayed copy of a write
+cannot set it a second time.  It is deleted only if a quota leaves no other way to run the job.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from trioetcd.client.kv import KV
+from trioetcd.client.recipes.causes import CRASHED
 from trioetcd.client.recipes.clock import MILLISECONDS
 from trioetcd.client.recipes.schedule.records import (
     FAILED,
@@ -38,8 +39,7 @@ from trioetcd.wire.errors import PermissionDenied
 
 SET, CLEARED = b"true", b"false"  # the values of a flag
 PAUSE_MARKER = b"paused"
-CRASHED = "the worker crashed or lost its lease"
-NOT_RECORDED = "the run did not finish, and its worker does not record errors"
+NOT_RECORDED = "the run did not finish, and its worker has not recorded why"
 
 
 class ScheduleKeys:
