@@ -108,7 +108,7 @@ def test_changes_that_wait_for_a_slow_callback_keep_their_order(client, monkeypa
         may_continue.wait(PATIENCE)
         seen.put(response.events[0].key)
 
-    monkeypatch.setattr(etcd3.watch, "Queue", ReportingQueue)
+    monkeypatch.setattr("queue.Queue", ReportingQueue)
     client.watcher = client.get_watcher()
     keys = [b"a", b"a", b"a", b"b", b"b", b"a", b"b"]
     for key in set(keys):
