@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Runs the tests with other versions than those in scripts/requirements.txt.
 #
-#   ./scripts/versions.sh lowest            the lowest version of each dependency that is allowed
-#   ./scripts/versions.sh 3.13              python3.13, with the newest versions
-#   ./scripts/versions.sh lowest tests/actors/mvcc some tests only
-#   ./scripts/versions.sh lowest short      those that lean on dependencies most, as CI does
-#   ./scripts/versions.sh 3.14 library      those of the clients and of embedding, as CI does
+#   ./scripts/versions.sh lowest                    the lowest allowed version of each dependency
+#   ./scripts/versions.sh 3.13                      python3.13, with the newest versions
+#   ./scripts/versions.sh lowest tests/actors/mvcc  some tests only
+#   ./scripts/versions.sh lowest short              the clients, and what leans on dependencies most, as in CI
+#   ./scripts/versions.sh 3.14 library              the clients and embedding, as in CI
 #
 # Tests that need other programs (etcd, kubectl) or development tools are left out.
 set -euo pipefail
@@ -20,11 +20,11 @@ shift
 SHORT=(tests/server/api/gateway tests/actors/auth tests/actors/backend tests/server/config tests/server/discovery
     tests/wire/tls/test_{engine,endpoint}.py tests/wire/certificates/test_verification.py
     tests/wire/test_websocket.py tests/wire/grpc/server/test_connection.py)
-LIBRARY=(tests/client tests/blocking/test_{client,handles,programs}.py tests/testing/test_{asyncio_programs,nodes}.py
+LIBRARY=(tests/client tests/compat tests/blocking/test_{client,handles,programs}.py tests/testing/test_{asyncio_programs,nodes}.py
     tests/server/{node,startup}/test_embedded_*.py --ignore=tests/client/transport --ignore=tests/client/test_other_clients.py
     -m "not realtime")
 [ "${1:-}" != library ] || set -- "${LIBRARY[@]}" "${@:2}"
-[ "${1:-}" != short ] || set -- "${SHORT[@]}" "${@:2}"
+[ "${1:-}" != short ] || set -- "${SHORT[@]}" "${LIBRARY[@]}" "${@:2}"
 [ $# -gt 0 ] || set -- tests --ignore=tests/interop --ignore=tests/perf --ignore=tests/system \
     --ignore=tests/promises/test_releases.py --ignore=tests/server/api/observe/test_tracing.py \
     --ignore=tests/sim --ignore=tests/cli/ctl/ui --ignore=tests/architecture --ignore=tests/examples
@@ -37,7 +37,7 @@ else
     resolution=highest
 fi
 TOOLS=(pytest pytest-trio pytest-timeout pytest-xdist pytest-asyncio hypothesis anyio packaging grpcio
-    aetcd uvloop pydantic pydantic-settings fastapi uvicorn)
+    aetcd uvloop fastapi uvicorn freezegun time-machine django gevent eventlet APScheduler)
 
 home=$(mktemp -d)
 trap 'rm -rf "$home"' EXIT
@@ -48,8 +48,10 @@ python=$home/venv/bin/python
     exit 1
 }
 "$PYTHON" -m venv --without-pip "$home/venv"
+# The package works with these libraries without depending on them, so their bounds are tested too.
+grep -oE '"(pydantic|pydantic-settings)>=[^"]+' pyproject.toml | tr -d '"' >"$home/optional.in"
 $uv pip compile -q --python "$python" --resolution $resolution --no-header --no-annotate \
-    --no-emit-index-url --no-emit-find-links pyproject.toml --output-file "$home/versions"
+    --no-emit-index-url --no-emit-find-links pyproject.toml "$home/optional.in" --output-file "$home/versions"
 $uv pip install -q --python "$python" -r "$home/versions" -c "$home/versions" \
     hatchling editables "${TOOLS[@]}"
 $uv pip install -q --python "$python" --no-deps --no-build-isolation -e .
