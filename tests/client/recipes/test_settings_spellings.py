@@ -116,6 +116,11 @@ def test_an_ambiguous_value_in_json_is_refused(make, hint, value):
     assert "not a valid" in error_of(kind, {"": json.dumps({"value": value})})
 
 
+def test_an_overlong_duration_is_refused():
+    kind = dataclass_of("Config", pause=(timedelta, ...))
+    assert "200 characters" in error_of(kind, {"pause": "1" * 10**6})
+
+
 def test_a_subclass_is_read_like_its_base():
     class Opening(time):
         pass

@@ -11,6 +11,7 @@ from fractions import Fraction
 
 from trioetcd.client.recipes.settings_parser.entries import Unreadable
 
+MAX_CHARACTERS = 200
 _SECONDS = {
     "weeks": Fraction(7 * 86400),
     "days": Fraction(86400),
@@ -59,6 +60,8 @@ _DAYS_WITH_OWN_SIGN = re.compile(r"(-?\d+ days?)(?:, | (?=[+-]))([+-]?\d+:.*)", 
 
 def read_duration(text: str) -> timedelta:
     """Raises Unreadable for an ambiguous text, and ValueError or OverflowError for others."""
+    if len(text) > MAX_CHARACTERS:
+        raise Unreadable(f"a duration has at most {MAX_CHARACTERS} characters")
     seconds = _signed_seconds(" ".join(text.split()))
     duration = timedelta(microseconds=round(seconds * 10**6))
     if seconds and not duration:
