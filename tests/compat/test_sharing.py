@@ -5,6 +5,8 @@ from __future__ import annotations
 import gc
 import os
 import socket
+import subprocess
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -82,3 +84,16 @@ def test_a_forgotten_client_gives_up_a_connection_of_its_own(server, client):
     while set(os.listdir("/dev/fd")) - before:
         gc.collect()
         client.get("a")
+
+
+@pytest.mark.realtime
+def test_a_client_works_under_gevent_although_another_has_started_before_the_patch(server):
+    program = f"""
+from trioetcd.compat import etcd3
+early = etcd3.client("127.0.0.1", {port_of(server.url)})
+early.put("a", "1")
+from gevent import monkey
+monkey.patch_all()
+print(etcd3.client("localhost", {port_of(server.url)}).get("a")[0])
+"""
+    assert subprocess.check_output([sys.executable, "-c", program], timeout=PATIENCE) == b"b'1'\n"
