@@ -229,15 +229,17 @@ class Locks(Feature):
 
 
 class Compaction(Feature):
-    """A use is a compaction that was acknowledged."""
+    """Compactions, and watches that begin next to them.  A use is an acknowledged compaction."""
 
     async def work(self, cluster: Cluster) -> None:
         async with cluster.new_client() as client:
             client.user = client.user and ROOT
             while True:
-                await trio.sleep(self._rng.expovariate(1))
+                await trio.sleep(self._rng.expovariate(2))
                 revision = max(1, cluster.observer.revision - self._rng.randrange(5))
                 self.uses += await client.compact(revision)
+                start = max(1, revision - self._rng.choice((0, 1, 20)))  # must be whole, or refused
+                await client.watch_briefly(WatchRecord(start, KEYS[0], KEYS[3]), 0.1)
 
 
 class Maintenance(Feature):

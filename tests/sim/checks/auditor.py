@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Any
 from unittest.mock import patch
 
 from tests.sim.checks.acknowledgements import Acknowledgements
@@ -16,7 +17,7 @@ from trioetcd.server.node.components import Components
 
 
 class Auditor:
-    """Checks acknowledged writes, the rules of Raft, and the state after each applied entry."""
+    """Checks acknowledged writes, the rules of Raft, and the state after entries and restarts."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -29,7 +30,12 @@ class Auditor:
     @contextmanager
     def looking_inside(self) -> Iterator[None]:
         """Check the members' steps during the block, and raise the first finding at its end."""
-        applied = Raft.applied
+        applied, build = Raft.applied, Components.__init__
+
+        def build_and_compare(parts: Components, *arguments: Any, **keywords: Any) -> None:
+            build(parts, *arguments, **keywords)
+            if parts.rows.applied_index and not parts.backend.damage:
+                self._compare_state(f"the restarted {parts.settings.name}", parts)
 
         def compare_and_continue(raft: Raft, index: int) -> None:
             for member in self._cluster.members:
@@ -40,6 +46,7 @@ class Auditor:
         with (
             self._rules.checking(),
             patch.object(Raft, "applied", compare_and_continue),
+            patch.object(Components, "__init__", build_and_compare),
         ):
             yield
         if self.finding is not None:

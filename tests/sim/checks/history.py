@@ -130,13 +130,14 @@ class Delivery(NamedTuple):
     events: tuple[Event, ...] = ()
     is_fragment: bool = False  # the rest of it comes in the next response
     time: float = 0.0
+    replaced: tuple[tuple[Event, Event], ...] = ()  # events with `prev_kv`, and that previous put
 
 
 @dataclass(slots=True)
 class WatchRecord:
     """One watch from its creation to its end, whatever connections carried it."""
 
-    start_revision: int
+    start_revision: int  # 0 stands for the present, until the watch has been created
     key: bytes
     range_end: bytes = b""
     deliveries: list[Delivery] = field(default_factory=list)

@@ -104,7 +104,7 @@ class RaftRules:
         process.committed, process.voters = log.committed, raft.configuration.voters
         if ready is None:
             return
-        if ready.soft and raft.leading_term:
+        if ready.soft and raft.leader:
             self._check_leader(raft)
         for message in ready.messages:
             self._note_promise(raft, message)
@@ -135,10 +135,11 @@ class RaftRules:
             self._broken(ForgottenState, raft, f"restarts without the acknowledged entry {index}")
 
     def _check_leader(self, raft: Raft) -> None:
-        if (first := self._leaders.setdefault(raft.term, raft.id)) != raft.id:
-            self._broken(TwoLeaders, raft, f"and {first:x} both lead in term {raft.term}")
-        if raft.term < max(self._leaders):
-            return  # its votes were delayed, and it cannot commit anything
+        if (first := self._leaders.setdefault(raft.term, raft.leader)) != raft.leader:
+            leaders = f"{raft.leader:x} for the leader of term {raft.term}, others {first:x}"
+            self._broken(TwoLeaders, raft, f"takes {leaders}")
+        if raft.leading_term < max(self._leaders):
+            return  # it follows, or its votes were delayed and it cannot commit anything
         for index, term in self._terms.items():
             if index > raft.log.offset and raft.log.term(index) != term:
                 self._broken(IncompleteLeader, raft, f"leads without the committed entry {index}")

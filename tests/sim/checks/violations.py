@@ -53,7 +53,7 @@ class Stall(Violation):
 
 
 class TwoLeaders(Violation):
-    """Two members have led in the same term."""
+    """Two members have led, or were followed, in the same term."""
 
 
 class DoubleVote(Violation):

@@ -36,6 +36,7 @@ def check_watch(watching: WatchRecord, log: Log, complete_to: int | None = None)
         due = [event for event in wanted if event.revision <= complete_to]
         _check_complete(watching, [event for event in seen if event.revision <= complete_to], due)
     _check_progress(watching, wanted)
+    _check_previous_values(watching, log)
     return seen
 
 
@@ -94,6 +95,14 @@ def _check_progress(watching: WatchRecord, wanted: list[Event]) -> None:
                 raise MissedEvent(
                     f"{_name(watching)} was at {delivery.revision}, without {missing}"
                 )
+
+
+def _check_previous_values(watching: WatchRecord, log: Log) -> None:
+    for delivery in watching.deliveries:
+        for event, previous in delivery.replaced:
+            between = (log.get(at, ()) for at in range(previous.revision, event.revision))
+            if [one for events in between for one in events if one.key == event.key] != [previous]:
+                raise WrongEvent(f"{_name(watching)} reports that {event} replaced {previous}")
 
 
 def _place(event: Event) -> tuple[int, bytes]:

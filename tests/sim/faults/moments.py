@@ -6,20 +6,22 @@ to decide the history.
 
 from __future__ import annotations
 
-from itertools import permutations
+from itertools import cycle, permutations, product
 
 import trio
 
+from tests.sim.checks.history import Put
 from tests.sim.cluster import at_once
 from tests.sim.faults.injector import STEP_SECONDS, Fault
 from tests.sim.member import FaultyMember
+from tests.sim.workloads.client import KEYS
 from tests.sim.workloads.probes import write_through
 from trioetcd.testing.network import Route
 from trioetcd.wire.support.tasks import background_tasks
 
 SYNC_SECONDS = (0.02, 0.06, 0.2)  # slow enough for other members to get ahead
 PAUSE_SECONDS = 0.1  # by which a pause is prolonged at a time
-MISSED_WRITES = 14  # more than a short log keeps
+MISSED_WRITES = 14  # more than a short log keeps, and than a new leader usually appends
 CRASHES = (FaultyMember.lose_power, FaultyMember.kill)
 
 
@@ -44,36 +46,55 @@ async def lose_power_together(fault: Fault) -> None:
 async def depose_leader(fault: Fault) -> None:
     """Cut a leader off just after a commit, with a minority and the replicas, but not its clients.
 
-    If it is also paused until its successor has committed, it still believes that it leads.
+    It appends entries that can never be committed.  When it returns with them, its successor may
+    just have crashed.
     """
-    cluster, rng = fault.cluster, fault.rng
+    cluster, rng, network = fault.cluster, fault.rng, fault.network
     leader = await _leader(fault)
     others = [member for member in cluster.voters if member is not leader]
     majority = rng.sample(others, len(cluster.voters) // 2 + 1)
     inside = [member.name for member in cluster.members if member not in majority]
     outside, status = [member.name for member in majority], leader.node.parts.raft.status
-    async with background_tasks() as nursery:
-        nursery.start_soon(write_through, cluster, [leader], 6, 2 * STEP_SECONDS)
-        index = status.commit_index + rng.randint(1, 2)
-        await at_once(lambda: status.commit_index >= index, STEP_SECONDS)
+    successor_crashes = rng.random() < 0.4
+    async with cluster.new_client(leader, patient=True) as client, background_tasks() as nursery:
+        index = status.commit_index
+        nursery.start_soon(client.write_until_acknowledged)
+        await at_once(lambda: status.commit_index > index, STEP_SECONDS)
         fault.note(f"cuts {inside} from {outside}")
-        fault.network.cut(inside, outside)
-        for member in majority:
-            member.slow_disk(SYNC_SECONDS[0])  # the successor takes a while to commit
-        async with background_tasks() as pauses:
-            if rng.random() < 0.6:
-                pauses.start_soon(_keep_paused, leader)
-            await at_once(lambda: any(one in majority for one in cluster.leaders), STEP_SECONDS)
-            is_deposed = await write_through(cluster, majority[:1], 2, STEP_SECONDS)
-        fault.took_effect = lambda: is_deposed
-        await trio.sleep(rng.uniform(0, 5 * PAUSE_SECONDS))
+        network.cut(inside, outside)
+        for _ in range(MISSED_WRITES if successor_crashes else 2):
+            nursery.start_soon(client.do, Put(rng.choice(KEYS), client.short_value()))
+        await _elect_successor(fault, leader, majority)
+        if successor_crashes or rng.random() < 0.5:
+            for route in product(inside, outside):
+                network.disconnect(*route)  # or the messages would only be delayed
+        crashing = [one for one in cluster.leaders if successor_crashes and one in majority]
+        down = await fault.take_down(crashing, FaultyMember.kill)
+        network.heal(_routes(fault))
+        await write_through(cluster, [leader], 1, STEP_SECONDS)
+    fault.start(down)
+
+
+async def _elect_successor(
+    fault: Fault, leader: FaultyMember, majority: list[FaultyMember]
+) -> None:
+    """Wait until a new leader commits.  If the old one is paused meanwhile, it still leads then."""
+    cluster = fault.cluster
+    for member, seconds in zip(majority, cycle(SYNC_SECONDS[:2])):
+        member.slow_disk(seconds)  # the successor takes a while to commit
+    async with background_tasks() as nursery:
+        if fault.rng.random() < 0.6:
+            nursery.start_soon(_keep_paused, leader)
+        await at_once(lambda: any(one in majority for one in cluster.leaders), STEP_SECONDS)
+        is_deposed = await write_through(cluster, majority[:1], 1, STEP_SECONDS)
+    fault.took_effect = lambda: is_deposed
+    await trio.sleep(fault.rng.uniform(0, 4 * PAUSE_SECONDS))
     for member in majority:
         member.slow_disk(0.0)
-    fault.network.heal(_routes(fault))
 
 
 async def _keep_paused(member: FaultyMember) -> None:
-    await trio.sleep(PAUSE_SECONDS / 2)  # it responds to the last write, and appends another
+    await trio.sleep(PAUSE_SECONDS / 2)  # it responds to the last write, and appends others
     while True:
         member.pause(PAUSE_SECONDS)
         await trio.sleep(PAUSE_SECONDS)

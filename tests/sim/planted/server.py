@@ -8,8 +8,10 @@ from tests.sim.checks.violations import (
     IncompleteLeader,
     LostWrite,
     MissedEvent,
+    MissedExpiry,
     SplitBrain,
     StaleRead,
+    TwoLeaders,
     UnsafeCommit,
     Violation,
     WrongEvent,
@@ -93,7 +95,7 @@ RAFT = [
     ),
     _bug(
         "commit-counts-learners",
-        UnsafeCommit,
+        SplitBrain,
         f"{CORE}/replication.py",
         "return sorted((stable, one, other))[1]",
         "return sorted(progress.match for progress in self.progress.values())[-2]",
@@ -139,6 +141,30 @@ RAFT = [
         "if self.term(entry.index) is None:",
         _focus("deposed-leader"),
     ),
+    _bug(
+        "vote-for-longer-log",
+        IncompleteLeader,
+        f"{CORE}/log.py",
+        "return (term, index) >= (self.last_term, self.last_index)",
+        "return index >= self.last_index",
+        _focus("deposed-leader"),
+    ),
+    _bug(
+        "old-leader-accepted",
+        TwoLeaders,
+        f"{CORE}/raft.py",
+        "self._answer_outdated(message)\n            return False",
+        "self._answer_outdated(message)\n            return message.type in LEADER_MESSAGES",
+        _focus("deposed-leader"),
+    ),
+    _bug(
+        "result-of-overwritten-entry",
+        LostWrite,
+        "actors/raft/proposals.py",
+        "if entries[stop - 1].term == batch.term:",
+        "if True:",
+        _focus("deposed-leader"),
+    ),
 ]
 
 STORAGE = [
@@ -165,6 +191,14 @@ STORAGE = [
         "                older -= 1\n",
         "                pass\n",
         _focus("", "compaction", members=1, pause=0.1),
+    ),
+    _bug(
+        "log-not-synced",
+        LostWrite,
+        "actors/wal/actor.py",
+        "        self._writer.sync()\n",
+        "",
+        _focus("power-failure", members=1),
     ),
 ]
 
@@ -209,6 +243,22 @@ LEASES = [
         "pass",
         _focus(members=1, pause=0.1),
     ),
+    _bug(
+        "lease-revoke-not-stored",
+        Divergence,
+        "actors/lease/table.py",
+        "        self._rows.delete(BUCKET, row_key(lease_id))\n",
+        "",
+        _focus("stop", "leases", members=1),
+    ),
+    _bug(
+        "lease-unknown-after-restart",
+        MissedExpiry,
+        "actors/lease/actor.py",
+        "    queue.load(table.leases())\n",
+        "",
+        _focus("stop", "leases", members=1),
+    ),
 ]
 
 WATCHES = [
@@ -244,6 +294,33 @@ WATCHES = [
         "if True:",
         _focus("", "small-buffers", members=1, pause=0.1),
     ),
+    _bug(
+        "watch-skips-compacted-events",
+        MissedEvent,
+        "actors/watch/catchup.py",
+        "if watcher.next_revision >= store.compact_revision:",
+        "if True:",
+        _focus("", "compaction", members=1, pause=0.1),
+    ),
 ]
 
-BUGS = [*READS, *RAFT, *STORAGE, *LEASES, *WATCHES]
+MEMBERS = [
+    _bug(
+        "member-stays-alone-after-rollback",
+        SplitBrain,
+        "trioetcd/server/healing/rollbacks.py",
+        "self._core.configuration.voters < theirs.voters",
+        "False",
+        _focus("", "first-member-rollback"),
+    ),
+    _bug(
+        "member-votes-from-old-machine",
+        SplitBrain,
+        "trioetcd/server/healing/peer_filter.py",
+        "raise UnlistedURL",
+        "pass",
+        _focus("", "member-runs-twice"),
+    ),
+]
+
+BUGS = [*READS, *RAFT, *STORAGE, *LEASES, *WATCHES, *MEMBERS]

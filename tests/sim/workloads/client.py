@@ -71,6 +71,11 @@ CERTAINLY_NOT = (
 _KV = "/etcdserverpb.KV/"
 _WATCH = "/etcdserverpb.Watch/Watch"
 _PROGRESS = etcdserverpb.WatchRequest(progress_request={}).SerializeToString()
+_ABSENT = (  # the ways to say that a key does not exist
+    etcdserverpb.Compare(target="VERSION", version=0),
+    etcdserverpb.Compare(target="CREATE", create_revision=0),
+    etcdserverpb.Compare(target="MOD", mod_revision=0),
+)
 HOUR = 3600.0
 PATIENT = ChannelOptions(connect_seconds=HOUR, keep_alive=ClientKeepAlive(HOUR, HOUR))
 _OPTIONS = ChannelOptions(
@@ -301,7 +306,9 @@ class Client:
         key, end = request.key, self._end(request.key)
         compare = etcdserverpb.Compare(key=key, range_end=end, result=etcdserverpb.Compare.EQUAL)
         if request.expected is None:
-            compare.target, compare.version = etcdserverpb.Compare.VERSION, 0
+            compare.MergeFrom(self.rng.choice(_ABSENT))
+        elif self.rng.random() < 0.6 and (revision := self._revision_of(key, request.expected)):
+            compare.target, compare.mod_revision = etcdserverpb.Compare.MOD, revision
         else:
             compare.target, compare.value = etcdserverpb.Compare.VALUE, request.expected
         get = etcdserverpb.RangeRequest(key=key, range_end=end)
@@ -310,6 +317,13 @@ class Client:
             success=[_put(key, request.value)],
             failure=[etcdserverpb.RequestOp(request_range=get)],
         )
+
+    def _revision_of(self, key: bytes, value: bytes) -> int:
+        """The revision of the recent put of a value, which identifies it as well; 0 if unknown."""
+        for one in self.notes.operations[-40:]:
+            if one.request == Put(key, value) and one.result is not None:
+                return one.result.revision
+        return 0
 
     def _end(self, key: bytes) -> bytes:
         """An end that makes the key a range of one, which may take several steps, or none."""
@@ -352,6 +366,7 @@ class Client:
             start_revision=watching.next_revision,
             progress_notify=True,
             fragment=True,
+            prev_kv=self.rng.random() < 0.3,
         )
         request = etcdserverpb.WatchRequest(create_request=create).SerializeToString()
         async with (
@@ -368,7 +383,11 @@ class Client:
                     if InvalidAuthToken.text in response.cancel_reason:
                         raise InvalidAuthToken
                     return response.compact_revision
-                if not response.created:
+                if response.created:
+                    watching.start_revision = (
+                        watching.start_revision or response.header.revision + 1
+                    )
+                else:
                     delivery = _delivery(response)
                     watching.deliveries.append(delivery)
                     self.notes.trace.note(self.name, f"watch receives {delivery}")
@@ -519,6 +538,11 @@ def _delivery(response: etcdserverpb.WatchResponse) -> Delivery:
         tuple(event_of(event) for event in response.events),
         response.fragment,
         trio.current_time(),
+        tuple(
+            (event_of(event), event_of(mvccpb.Event(kv=event.prev_kv)))
+            for event in response.events
+            if event.HasField("prev_kv")
+        ),
     )
 
 

@@ -24,7 +24,7 @@ from trioetcd.wire.support.tasks import background_tasks
 
 MAX_CALLS = 5  # that are under way at one member
 FOLLOWER_CHANCE = 0.25  # of a read at a follower that lacks only the latest revision
-WATCH_CHANCE = 0.1  # of a short watch after a write
+WATCH_CHANCE = 0.15  # of a short watch after a write
 WATCH_SECONDS = 0.5
 WRITE_TIMEOUTS = 20  # election timeouts within which writes must succeed
 
@@ -99,6 +99,7 @@ class Prober:
     async def _watch(self, client: Client) -> None:
         """Watch from the past, the present or the near future, while writes go on."""
         start = max(1, self._seen.revision + self._rng.choice((-30, -8, -3, -1, 0, 1, 2)))
+        start = self._rng.choice((start, start, start, 0))
         keys = self._rng.choice([(self._rng.choice(KEYS), b""), (KEYS[0], KEYS[3]), (b"\0", b"\0")])
         await client.watch_briefly(WatchRecord(start, *keys), WATCH_SECONDS)
 
