@@ -10,6 +10,7 @@ import pydantic
 import pytest
 
 from tests.client.recipes.test_settings_parser import dataclass_of, each_kind, error_of, parse
+from trioetcd.client.recipes.settings_parser import parse_settings
 
 MOMENT = datetime(2030, 1, 2, 15, 4, tzinfo=UTC)
 READ = {
@@ -119,6 +120,12 @@ def test_an_ambiguous_value_in_json_is_refused(make, hint, value):
 def test_an_overlong_duration_is_refused():
     kind = dataclass_of("Config", pause=(timedelta, ...))
     assert "200 characters" in error_of(kind, {"pause": "1" * 10**6})
+
+
+def test_json_after_a_comment_is_not_ignored_silently():
+    kind, warnings = dataclass_of("Config", limit=(int, 0)), []
+    parse_settings(kind, {"": b'// limits\n{"limit": 5}'}, "app/", warnings.append)
+    assert warnings == ["the key 'app/' is ignored, because it does not begin with a JSON object"]
 
 
 def test_a_subclass_is_read_like_its_base():

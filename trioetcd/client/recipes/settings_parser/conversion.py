@@ -46,6 +46,8 @@ def parse_settings(
         raise InvalidSettings(f"{prefix!r} is not a valid {kind.__name__}: {error}") from error
     for message in source.all_warnings():
         warn(message)
+    if b"{" in values.get("", b"") and not entry.has_value:
+        warn(f"the key {prefix!r} is ignored, because it does not begin with a JSON object")
     return found
 
 
