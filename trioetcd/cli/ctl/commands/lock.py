@@ -13,10 +13,10 @@ import trio
 
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded, range_answer
-from trioetcd.cli.ctl.commands.subprocess_run import ChildFailed, run_child
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag
+from trioetcd.cli.subprocess_run import ChildFailed, run_child
 from trioetcd.client import Client, Hold, LeaseLost
 from trioetcd.client.errors import WatchCompacted
 from trioetcd.client.recipes.lock import DEFAULT_TTL

@@ -12,7 +12,6 @@ import trio
 
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
-from trioetcd.cli.ctl.commands.subprocess_run import ChildFailed, run_child
 from trioetcd.cli.ctl.commands.txn import split_words
 from trioetcd.cli.ctl.output import simple
 from trioetcd.cli.ctl.output.answer import Answer
@@ -22,6 +21,7 @@ from trioetcd.cli.ctl.session import Session, error_text, grpc_error_text
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, Parsed, parse_flags
 from trioetcd.cli.standard_streams import OutputLost
+from trioetcd.cli.subprocess_run import ChildFailed, run_child
 from trioetcd.client.values import prefix_range
 from trioetcd.client.watch import WatchRange, WatchResponses
 from trioetcd.wire.errors import Compacted, EtcdError, Refused, Status
