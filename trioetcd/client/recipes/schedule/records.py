@@ -6,7 +6,6 @@ import json
 from dataclasses import asdict, dataclass
 from datetime import datetime, timedelta, tzinfo
 from datetime import timezone as fixed_offset
-from functools import cache
 from typing import NamedTuple, TypeVar, get_type_hints
 
 from trioetcd.client.background.durations import duration_seconds
@@ -111,7 +110,7 @@ class Moment:
 
 
 Record = TypeVar("Record", RunRecord, Times, Moment)
-_field_types = cache(get_type_hints)
+_FIELD_TYPES = {kind: get_type_hints(kind) for kind in (RunRecord, Times, Moment)}
 
 
 def encode(record: Record) -> bytes:
@@ -122,7 +121,7 @@ def decode(kind: type[Record], kv: KeyValue | None) -> Record | None:
     """None if the key is missing or damaged: these records must never keep a job from running."""
     if kv is None:
         return None
-    types = _field_types(kind)
+    types = _FIELD_TYPES[kind]
     try:
         stored = json.loads(kv.value, parse_int=float, parse_constant=str)
         fields = {name: stored[name] for name in types}
