@@ -188,7 +188,12 @@ def _as_added_member(settings: NodeSettings, survey: Survey) -> Plan:
         "cannot fetch cluster info from peer urls: could not retrieve cluster information from "
         "the given URLs"
     )
-    return Plan(Action.REFUSE, "cannot-join", refusal or unreachable)
+    is_overdue = survey.seconds > PeerTimeouts(settings.election_timeout).join
+    if refusal or is_overdue or not survey.responses:
+        return Plan(Action.REFUSE, "cannot-join", refusal or unreachable)
+    errors = ", ".join(f"{url} ({survey.error_at(url)})" for url in survey.responses)
+    reason = f"{unreachable}: {errors}; start a member there, or correct --initial-cluster"
+    return Plan(Action.WAIT, "missing-members", reason)
 
 
 # -- The member has itself added
