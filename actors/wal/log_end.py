@@ -27,6 +27,11 @@ class LogEnd(NamedTuple):
     sequence: int = 0
     offset: int = 0
 
+    @property
+    def is_abandonment(self) -> bool:
+        """Whether it names a segment that was never begun; see `LogWriter.abandon`."""
+        return self.sequence > 0 and self.offset == 0
+
 
 def read_end(disk: Disk, path: str, metadata: bytes) -> LogEnd:
     """The recorded position, or the log's beginning if the file proves nothing.

@@ -115,6 +115,34 @@ def test_the_first_member_stops_serving_although_the_later_members_have_no_leade
     scenario(play, members=1, **FAST)
 
 
+@pytest.mark.parametrize("is_forced", [False, True])
+def test_a_restart_does_not_make_the_first_member_forget_the_later_members(is_forced):
+    async def play(cluster: Cluster) -> None:
+        [first] = cluster.members
+        copy = Image.of(first)
+        witness, down = await grow(cluster, 2)
+        await damage(down)
+        await put_back(first, copy)
+        await boot(first, pause=10)
+        await damage(witness)
+        await damage(first)
+        first.boot()
+        with trio.fail_after(20):
+            await first.ended()
+        failure, first.failure = first.failure, None
+        assert "--force-new-cluster" in repr(failure)
+        if is_forced:
+            await restart(first, force_new_cluster=True)
+            await restart(first, force_new_cluster=False)
+            assert await keys_at(cluster, first) == KEYS.keys()
+        else:
+            await boot(witness, down, pause=3)
+            assert await outcome(first) == ""
+            await assert_whole(cluster, LATER)
+
+    scenario(play, members=1, **FAST)
+
+
 @pytest.mark.parametrize("seed", range(4))
 def test_a_former_majority_rejoins_the_cluster_that_has_outgrown_it(seed):
     async def play(cluster: Cluster) -> None:
@@ -172,6 +200,23 @@ def test_a_member_that_has_missed_the_growth_is_only_behind():
         assert await outcome(added) == await outcome(away) == ""
         await assert_whole(cluster)
         assert not healings(away)
+
+    scenario(play, **FAST)
+
+
+def test_an_added_member_asks_again_if_its_cluster_does_not_respond_at_first():
+    async def play(cluster: Cluster) -> None:
+        await trio.sleep(6)
+        async with library(cluster, *cluster.serving) as client:
+            await client.cluster.add("http://new:2380")
+        listed = cluster.members[0].settings.initial_cluster | {"new": ("http://new:2380",)}
+        added = cluster.add(joining("new", join=(), joins=True, initial_cluster=listed))
+        isolate(cluster, added)
+        await boot(added, pause=9)
+        cluster.network.heal()
+        with trio.fail_after(15):
+            await until(lambda: added in cluster.serving)
+        await assert_whole(cluster)
 
     scenario(play, **FAST)
 

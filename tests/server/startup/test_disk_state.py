@@ -99,8 +99,15 @@ def test_a_cut_log_does_not_prove_that_the_member_is_alone(has_database):
     engine = database(LAST_INDEX, voters=(1,)) if has_database else MemoryEngine()
     files = MemberFiles(engine, voters=(1,))
     assert files.state().is_alone
-    files.record_end(LogEnd(1, 0))
+    files.record_end(LogEnd(1, 100))
     assert files.state().is_alone == has_database
+
+
+def test_a_member_that_has_abandoned_its_log_for_later_members_is_not_alone():
+    files = MemberFiles(database(LAST_INDEX, voters=(1,)), voters=(1,))
+    files.record_end(LogEnd(2, 0))
+    assert not files.state().is_alone
+    assert not files.state().is_copy_of_voter
 
 
 def test_a_restored_database_is_not_combined_with_an_old_log():

@@ -31,6 +31,10 @@ from trioetcd.server.storage.data_directory import Paths
 
 _UNKNOWN = Origin(is_settled=True)
 _RESTORE_BOTH = "restore into an empty directory, and use both its wal and its snap"
+_OUTGROWN = (
+    "its data are an earlier copy, from before its cluster grew (to continue from this copy, start "
+    "it once with --force-new-cluster)"
+)
 
 
 @dataclass(frozen=True)
@@ -86,6 +90,7 @@ class DiskState:
     log_fits_database: bool = False
     database_problem: str = ""  # also where the log is incomplete
     last_entry: tuple[int, int] = (0, 0)  # the term and the index, if the log fits the database
+    is_outgrown: bool = False  # the only listed voter has met later ones; see `Rollbacks`
 
     @property
     def member_id(self) -> NodeID:
@@ -101,7 +106,7 @@ class DiskState:
 
     @property
     def is_copy_of_voter(self) -> bool:
-        return self.log_fits_database and self.member_id in self.voters
+        return self.log_fits_database and self.member_id in self.voters and not self.is_outgrown
 
     @property
     def standing(self) -> Standing:
@@ -111,7 +116,8 @@ class DiskState:
     @property
     def is_alone(self) -> bool:
         """Whether the files show a cluster of one member, apart from its replicas."""
-        return sum(not member.is_replica for member in self.members) == 1 and not self.is_replica
+        lists_one = sum(not member.is_replica for member in self.members) == 1
+        return lists_one and not (self.is_replica or self.is_outgrown)
 
     @property
     def is_replica(self) -> bool:
@@ -143,6 +149,8 @@ def classify(facts: Facts | None, settings: NodeSettings) -> DiskState:
         members = state.members if database.members else ()  # a cut log may lack additions
         state = replace(state, condition=Condition.LOG_INCOMPLETE, problem=problem, members=members)
         fits = not lacking and database.position.term > FIRST_TERM and not _is_foreign(facts, log)
+        if fits and facts.log_end.is_abandonment and state.voters == {state.member_id}:
+            state = replace(state, is_outgrown=True, problem=_OUTGROWN)
         return _as_earlier_copy(state, log) if fits else state
     if state.database_problem:
         return replace(state, condition=Condition.DATABASE_DAMAGED, problem=state.database_problem)
