@@ -24,7 +24,7 @@ from tests.architecture.test_packaging import NEEDS, locked_version
 
 ADAPTERS = {
     "trio": "trioetcd/trio_internals.py",
-    "h2": "wire/grpc/server/h2_adapter.py",
+    "h2": "wire/http2/h2_adapter.py",
     "hpack": "wire/http2/headers.py",
     "protobuf": "wire/pb/pool.py",
     "pyOpenSSL": "wire/tls/pyopenssl_adapter.py",

@@ -91,6 +91,7 @@ async def serve_connection(
                     PingMonitor(policy, first.received_at),
                     http_handler,
                     refuse_body,
+                    first.template,
                 )
                 stack.callback(connection.release)
                 await connection.run(source, first)
@@ -118,6 +119,7 @@ class Connection:
         pings: PingMonitor,
         http_handler: HTTPHandler,
         refuse_body: BodyRefusal,
+        template: ServerProtocol | None,
     ) -> None:
         """`nursery` is for the connection's tasks; cancelling it closes the connection."""
         self.nursery = nursery
@@ -131,7 +133,7 @@ class Connection:
         self.backlog = Backlog(registry.backlogs, partial(evict, nursery.cancel_scope, log, peer))
         self._tasks = UnaryTasks(nursery, log)
         plain = partial(HTTPCall, http_handler, refuse_body, peer)
-        self._protocol = ServerProtocol(registry, limits, peer, self, self._tasks, plain)
+        self._protocol = ServerProtocol(registry, limits, peer, self, self._tasks, plain, template)
         self._streams = self._protocol.streams
         self._now = trio.lowlevel.current_clock().current_time
         self._refilled_at = self._now()
@@ -148,11 +150,7 @@ class Connection:
 
     async def run(self, source: Input, first: FirstCall) -> None:
         """Serve the connection; cancel the nursery when it has closed."""
-        if first.preface is not None:  # the idle connection has sent the response
-            self._protocol.receive(first.preface.received)
-            self._protocol.step(self._now())
-            answered = len(self._streams.take(0))
-            self.backlog.short.unsent -= answered
+        self._streams.put(first.unsent)
         self._streams.is_idle = True
         self._lifecycle.call_on_drain(self._wake_timer)
         self.nursery.start_soon(self._run_timer)

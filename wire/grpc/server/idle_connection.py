@@ -2,8 +2,8 @@
 
 After preface and SETTINGS many clients are idle for long, and an h2 connection takes tens of
 kilobytes.  So the bytes of the preface are kept, one copy for all clients that send the same, and
-answered from a cache.  With the client's first call a `Connection` begins, which gets the preface
-once more.
+answered from a cache.  With the client's first call a `Connection` begins, which copies the state
+that h2 had after that preface.
 Source: RFC 9113 §3.4, §6.5.3.
 """
 
@@ -36,6 +36,7 @@ from trioetcd.wire.port.lifecycle import ConnectionLifecycle
 
 MAX_PREFACE_BYTES = 512  # Go's clients send 50, browsers 100
 MAX_KNOWN = 256  # different prefaces in the cache; each kind of client has its own
+_PREFACE_TYPES = (Type.SETTINGS, Type.WINDOW_UPDATE)
 GOAWAY = frame(Type.GOAWAY, 0, 0, bytes(4) + Code.NO_ERROR.to_bytes(4, "big"))
 
 
@@ -44,7 +45,7 @@ class ClientPreface(NamedTuple):
 
     received: bytes
     response: bytes
-    is_open: bool  # preface and SETTINGS have arrived
+    protocol: ServerProtocol  # has handled `received`; connections copy it
 
 
 class PrefaceCache:
@@ -55,9 +56,10 @@ class PrefaceCache:
         self._known: dict[bytes, ClientPreface | None] = {}
 
     def find(self, received: bytes) -> ClientPreface | None:
-        """Look up what a client has sent; None if it is no preface, or ends inside a frame."""
-        if len(received) > MAX_PREFACE_BYTES:
+        """Look up the preface that a client's input begins with; None if there is no valid one."""
+        if not received.startswith(PREFACE):
             return None
+        received = received[: _preface_bytes(received)]
         if received not in self._known:
             if len(self._known) >= MAX_KNOWN:
                 self._known.clear()
@@ -65,8 +67,6 @@ class PrefaceCache:
         return self._known[received]
 
     def _parse(self, received: bytes) -> ClientPreface | None:
-        if not _is_preface(received):
-            return None
         nobody = NoConnection()
         protocol = ServerProtocol(Registry(), self._limits, Peer(), nobody, nobody, lambda *_: None)
         protocol.receive(received)
@@ -74,7 +74,7 @@ class PrefaceCache:
             protocol.step(0.0)
         except ConnectionFault:
             return None
-        return ClientPreface(received, protocol.streams.take(0), protocol.is_open)
+        return ClientPreface(received, protocol.streams.take(0), protocol)
 
 
 class NoConnection:
@@ -98,25 +98,24 @@ class NoConnection:
         return 0
 
 
-def _is_preface(received: bytes) -> bool:
-    """Whether this is the preface, followed only by whole SETTINGS and WINDOW_UPDATE frames."""
-    at = len(PREFACE)
-    if not received.startswith(PREFACE):
-        return False
-    while at + HEADER_BYTES <= len(received):
+def _preface_bytes(received: bytes) -> int:
+    """Return where the whole SETTINGS and WINDOW_UPDATE frames after the preface end."""
+    at, size = len(PREFACE), min(len(received), MAX_PREFACE_BYTES)
+    while at + HEADER_BYTES <= size:
         first, _, stream = HEADER.unpack_from(received, at)
-        kind = first & 0xFF
-        if kind != Type.SETTINGS and (kind != Type.WINDOW_UPDATE or stream):
-            return False
-        at += HEADER_BYTES + (first >> 8)
-    return at == len(received)
+        end = at + HEADER_BYTES + (first >> 8)
+        if first & 0xFF not in _PREFACE_TYPES or stream or end > size:
+            break
+        at = end
+    return at
 
 
 class FirstCall(NamedTuple):
     """Input that an idle connection cannot answer, usually the client's first call."""
 
-    preface: ClientPreface | None  # received before, and answered
-    more: bytes  # received after it, and not handled
+    template: ServerProtocol | None  # has handled the preface
+    unsent: bytes  # of the response to the preface
+    more: bytes  # received after the preface, and not handled
     received_at: float  # Trio time of the last input
 
 
@@ -159,7 +158,7 @@ class IdleConnection:
                     if not await lifecycle.io.feed(self._source, self, initial):
                         return None
                     initial = b""
-                    if self._unsent:
+                    if self._unsent and not self._more:
                         await self._stream.send_all(self._unsent)
                         self._unsent = b""
                         self._wait_for_first_call()
@@ -167,31 +166,36 @@ class IdleConnection:
                 return None
             finally:
                 lifecycle.forget_call(scope.cancel)
-        if self._unsent:
+        if self._unsent and not self._more:
             return None
         if not self._more and lifecycle.is_draining:
             await self._stream.send_all(GOAWAY)
             await end_and_drain(self._stream)
             return None
         if self._more or self._is_open:  # without input, it is time for a ping
-            return FirstCall(self._preface, self._more, self._received_at)
+            template = self._preface.protocol if self._preface else None
+            return FirstCall(template, self._unsent, self._more, self._received_at)
         return None
 
     @property
     def _is_open(self) -> bool:
-        return self._preface is not None and self._preface.is_open
+        return self._preface is not None and self._preface.protocol.is_open
 
     def receive(self, data: bytes) -> bool:
         """Respond to `data` if it is a part of the preface; see `Consumer.receive`."""
         self._received_at = trio.current_time()
         before = self._preface
-        preface = self._prefaces.find(data if before is None else before.received + data)
+        received = data if before is None else before.received + data
+        preface = self._prefaces.find(received)
         if preface is None:
             self._more = data
             return False
-        self._preface = preface
-        if response := preface.response[0 if before is None else len(before.response) :]:
-            self._unsent = response[sender_of(self._stream)(response) :]
+        self._preface, self._more = preface, received[len(preface.received) :]
+        self._unsent = preface.response[0 if before is None else len(before.response) :]
+        if self._more:  # one write carries the responses to the preface and to the call
+            return False
+        if self._unsent:
+            self._unsent = self._unsent[sender_of(self._stream)(self._unsent) :]
         if not self._unsent:
             self._wait_for_first_call()
         return not self._unsent

@@ -16,7 +16,6 @@ from h2 import events
 from h2.settings import SettingCodes
 
 from trioetcd.wire.grpc.server.fast_path import FastPath
-from trioetcd.wire.grpc.server.h2_adapter import H2Server
 from trioetcd.wire.grpc.server.request_headers import (
     TOO_MANY_HEADERS,
     ClassifiedHeaders,
@@ -38,6 +37,7 @@ from trioetcd.wire.http2.frames import (
     Flag,
     Type,
 )
+from trioetcd.wire.http2.h2_adapter import H2Server
 from trioetcd.wire.http2.headers import HeaderDecoder, Headers
 from trioetcd.wire.http2.limits import BANDWIDTH_PAYLOAD, BandwidthPings, Budget, Limits
 from trioetcd.wire.net.network import Peer
@@ -62,29 +62,42 @@ class ServerProtocol:
         transport: Transport,
         tasks: BatchHandler,
         open_plain: OpenPlain,
+        template: ServerProtocol | None = None,
     ) -> None:
-        """`tasks` gets the calls of methods that are coroutines."""
+        """`tasks` gets the calls of methods that are coroutines.
+
+        `template` has handled a client's preface and nothing else; this one continues from there.
+        """
         self.pings = 0  # received; the connection's keepalive policy has not counted them yet
         self.bandwidth_pings = BandwidthPings()  # the connection acknowledges them
-        self.is_open = False  # preface and SETTINGS have arrived
         self.is_accepting = True  # False: draining, new streams are refused
         self.has_peer_goaway = False
         self.header_bytes = 0  # of an incomplete header block, which h2 holds
         self._limits = limits
         self._open_plain = open_plain
-        self._controls = Budget(limits.control_frames, "control frames")
+        self._controls: Budget = Budget(limits.control_frames, "control frames")
         self._decoder = HeaderDecoder(HeaderClassifier(registry, peer, tasks), TOO_MANY_HEADERS)
         self._block = TOO_MANY_HEADERS  # the latest that h2 has had decoded
-        self._h2 = H2Server(limits, self._decode)
-        self.streams = Streams(self._h2, registry, limits, transport)
+        self._h2: H2Server = (
+            template._h2.copy(self._decode) if template else H2Server(limits, self._decode)
+        )
+        self.streams: Streams = Streams(self._h2, registry, limits, transport)
         self.streams.put_h2()  # our SETTINGS
         self._fast = FastPath(self.streams, self._decoder)  # without calls unless it reads
         self._responses = self._fast if registry.fast_path else UnaryResponses(self.streams)
-        self._may_bypass = False  # the next frame may take the fast path
+        self._may_bypass = registry.fast_path and self.is_open  # for the next frame
         self._max_streams = min(limits.concurrent_streams, limits.open_streams)
         self._buffer = b""
         self._at = 0  # in `_buffer`: where the first frame starts that has not been handled
-        self._has_preface = False
+        self._has_preface = template is not None
+        if template is not None:
+            self._controls.spent = template._controls.spent
+            self.streams.is_acknowledged = template.streams.is_acknowledged
+
+    @property
+    def is_open(self) -> bool:
+        """Whether preface and SETTINGS have arrived."""
+        return self._h2.has_settings
 
     def receive(self, data: bytes) -> None:
         """Add bytes from the socket, for `step` to handle."""
@@ -145,8 +158,6 @@ class ServerProtocol:
     def _frame(self, kind: int, flags: int, stream_id: int, data: bytes, now: float) -> None:
         """Give h2 one whole frame, with its header, and handle the events."""
         h2, streams = self._h2, self.streams
-        if not self.is_open and (kind != Type.SETTINGS or flags & Flag.ACK):
-            raise ConnectionFault(Code.PROTOCOL_ERROR, "the first frame is not SETTINGS")
         if kind == Type.SETTINGS:  # it may move their windows; an ACK only those for requests
             self._fast.adopt_all(only_incomplete=bool(flags & Flag.ACK))
         self._fast.adopt(stream_id)
@@ -157,7 +168,6 @@ class ServerProtocol:
         if kind == Type.DATA:
             h2.restore_window()
         streams.put_h2()
-        self.is_open = True
         self.header_bytes = self.header_bytes + len(data) if h2.is_in_header_block else 0
         self._may_bypass = streams.registry.fast_path and not self.header_bytes
         if kind == Type.RST_STREAM:  # also of a closed stream: it may have crossed our response

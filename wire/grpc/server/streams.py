@@ -17,11 +17,11 @@ from h2.settings import SettingCodes
 
 from trioetcd.wire.back_pressure.backlog import Backlog
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.grpc.server.h2_adapter import H2Server
 from trioetcd.wire.grpc.server.request_admission import SMALL_WINDOW, RequestAdmission
 from trioetcd.wire.grpc.server.request_headers import CallBatch
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http2.frames import HEADER_BYTES, MAX_FRAME_BYTES, MAX_WINDOW, Code
+from trioetcd.wire.http2.h2_adapter import H2Server
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.http2.limits import Limits, ResetBudget
 from trioetcd.wire.http2.send_queue import Piece, SendQueue
@@ -81,7 +81,7 @@ class Streams:
         self.is_idle = False  # no flush is due: call `flush_soon` after adding output
         self.answers = 0  # responses and DATA frames, until the connection has counted them
         self.room = trio.lowlevel.ParkingLot()  # streams that wait for `Backlog.has_room`
-        self._is_acknowledged = False  # the peer has acknowledged our first SETTINGS
+        self.is_acknowledged = False  # the peer has acknowledged our first SETTINGS
 
     def put(self, data: bytes) -> None:
         """Add frames to the output."""
@@ -125,15 +125,15 @@ class Streams:
 
     def _shrink_windows(self) -> None:
         """Announce SMALL_WINDOW, but not before h2 can tell which SETTINGS an ACK is for."""
-        if self._is_acknowledged:
+        if self.is_acknowledged:
             window = min(SMALL_WINDOW, self.limits.stream_window)
             self.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: window})
             self.put_h2()
 
     def settings_acknowledged(self, shrunk_by: int) -> None:
         """The peer knows our SETTINGS, which took this much from each stream's window."""
-        if not self._is_acknowledged:
-            self._is_acknowledged = True
+        if not self.is_acknowledged:
+            self.is_acknowledged = True
             if self.admission.is_crowded:
                 self._shrink_windows()
         elif shrunk_by:
