@@ -7,9 +7,9 @@ from collections import Counter
 import pytest
 import trio
 
-from tests.client.conftest import cut_off
+from tests.client.conftest import cut_off, restored_store
 from tests.client.recipes.queue.conftest import drain, finish
-from trioetcd import MaybeApplied, open_node
+from trioetcd import MaybeApplied, op, open_node
 from trioetcd.client import NoAnswer
 from trioetcd.client.recipes.queue_store.line import LINE_TTL, Ticket
 from trioetcd.client.transport.endpoints import Endpoints
@@ -129,6 +129,32 @@ async def test_an_idle_worker_waits_through_an_outage(autojump_clock, way, begin
         async with served():
             await trio.sleep(10)
         assert done == ["after"]
+
+
+async def test_waiting_workers_continue_after_a_restore_to_a_lower_revision(autojump_clock):
+    async with restored_store() as (_, direct, client, restore):
+        with trio.fail_after(30):
+            async with trio.open_nursery() as nursery:
+                for _ in range(3):
+                    nursery.start_soon(finish, client.queue("jobs"))
+                await trio.sleep(1)
+                await restore()
+                for value in "abc":
+                    await direct.queue("jobs").put(value)
+        assert await direct.queue("jobs").length() == 0
+
+
+@pytest.mark.parametrize("value", [b"", b"\xff", b"[]", b"999999", b'{"number": "x"}'])
+async def test_tickets_and_records_that_no_worker_wrote_are_ignored(local, autojump_clock, value):
+    done = []
+    await local.put("__claims/jobs/~ticket-1", 1)
+    await local.put("__claims/jobs/~ticket-2", value, ttl=60)
+    async with background_tasks() as nursery:
+        nursery.start_soon(consume, local.queue("jobs"), "take", done)
+        await trio.sleep(1)
+        await local.txn(then=[op.put("jobs/x", "a"), op.put("__claims/jobs/x~attempt", value)])
+        await trio.sleep(0.1)
+    assert done == ["a"]
 
 
 async def test_a_wrong_address_and_a_limited_wait_end_with_an_error(autojump_clock):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from contextlib import asynccontextmanager, suppress
-from traceback import format_exception_only
 
 import pytest
 import trio
@@ -29,10 +28,6 @@ async def fill(client, queue, prefix, unit):
     await client.maintenance.set_quota(prefix, **{f"max_{unit}": used})
     with pytest.raises(QuotaExceeded):
         await queue.put("")
-
-
-def text_of(caught):
-    return "".join(format_exception_only(caught.value))
 
 
 @all_quotas
@@ -93,7 +88,7 @@ async def test_a_full_quota_without_a_reserve_names_a_way_out_that_works(local, 
         await local.put(f"app/jobs/{item}", item)
     with pytest.raises(QuotaExceeded) as caught:
         await finish(queue)
-    assert "`get`" in text_of(caught)
+    assert "`get`" in str(caught.value)
     assert [(await queue.get()).decode() for _ in range(2)] + await drain(queue) == ITEMS
 
 
@@ -108,7 +103,7 @@ async def test_a_full_database_names_the_way_out_and_accepts_what_frees_space():
                     puts += 1
         with pytest.raises(NoSpace) as caught:
             await finish(queue)
-        assert "alarm disarm" in text_of(caught)
+        assert "alarm disarm" in str(caught.value)
         assert [len(await queue.get(wait=1)) for _ in range(puts)] == [100_000] * puts
 
 
@@ -159,10 +154,10 @@ async def test_narrow_roles_keep_working_and_errors_name_the_prefixes(queue_of, 
 
         with pytest.raises(PermissionDenied) as caught:
             await finish(producer)
-        assert "'app/__claims/jobs/'" in text_of(caught)
+        assert "'app/__claims/jobs/'" in str(caught.value)
         await producer.put("dies")
         await fail(worker)
         assert "'app/__jobs/'" in caplog.text
         with pytest.raises(PermissionDenied) as caught:
             await finish(worker)
-        assert "'app/__jobs/'" in text_of(caught)
+        assert "'app/__jobs/'" in str(caught.value)

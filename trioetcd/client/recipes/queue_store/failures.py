@@ -24,8 +24,8 @@ from trioetcd.client.recipes.queue_store.keys import (
 )
 from trioetcd.client.recipes.queue_store.memory import Failure, QueueMemory
 from trioetcd.client.recipes.queue_store.refusals import (
-    advice,
     asks_too_much,
+    explanation,
     is_too_large,
     keep_reserve,
     settle_first_accepted,
@@ -189,8 +189,8 @@ class Failures:
         if not attempt.fatal_error:
             return attempt
         log.warning(
-            "the item %r stays queued until its dead letter can be written: %s.  %s",
-            *(shown(item_key), error, advice(error, self._keys, self._client._endpoints.prefix)),
+            "the item %r stays queued until its dead letter can be written: %s",
+            *(shown(item_key), explanation(error, self._keys, self._client._endpoints.prefix)),
         )
         return attempt._replace(due=max(attempt.due, wall_clock() + REFUSED_LETTER_SECONDS))
 

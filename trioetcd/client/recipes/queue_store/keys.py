@@ -67,7 +67,13 @@ class Attempt(NamedTuple):
 
     @classmethod
     def decode(cls, kv: KeyValue) -> Attempt:
-        return cls(**{name: v for name, v in json.loads(kv.value).items() if name in cls._fields})
+        """A value that no worker has written counts as no attempt."""
+        try:
+            fields = cls._field_defaults | json.loads(kv.value)
+            kinds = zip(cls._fields, (int, float, bool, int, float, str), strict=True)
+            return cls(*(kind(fields[name]) for name, kind in kinds))
+        except (KeyError, OverflowError, TypeError, ValueError):
+            return cls(0, 0.0, is_settled=True)
 
 
 class QueueKeys:

@@ -65,22 +65,25 @@ def release_reserve(keys: QueueKeys) -> Operation:
 
 @contextmanager
 def explained(keys: QueueKeys, namespace: bytes) -> Iterator[None]:
-    """Add the way out to a refusal.  It is a note, because programs compare the message."""
+    """Append the way out to the message of a refusal."""
     try:
         yield
     except EtcdError as error:
-        note = advice(error, keys, namespace)
-        if note and note not in getattr(error, "__notes__", ()):
-            error.add_note(note)
+        error.text = explanation(error, keys, namespace)  # type: ignore[misc]
         raise
 
 
-def advice(error: EtcdError, keys: QueueKeys, namespace: bytes) -> str:
+def explanation(error: EtcdError, keys: QueueKeys, namespace: bytes) -> str:
+    """The server's text, followed by the way out if there is one."""
+    advice = _advice(error, keys, namespace)
+    return error.text if advice in error.text else f"{error.text}.  {advice}"
+
+
+def _advice(error: EtcdError, keys: QueueKeys, namespace: bytes) -> str:
     if isinstance(error, PermissionDenied):
-        prefixes = (shown(namespace + one) for one in (keys.items, keys.claims, keys.private))
-        return "The queue needs to read and write the prefixes {!r}, {!r} and {!r}.".format(
-            *prefixes
-        )
+        prefixes = keys.items, keys.claims, keys.private
+        listed = ", ".join(repr(shown(namespace + prefix)) for prefix in prefixes)
+        return f"The queue needs to read and write the prefixes {listed}."
     if isinstance(error, NoSpace):
         return (
             "The database is full, and finished items use space until they are compacted.  Run "

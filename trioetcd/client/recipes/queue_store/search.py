@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
 from heapq import merge
 from itertools import chain, islice, takewhile
@@ -21,6 +22,7 @@ SORTED_KEYS = 256  # that a client remembers at least, after the server has sort
 SORTS_PER_QUEUE = 32  # it remembers this share of a longer queue, so the cost per item is constant
 CHECKED_KEYS = 128  # of the remembered keys, read again in one transaction; etcd's limit
 SPARE_KEYS = 4  # read beyond what the previous search needed, in case more items are claimed now
+_WANTED = re.compile(rb"[1-9]\d?")  # the value of a ticket
 _ORDER = attrgetter("priority", "place")
 
 
@@ -37,7 +39,8 @@ class View:
         self.has_reserve = False
         for kv in claims:
             if kv.key.startswith(keys.tickets):
-                self.line.append(kv)
+                if kv.lease_id and _WANTED.fullmatch(kv.value):  # or no worker has written it
+                    self.line.append(kv)
             elif kv.key.startswith(keys.reserve):
                 self.has_reserve = True
             elif kv.lease_id or not kv.key.endswith(ATTEMPT):

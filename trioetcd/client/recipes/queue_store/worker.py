@@ -22,7 +22,7 @@ from trioetcd.client.recipes.leased_keys import until_deleted
 from trioetcd.client.recipes.queue_store.claims import Claim, Job
 from trioetcd.client.recipes.queue_store.consumer import CLAIM_BATCH, Consumer
 from trioetcd.client.recipes.queue_store.keys import QueueKeys, claim_key
-from trioetcd.client.recipes.queue_store.refusals import advice
+from trioetcd.client.recipes.queue_store.refusals import explanation
 from trioetcd.wire.errors import EtcdError, LeaseNotFound
 from trioetcd.wire.support.tasks import background_tasks
 
@@ -207,8 +207,8 @@ class Dispatcher:
         now = trio.current_time()
         if now >= self._reported_at.get(type(error), -inf) + REPORT_SECONDS:
             self._reported_at[type(error)] = now
-            way_out = advice(error, self._keys, self._client._endpoints.prefix)
-            log.warning("%s keeps trying after an error: %s.  %s", self._work.name, error, way_out)
+            text = explanation(error, self._keys, self._client._endpoints.prefix)
+            log.warning("%s keeps trying after an error: %s", self._work.name, text)
 
     def _report_lost_jobs(self) -> None:
         while self._outcomes.lost_jobs:
