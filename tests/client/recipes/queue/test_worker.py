@@ -77,6 +77,38 @@ async def test_more_jobs_than_fit_into_a_transaction_can_end_together(local, aut
     assert await queue.length() == 0
 
 
+async def test_short_jobs_cost_one_transaction_for_each_batch(local, autojump_clock):
+    queue = local.queue("jobs")
+    await fill(queue, range(160))
+    before = (await local.get_prefix("jobs/")).revision
+    for _ in range(2):
+        queue.run_worker(trio.lowlevel.checkpoint, concurrency=4)
+    await trio.sleep(0.5)
+    left = await local.get_prefix("jobs/")
+    assert not left
+    assert left.revision - before < 1.4 * 160 / 4
+
+
+async def test_looking_ahead_hides_no_urgent_item_and_holds_none_back(local, autojump_clock):
+    queue, started = local.priority_queue("jobs"), []
+
+    async def work(job):
+        started.append(job.text)
+        if job.text == "c":
+            await queue.put("urgent", 1)
+        await trio.sleep(3 if job.text == "slow" else 0)
+
+    queue.run_worker(work)
+    await trio.sleep(0.1)
+    await local.txn(then=[await queue.prepare_put(value, 5) for value in "abcd"])
+    await trio.sleep(0.1)
+    assert started == ["a", "b", "c", "urgent", "d"]
+    queue.run_worker(work)
+    await local.txn(then=[await queue.prepare_put(value, 5) for value in [*"efgh", "slow", *"ijk"]])
+    await trio.sleep(0.1)
+    assert await queue.length() == 1
+
+
 async def test_failures_are_logged_and_recorded_with_their_causes(local, autojump_clock, caplog):
     queue = local.queue("jobs", max_attempts=1)
 

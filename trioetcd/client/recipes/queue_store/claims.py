@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.queue_store.keys import Attempt, QueueKeys, attempt_key, claim_key
-from trioetcd.client.txn import Operation, Txn, delete, get, key, put, txn
+from trioetcd.client.txn import Condition, Operation, Txn, delete, get, key, put, txn
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,12 +54,17 @@ class Acknowledgement:
     keys: QueueKeys
     job: Job
 
-    def operation(self, *, is_minimal: bool = False) -> Operation:
+    def condition(self) -> Condition:
+        return key(claim_key(self.job.key)).create_revision == self.job.token
+
+    def removals(self, *, is_minimal: bool = False) -> list[Operation]:
         """The minimal form needs no permission for the key of the item's id."""
-        item_key, claim = self.job.key, claim_key(self.job.key)
+        item_key = self.job.key
         ids = [] if is_minimal else self.keys.id_keys(item_key)
-        removals = [delete(one) for one in (item_key, claim, attempt_key(item_key), *ids)]
-        return txn([key(claim).create_revision == self.job.token], removals, [get(item_key)])
+        return [delete(one) for one in (item_key, claim_key(item_key), attempt_key(item_key), *ids)]
+
+    def operation(self, *, is_minimal: bool = False) -> Operation:
+        return txn([self.condition()], self.removals(is_minimal=is_minimal), [get(self.job.key)])
 
     def succeeded(self, result: Txn, was_in_doubt: bool) -> bool:
         """After an unanswered copy, the evidence is that the item is gone."""

@@ -2,7 +2,8 @@
 
 A consumer alternates between two transactions.  The first sends the outcomes of its jobs, updates
 its ticket and reads a view.  The second claims the items that the view assigns to this consumer,
-and removes the ticket.  If there are no such items, the consumer waits in the line.
+and removes the ticket.  If there are no such items, the consumer waits in the line.  A worker with
+short jobs lets the second transaction do the work of the next first one, too.
 """
 
 from __future__ import annotations
@@ -18,15 +19,14 @@ from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import LeaseLost, NotAcquired, log, shown
 from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.clock import wall_clock
+from trioetcd.client.recipes.queue_store.claim_request import ClaimRequest, movable
 from trioetcd.client.recipes.queue_store.claims import Claim, Job
 from trioetcd.client.recipes.queue_store.failures import Failures, RetryPolicy, is_unclaimed
 from trioetcd.client.recipes.queue_store.keys import (
     SEQUENCE,
-    Attempt,
     Item,
     QueueKeys,
     attempt_key,
-    claim_key,
 )
 from trioetcd.client.recipes.queue_store.line import Ticket
 from trioetcd.client.recipes.queue_store.memory import QueueMemory
@@ -37,10 +37,10 @@ from trioetcd.client.recipes.queue_store.refusals import (
     release_reserve,
 )
 from trioetcd.client.recipes.queue_store.search import QueueSearch, View
-from trioetcd.client.recipes.settle import is_client_closed, settle
+from trioetcd.client.recipes.settle import is_client_closed
 from trioetcd.client.transport.calls import is_resumable
-from trioetcd.client.txn import Condition, Key, Operation
-from trioetcd.client.values import KeyValue, prefix_end
+from trioetcd.client.txn import Condition, Key
+from trioetcd.client.values import KeyValue, Listing, prefix_end
 from trioetcd.wire.errors import (
     EtcdError,
     LeaseNotFound,
@@ -49,9 +49,8 @@ from trioetcd.wire.errors import (
     QuotaExceeded,
 )
 
-CLAIM_BATCH = 24  # items; each takes up to 5 of the 128 operations that etcd allows a transaction
+CLAIM_BATCH = 13  # items; a claim and an acknowledgement take up to 9 of etcd's 128 operations
 CONTENTION_SECONDS = 5.0  # after meeting other workers, in which a client lines up before it claims
-DOUBT_SECONDS = 5.0  # to learn the fate of an unanswered claim, even after the deadline
 FULL_QUOTA_SECONDS = 1.0  # between claims that a quota refuses, unless a job ends earlier
 CLEANUP_SECONDS = 2.0  # for the last writes of a cancelled call; otherwise the leases expire
 
@@ -81,6 +80,7 @@ class Consumer:
         self._ticket = Ticket(client, keys, memory)
         self._search = QueueSearch(client, keys, memory, is_ordered=policy.is_ordered)
         self._next_due = inf
+        self._has_next_view = False  # a claim has looked ahead
         self._outage_rounds = 0
         self._has_written = False  # in a way that may have left the queue unused
         # After a refusal, the consumer claims one item, without a ticket, and from the reserve.
@@ -122,6 +122,8 @@ class Consumer:
         """Return up to `wanted` items to claim.  If there are none, the caller should `wait`."""
         if self._awaits_space:
             return []
+        if items := await self._items_seen_ahead(wanted):
+            return items
         failures = self._failures(self._deadline)
         lines_up = self._ticket.may_exist or trio.current_time() < self._memory.contended_until
         while True:
@@ -162,11 +164,23 @@ class Consumer:
             except EtcdError as error:
                 self._become_frugal(error)
                 self._ticket.may_exist = had_ticket
-        view = self._view = View(self._keys, done.listings, done.revision)
+        return self._observe(done.listings, done.revision)
+
+    def _observe(self, listings: Sequence[Listing], revision: int) -> View:
+        view = self._view = View(self._keys, listings, revision)
         self._ticket.observe(view)
         self.outcomes.restores_reserve = not view.has_reserve and view.length > 1
         self._memory.has_responded, self._outage_rounds = True, 0
         return view
+
+    async def _items_seen_ahead(self, wanted: int) -> list[Item] | None:
+        """The items from the view that the last claim has read, if nothing else needs a request."""
+        has_view, self._has_next_view = self._has_next_view, False
+        if not has_view or self._view.failures or self._memory.unrecorded:
+            return None
+        if self._ticket.may_exist and not self._ticket.is_current(wanted):
+            return None
+        return await self._assigned_items(wanted) if len(self.outcomes) <= CLAIM_BATCH else None
 
     async def _assigned_items(self, wanted: int) -> list[Item] | None:
         """The available items after those of the workers ahead; None if that takes a new view."""
@@ -197,7 +211,7 @@ class Consumer:
 
         The write is not repeated, because nothing would show which worker has removed the item.
         """
-        keys, view, when = self._keys, self._view, self._are_free([item])
+        keys, view, when = self._keys, self._view, self._are_next([item])
         then = [op.delete(item.key, previous=True), *self._ticket.writes(0)]
         if item.key in view.records:
             then.append(op.delete(attempt_key(item.key)))
@@ -212,18 +226,27 @@ class Consumer:
         self._note_result([item], done.succeeded)
         return done.deletes[0].previous[0].value if done.succeeded else None
 
-    async def claim(self, items: Sequence[Item], lease: Lease) -> list[tuple[Claim, Job]]:
-        """Claim all of the items, or none.  In that case, the caller should `look` again."""
+    async def claim(
+        self, items: Sequence[Item], lease: Lease, *, looks_ahead: bool = False
+    ) -> list[tuple[Claim, Job]]:
+        """Claim all of the items, or none.  In that case, the caller should `look` again.
+
+        With `looks_ahead`, the consumer stays in the line, and reads the view for its next `look`.
+        The caller must then `look` or `leave` promptly, because other workers leave items for it.
+        """
+        looks_ahead = looks_ahead and not self._is_frugal
         try:
-            moved = await self._movable(items)
+            moved = await movable(self._client, items, self._view)
             try:
-                return await self._claim(items, moved, lease)
+                return await self._claim(items, moved, lease, looks_ahead)
             except EtcdError as error:
                 if len(items) > 1 or not is_too_large(error):
                     raise
-            return await self._claim(items, {}, lease)
+            return await self._claim(items, {}, lease, looks_ahead)
         except EtcdError as error:
-            if self._is_frugal and isinstance(error, QuotaExceeded) and await self._is_shared():
+            if looks_ahead and isinstance(error, LeaseNotFound):
+                self._ticket.forget_lease()
+            elif self._is_frugal and isinstance(error, QuotaExceeded) and await self._is_shared():
                 self._awaits_space, self._next_due = True, wall_clock() + FULL_QUOTA_SECONDS
             else:
                 self._become_frugal(error)
@@ -233,83 +256,46 @@ class Consumer:
         """Whether other claims or tickets, before or after a refusal, may have taken the space."""
         return any(view.held or view.line for view in (self._view, await self._read_view(0)))
 
-    async def _movable(self, items: Sequence[Item]) -> dict[bytes, KeyValue]:
-        """Read the delayed items that can get their original keys back, by their present keys.
-
-        Jobs may recognize earlier attempts by the key.
-        """
-        view = self._view
-        delayed = [
-            item
-            for item in items
-            if item.original_key != item.key
-            and item.key not in view.records
-            and item.original_key not in view.held
-        ]
-        if not delayed:
-            return {}
-        names = [name for item in delayed for name in (item.key, item.original_key)]
-        read = await self._client.txn(then=[op.get(name) for name in names])
-        found = {kv.key: kv for listing in read.listings for kv in listing}
-        return {
-            item.key: found[item.key]
-            for item in delayed
-            if item.key in found and item.original_key not in found
-        }
-
     async def _claim(
-        self, items: Sequence[Item], moved: dict[bytes, KeyValue], lease: Lease
+        self, items: Sequence[Item], moved: dict[bytes, KeyValue], lease: Lease, looks_ahead: bool
     ) -> list[tuple[Claim, Job]]:
-        when, then, claims, now = self._are_free(items), self._ticket.writes(0), [], wall_clock()
-        for item in items:
-            item_key = item.key
-            if (kv := moved.get(item.key)) is not None:
-                item_key = item.original_key
-                when += [op.key(item_key).is_absent, op.key(claim_key(item_key)).is_absent]
-                then += [op.delete(item.key), op.put(item_key, kv.value, lease_id=kv.lease_id)]
-            claims.append(Claim(item_key, Attempt(item.attempts + 1, now, lease_id=lease.id)))
-            then += claims[-1].writes()
+        request = ClaimRequest(items, moved, lease, self._are_next(items))
+        finished = self.outcomes.lend(0 if self._is_frugal else CLAIM_BATCH)
+        for acknowledgement in finished:
+            request.when.append(acknowledgement.condition())
+            request.then += acknowledgement.removals()
         if self._is_frugal:
-            then.append(release_reserve(self._keys))
+            request.then.append(release_reserve(self._keys))
             self.outcomes.restores_reserve = True
-        with self.outcomes.handing_back_if_unknown(claims):
-            token, values = await self._write_claims(claims, when, then)
+        if looks_ahead:
+            request.then += self._ticket.move_to_end()
+            request.reads += self._search.reads()
+        else:
+            request.then += self._ticket.writes(0)
+        with self.outcomes.handing_back_if_unknown(request.claims):
+            done = await request.send(self._client, self._deadline)
         self._has_written = True
-        self._note_result(items, bool(values))
-        return [
-            (claim, Job(values[claim.item_key], token, claim.item_key, lease, claim.attempt.number))
-            for claim in claims
-            if claim.item_key in values
-        ]
+        self._note_result(items, done.succeeded)
+        if not done.succeeded:
+            return []
+        self.outcomes.confirm(finished)
+        if looks_ahead:
+            self._observe(request.other_listings(done), done.revision)
+            self._has_next_view = True
+        return request.jobs(done)
 
-    async def _write_claims(
-        self, claims: list[Claim], when: list[Condition], then: list[Operation]
-    ) -> tuple[int, dict[bytes, bytes]]:
-        """Return the revision of the claims and the values of their items, or no values."""
-        client, reads = self._client, [op.get(claim.item_key) for claim in claims]
-        deadline = max(self._deadline, trio.current_time() + DOUBT_SECONDS)
-        done, was_in_doubt = await settle(client, when, then + reads, deadline=deadline)
-        token, listings = done.revision, done.listings
-        if not done.succeeded and was_in_doubt:
-            first = claim_key(claims[0].item_key)
-            is_ours = op.key(first).lease_id == claims[0].attempt.lease_id
-            done, _ = await settle(client, [is_ours], [op.get(first), *reads], deadline=deadline)
-            if done.succeeded:
-                token, listings = done.listings[0][0].create_revision, done.listings[1:]
-        return token, {kv.key: kv.value for listing in listings for kv in listing}
-
-    def _are_free(self, items: Sequence[Item]) -> list[Condition]:
-        """The conditions that no worker has touched the items since the view was read."""
+    def _are_next(self, items: Sequence[Item]) -> list[Condition]:
+        """The conditions that the items are still free, and that no other has moved before them."""
         keys, view = self._keys, self._view
         when = [op.key(item.key).mod_revision == item.mod_revision for item in items]
         when += [condition for item in items for condition in is_unclaimed(item.key, view)]
-        if self._policy.is_ordered:  # nor may an earlier item have failed since then
-            before_tickets = Key(keys.claims, keys.tickets)
+        unchanged = []
+        if self._policy.is_ordered:  # the records, in which a failure would show
             after_tickets = Key(prefix_end(keys.tickets), prefix_end(keys.claims))
-            when += [
-                one.mod_revision < view.revision + 1 for one in (before_tickets, after_tickets)
-            ]
-        return when
+            unchanged += [Key(keys.claims, keys.tickets), after_tickets]
+        if items[-1].priority:  # the more urgent items
+            unchanged.append(Key(keys.items, keys.items + b"%05d" % items[-1].priority))
+        return when + [one.mod_revision < view.revision + 1 for one in unchanged]
 
     def _note_result(self, items: Sequence[Item], are_taken: bool) -> None:
         if not are_taken:
@@ -333,6 +319,7 @@ class Consumer:
 
     async def leave(self) -> None:
         """Send the outcomes and leave the line.  The last worker of an empty queue cleans up."""
+        self._has_next_view = False
         if not (self.outcomes or self._ticket.may_exist or self._has_written):
             return
         keys, was_waiting = self._keys, self._ticket.may_exist

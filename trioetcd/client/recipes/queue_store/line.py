@@ -19,7 +19,6 @@ import trio
 from trioetcd.client.base import BaseClient
 from trioetcd.client.lease import KEEP_ALIVES, TRY_AGAIN
 from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
-from trioetcd.client.recipes.leased_keys import until_deleted
 from trioetcd.client.recipes.queue_store.keys import QueueKeys
 from trioetcd.client.recipes.queue_store.memory import QueueMemory
 from trioetcd.client.recipes.queue_store.search import View
@@ -92,29 +91,33 @@ class Ticket:
         self.may_exist = True
         return [put(self._key, wanted, lease_id=self._memory.line_lease)]
 
+    def move_to_end(self) -> list[Operation]:
+        """The operations that ask for as many items again, behind all other workers."""
+        stored = self._stored
+        return [put(self._key, stored.value, lease_id=stored.lease_id)] if stored else []
+
     async def wait(self, revision: int, next_due: float) -> None:
         """Wait until something has happened after this revision that may give this worker items."""
         if self._ahead:
-            last = self._ahead[-1]
-            await until_deleted(self._client._endpoints, last.key, last.create_revision, revision)
+            await self._until_changed(WatchRange(self._ahead[-1].key), revision)
             return
         new_items = self._client.watch(
             prefix=self._keys.items, start_revision=revision + 1, deletes=False, relist=True
         )
+        releases = WatchRange(*prefix_range(self._keys.claims), puts=False)
         await _first_of(
             new_items.once,
-            partial(self._until_released, revision),
+            partial(self._until_changed, releases, revision),
             partial(_sleep_until, next_due),
             self._keep_line_alive,
         )
 
-    async def _until_released(self, revision: int) -> None:
-        """Wait for the end of a claim or ticket.  `until_deleted` explains the start revision."""
-        claims = prefix_range(self._keys.claims)
-        wanted = WatchRange(*claims, start_revision=revision, puts=False, relist=True)
+    async def _until_changed(self, wanted: WatchRange, revision: int) -> None:
+        """The watch starts one revision early, for the reason given at `until_deleted`."""
+        wanted = wanted._replace(start_revision=revision, relist=True)
         async with Watch(self._client._endpoints, wanted, is_patient=True) as batches:
             async for batch in batches:
-                if batch.revision != revision:
+                if batch.revision > revision or batch.listing is not None:
                     return
 
     async def _keep_line_alive(self) -> None:

@@ -32,7 +32,7 @@ class Outcomes:
         self._client = client
         self._keys = keys
         self._pending: list[Outcome] = []
-        self._in_doubt: set[Outcome] = set()  # sent by a call that has not returned
+        self._in_doubt: set[Outcome] = set()  # sent, perhaps successfully
 
     def __len__(self) -> int:
         return len(self._pending)
@@ -52,6 +52,16 @@ class Outcomes:
             for claim in claims:
                 self.hand_back(claim)
             raise
+
+    def lend(self, limit: int) -> list[Acknowledgement]:
+        """Return acknowledgements for the caller to send.  They stay pending until `confirm`."""
+        batch = [one for one in self._pending[:limit] if isinstance(one, Acknowledgement)]
+        self._in_doubt.update(batch)
+        return batch
+
+    def confirm(self, batch: Sequence[Outcome]) -> None:
+        self._in_doubt.difference_update(batch)
+        self._pending = [outcome for outcome in self._pending if outcome not in batch]
 
     async def send(self, operations: Sequence[Operation], deadline: float) -> Txn:
         """Send the outcomes, and then these repeatable operations, in few transactions.
@@ -87,12 +97,9 @@ class Outcomes:
         was_sent = not self._in_doubt.isdisjoint(batch)
         self._in_doubt.update(batch)
         done, was_in_doubt = await settle_first_accepted(self._client, [], choices, deadline)
-        self._in_doubt.difference_update(batch)
         is_repeat = was_sent or was_in_doubt
         for outcome, result in zip(batch, done.txns, strict=False):
-            if outcome not in self._pending:  # another task has sent it, too
-                continue
-            self._pending.remove(outcome)
             if isinstance(outcome, Acknowledgement) and not outcome.succeeded(result, is_repeat):
                 self.lost_jobs.append(outcome.job)
+        self.confirm(batch)
         return done

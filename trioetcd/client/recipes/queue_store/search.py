@@ -35,7 +35,7 @@ class View:
         self.length = sum(head.count for head in self.heads)
         self.held: set[bytes] = set()  # the keys of the claimed items
         self.records: dict[bytes, KeyValue] = {}  # the attempt records, by the keys of their items
-        self.line: list[KeyValue] = []  # the tickets, the oldest first
+        self.line: list[KeyValue] = []  # the tickets, in the order in which they were written
         self.has_reserve = False
         for kv in claims:
             if kv.key.startswith(keys.tickets):
@@ -47,7 +47,7 @@ class View:
                 self.held.add(kv.key.removeprefix(CLAIMS))
             else:
                 self.records[kv.key.removeprefix(CLAIMS).removesuffix(ATTEMPT)] = kv
-        self.line.sort(key=attrgetter("create_revision"))
+        self.line.sort(key=attrgetter("mod_revision"))
         # The last attempts of the items that have a record and no claim.
         self.failures = {
             item_key: Failure(Attempt.decode(record), record.mod_revision)

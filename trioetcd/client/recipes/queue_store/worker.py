@@ -27,6 +27,7 @@ from trioetcd.wire.errors import EtcdError, LeaseNotFound
 from trioetcd.wire.support.tasks import background_tasks
 
 RETRY_SECONDS = 1.0  # after a refusal or a lost lease
+SHORT_JOB_SECONDS = 0.01  # below which a job costs about as much as the requests for it
 GUARD_SECONDS = 0.5  # before the claim of a running job is watched
 REVOKED = "it was revoked, or has expired"
 REPORT_SECONDS = 60.0  # before an error of the same kind is logged again
@@ -56,6 +57,7 @@ class Dispatcher:
         self._ttl = ttl
         self._time_limit = time_limit
         self._running: dict[Claim, Job] = {}
+        self._has_short_jobs = False  # judged by the last job that has ended since the last claim
         self._job_started = trio.lowlevel.ParkingLot()
         self._waiting = trio.CancelScope()  # cancelled when a job ends or the worker stops
         self._granting = trio.CancelScope()  # cancelled when the worker stops
@@ -112,13 +114,13 @@ class Dispatcher:
 
     async def _fill_slots(self, lease: Lease, jobs: trio.Nursery) -> None:
         """Start jobs in the free slots, or wait until that may be possible."""
-        free = self._work.concurrency - len(self._running)
-        if not free:
+        wanted = self._wanted()
+        if not wanted:
             with self._waiting:
                 await trio.sleep_forever()
             return
         with self._work.until_stopped():
-            items = await self._consumer.look(min(free, CLAIM_BATCH))
+            items = await self._consumer.look(wanted)
         self._report_lost_jobs()
         if self._work.is_stopping:
             return
@@ -126,9 +128,29 @@ class Dispatcher:
             with self._waiting:
                 await self._consumer.wait()
             return
+        looks_ahead = self._has_short_jobs and len(items) == wanted
+        self._has_short_jobs = False
+        claimed = await self._consumer.claim(items, lease, looks_ahead=looks_ahead)
+        self._start(claimed, jobs)
+        if claimed and looks_ahead:
+            await self._gather([claim for claim, _ in claimed])
+
+    def _wanted(self) -> int:
+        return min(self._work.concurrency - len(self._running), CLAIM_BATCH)
+
+    async def _gather(self, claims: list[Claim]) -> None:
+        """Give short jobs a moment to end, so that one transaction replaces all of them."""
+        with trio.move_on_after(SHORT_JOB_SECONDS):
+            while any(claim in self._running for claim in claims):
+                with trio.CancelScope() as self._waiting:
+                    await trio.sleep_forever()
+        if not self._wanted():
+            await self._consumer.leave()
+
+    def _start(self, claimed: list[tuple[Claim, Job]], jobs: trio.Nursery) -> None:
         unstarted = deque[Claim]()
-        for claim, job in await self._consumer.claim(items, lease):
-            if self._work.is_stopping or lease.is_lost:
+        for claim, job in claimed:
+            if self._work.is_stopping or job.is_lost:
                 self._outcomes.hand_back(claim)
             else:
                 self._running[claim] = job
@@ -166,7 +188,7 @@ class Dispatcher:
     async def _run_job(self, unstarted: deque[Claim]) -> None:
         """Run the first of these jobs.  They begin in order, although Trio's tasks do not."""
         claim = unstarted.popleft()
-        job = self._running[claim]
+        job, began = self._running[claim], trio.current_time()
         label = f"item {shown(job.key)!r}, attempt {job.attempt}"
         try:
             await self._work.call(job, label, self._time_limit)
@@ -180,6 +202,7 @@ class Dispatcher:
                 self._outcomes.acknowledge(job)
         finally:
             del self._running[claim]
+            self._has_short_jobs = trio.current_time() - began < SHORT_JOB_SECONDS
             self._waiting.cancel()
 
     async def _uncount_running(self) -> None:
