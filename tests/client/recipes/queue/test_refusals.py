@@ -103,7 +103,7 @@ async def test_a_full_database_names_the_way_out_and_accepts_what_frees_space():
                     puts += 1
         with pytest.raises(NoSpace) as caught:
             await finish(queue)
-        assert "alarm disarm" in str(caught.value)
+        assert "trioetcd ctl reclaim" in str(caught.value)
         assert [len(await queue.get(wait=1)) for _ in range(puts)] == [100_000] * puts
 
 

@@ -13,7 +13,7 @@ from datetime import timedelta
 from trioetcd.client.background.durations import duration_seconds
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import log, shown
-from trioetcd.client.recipes.causes import describe_failure
+from trioetcd.client.recipes.causes import CRASHED, describe_failure
 from trioetcd.client.recipes.clock import wall_clock
 from trioetcd.client.recipes.queue_store.keys import (
     Attempt,
@@ -38,7 +38,6 @@ from trioetcd.wire.errors import EtcdError, PermissionDenied
 
 MAX_DOUBLINGS = 64  # of the delay, so that the number cannot overflow
 REFUSED_LETTER_SECONDS = 1.0  # at least, until a refused dead letter is written again
-CRASHED = "the worker crashed or lost its lease"
 
 
 @dataclass(frozen=True, slots=True)

@@ -87,9 +87,9 @@ def _advice(error: EtcdError, keys: QueueKeys, namespace: bytes) -> str:
     if isinstance(error, NoSpace):
         return (
             "The database is full, and finished items use space until they are compacted.  Run "
-            "`trioetcd ctl compaction REVISION`, `trioetcd ctl defrag --cluster` and `trioetcd ctl "
-            "alarm disarm`.  If waiting items fill the database, first raise --quota-backend-bytes "
-            "or remove some with the queue's `get`."
+            "`trioetcd ctl reclaim`, which compacts, defragments and disarms the alarm.  If "
+            "waiting items fill the database, first raise --quota-backend-bytes, or remove some "
+            "with the queue's `get`."
         )
     if isinstance(error, QuotaExceeded):
         return (
