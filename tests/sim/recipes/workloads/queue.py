@@ -14,21 +14,36 @@ from tests.sim.recipes.violations import LostJob, RepeatedJob, WrongJob
 from tests.sim.recipes.workloads.base import JobFailed, Workload
 from tests.sim.recipes.workloads.exclusion import Exclusion, Holder
 from tests.sim.recipes.world import TTL, World
+from trioetcd import op
 from trioetcd.errors import EtcdError, MaybeApplied, NoAnswer, NotAcquired
 
 RETRY_DELAY = 0.3  # seconds
+ROUNDING = 0.002  # seconds; times are stored in milliseconds
 
 
 @dataclass
 class Item:
     value: bytes
     exclusion: Exclusion = field(repr=False)
+    priority: int
+    delay: float
+    id: str | None
     put_at: float = field(default_factory=trio.current_time)
     is_stored: bool | None = None  # None: the outcome of its put is unknown
     attempts: list[int] = field(default_factory=list)  # that have run
     failed_at: float = 0.0
+    failed_token: int = 0  # of its first job that has failed
     has_succeeded: bool = False  # so it may be gone
     is_finished: bool = False  # so it must be gone
+    worker: Holder | None = None  # the job of `run_worker` that has succeeded
+
+    @property
+    def must_be_gone(self) -> bool:
+        """`run_worker` does not report its acknowledgement, which only these faults excuse."""
+        if self.is_finished or self.worker is None:
+            return self.is_finished
+        is_excused = self.worker.program.had(Trouble.OUT_OF_TOUCH, self.worker.entered)
+        return not is_excused and not self.worker.is_revoked
 
 
 class Queue(Workload):
@@ -39,33 +54,78 @@ class Queue(Workload):
         self._max_attempts = self.rng.choice((None, 1, 3))
         self._has_priorities = self.rng.random() < 0.25
         self._uses_get = self.rng.random() < 0.25
+        self._is_ordered = self.rng.random() < 0.3
+        self._worker_chance = self.rng.choice((0, 0.5, 1))  # that a program uses `run_worker`
         self._items: dict[bytes, Item] = {}
         self._unanswered_gets = 0  # each may have removed an item
 
     def _open(self, client):
         kind = client.priority_queue if self._has_priorities else client.queue
-        return kind(self.name, max_attempts=self._max_attempts, retry_delay=RETRY_DELAY)
+        return kind(
+            self.name,
+            max_attempts=self._max_attempts,
+            retry_delay=RETRY_DELAY,
+            ordered=self._is_ordered,
+        )
 
     async def run(self, program: Program) -> None:
         queue = self._open(program.client)
+        consume = partial(self.endlessly, program, partial(self._take, program, queue))
+        if self.rng.random() < self._worker_chance:
+            consume = partial(self._deploy_workers, program, queue)
         await program.together(
             partial(self.in_bursts, program, partial(self._produce, program, queue), 1),
-            partial(self.endlessly, program, partial(self._take, program, queue)),
+            consume,
         )
 
     async def _produce(self, program: Program, queue) -> None:
-        value = self.unique()
-        item = self._items[value] = Item(value, Exclusion(f"item {value.decode()}"))
+        is_transaction, since = self.rng.random() < 0.25, self.store.revision
+        ids = [self.rng.choice((None, None, "x")), *[None] * (2 * is_transaction)]
+        items = [self._new_item(item_id) for item_id in ids]
         try:
-            await queue.put(value, *[self.rng.randrange(3)] * self._has_priorities)
+            if is_transaction:
+                await self._put_in_transaction(program, queue, items)
+            else:
+                items[0].is_stored = await self._call(queue.put, items[0])
+                if not items[0].is_stored and not self._had_id(ids[0], since):
+                    raise LostJob(f"queue: {items[0]} was dropped although its id was free")
         except MaybeApplied:
             return
         except EtcdError:
-            item.is_stored = False
+            for item in items:
+                item.is_stored = False
             raise
-        item.is_stored = True
         if self._uses_get:
             await self._get(program, queue)
+
+    def _new_item(self, item_id: str | None) -> Item:
+        value, delay = self.unique(), self.rng.choice((0, 0, 0, 0.5))
+        priority = self.rng.randrange(3) * self._has_priorities
+        exclusion = Exclusion(f"item {value.decode()}")
+        item = self._items[value] = Item(value, exclusion, priority, delay, item_id)
+        return item
+
+    async def _call(self, put, item: Item):
+        priority = [item.priority] * self._has_priorities
+        return await put(item.value, *priority, delay=item.delay, id=item.id)
+
+    async def _put_in_transaction(self, program: Program, queue, items: list[Item]) -> None:
+        puts = [await self._call(queue.prepare_put, item) for item in items]
+        never_written = op.key(f"{self.name}-order")
+        when = never_written.is_absent if self.rng.random() < 0.7 else never_written.exists
+        done = await program.client.txn([when], puts)
+        for place, item in enumerate(items):
+            item.is_stored = done.succeeded and done.txns[place].succeeded
+
+    def _queued(self, revision: int) -> dict[bytes, Item]:
+        stored = self.store.at(revision, self.name.encode() + b"/")
+        return {key: self._items[event.value] for key, event in stored.items()}
+
+    def _had_id(self, item_id: str | None, since: int) -> bool:
+        states = map(self._queued, range(since, self.store.revision + 1))
+        return item_id is not None and any(
+            one.id == item_id for state in states for one in state.values()
+        )
 
     async def _get(self, program: Program, queue) -> None:
         self._unanswered_gets += 1
@@ -76,7 +136,7 @@ class Queue(Workload):
         except NotAcquired:
             pass
         else:
-            if item.is_finished:
+            if item.must_be_gone:
                 raise RepeatedJob(f"queue: `get` gave {program.name} the finished {item}")
             item.has_succeeded = item.is_finished = True
         self._unanswered_gets -= 1
@@ -92,16 +152,45 @@ class Queue(Workload):
         holder.check_normal_exit()
         self._items[job.value].is_finished = not holder.is_revoked
 
+    async def _deploy_workers(self, program: Program, queue) -> None:
+        """Run a worker, and often replace it in the middle of a burst."""
+
+        async def run(job) -> None:
+            item = self._items[job.value]
+            try:
+                with self.world.reporting():
+                    item.worker = await self._job(program, job)
+            finally:
+                if work.is_cut_off and job.attempt in item.attempts:
+                    item.attempts.remove(job.attempt)
+                    item.worker = None
+
+        async def shut_down_later() -> None:
+            await self.world.next_burst.wait()
+            while self.rng.random() < 0.5:
+                await self.world.next_burst.wait()
+            await trio.sleep(0.2 * self.rng.random())
+            work.shut_down()  # as the closing of its client would
+            await work.ended.wait()
+
+        while True:
+            concurrency, grace = self.rng.choice((1, 3)), self.rng.choice((0, 0, 0.05))
+            work = queue.run_worker(run, concurrency, grace=grace, ttl=TTL)._work
+            await program.in_trio(shut_down_later)
+
     async def _job(self, program: Program, job) -> Holder:
         self.uses += 1
         item, holder = self._items[job.value], Holder(program, job.lease.id, job.token)
-        if item.is_finished and not holder.may_be_late:
+        if item.must_be_gone and not holder.may_be_late:
             raise RepeatedJob(f"queue: {holder} runs the finished {item}")
         self._check_attempt(item, job.attempt)
+        if self._is_ordered and job.attempt == 1:
+            self._check_order(item, job)
         item.attempts.append(job.attempt)
         await item.exclusion.work(holder)
         if job.attempt < 4 and self.rng.random() < 0.25:
             item.failed_at = trio.current_time()
+            item.failed_token = item.failed_token or job.token
             raise JobFailed
         item.has_succeeded = True
         return holder
@@ -109,13 +198,26 @@ class Queue(Workload):
     def _check_attempt(self, item: Item, attempt: int) -> None:
         if attempt in item.attempts or attempt > (self._max_attempts or attempt):
             raise WrongJob(f"queue: {item} gets attempt {attempt} of {self._max_attempts}")
+        if trio.current_time() < item.put_at + item.delay - ROUNDING:
+            raise WrongJob(f"queue: {item} runs before its delay, at {trio.current_time()}")
         if self._was_troubled(item):
             return
         if attempt != len(item.attempts) + 1:
             raise WrongJob(f"queue: without a fault, {item} gets attempt {attempt}")
-        delay = RETRY_DELAY * 2 ** (attempt - 2) - 0.002  # times are stored in milliseconds
+        delay = RETRY_DELAY * 2 ** (attempt - 2) - ROUNDING
         if item.attempts and trio.current_time() < item.failed_at + delay:
             raise WrongJob(f"queue: {item} is retried too early, at {trio.current_time()}")
+
+    def _check_order(self, item: Item, job) -> None:
+        """When an item is first claimed, no failed item of its priority may wait for a retry."""
+        claims = [one.key for one in self.store.puts(b"__claims/")]
+        if claims.count(b"__claims/" + job.key) > 1:  # it was handed back, and has kept its place
+            return
+        for key, other in self._queued(job.token).items():
+            is_claimed = b"__claims/" + key in self.store.at(job.token)
+            awaits_retry = 0 < other.failed_token < job.token and not is_claimed
+            if awaits_retry and other.priority <= item.priority and not self._was_troubled(other):
+                raise WrongJob(f"queue: {item} has overtaken the failed {other}")
 
     def _was_troubled(self, item: Item) -> bool:
         return any(one.had(Trouble.ANY, item.put_at) for one in self.world.programs)
@@ -129,7 +231,7 @@ class Queue(Workload):
         letters = await self._open(self.world.admin).dead_letters()
         dead = [self._items[letter.value] for letter in letters]
         for letter, item in zip(letters, dead, strict=True):
-            if item.is_finished or dead.count(item) > 1:
+            if item.must_be_gone or dead.count(item) > 1:
                 raise RepeatedJob(f"queue: the finished {item} has become {letter}")
             has_run = len(item.attempts) == letter.attempts or self._was_troubled(item)
             if letter.attempts != self._max_attempts or not has_run:
@@ -137,6 +239,9 @@ class Queue(Workload):
         for item in self._items.values():
             if item.is_stored is False and item.attempts:
                 raise WrongJob(f"queue: {item} has run although its put was refused")
+        for revision in range(self.store.revision + 1):
+            if len(twins := [one for one in self._queued(revision).values() if one.id]) > 1:
+                raise RepeatedJob(f"queue: {twins} are queued with the same id")
         stored = (one for one in self._items.values() if one.is_stored or one.attempts)
         lost = [one for one in stored if not one.has_succeeded and one not in dead]
         if len(lost) > self._unanswered_gets:
