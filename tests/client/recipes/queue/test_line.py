@@ -55,14 +55,12 @@ def requests(monkeypatch):
 async def test_the_cost_of_an_item_does_not_depend_on_the_workers(
     autojump_clock, requests, way, is_backlog
 ):
-    items = [str(number) for number in range(200 if is_backlog else 20)]
-
     async def work(node, done):
         async with node.client() as client:
             await consume(client.queue("jobs"), way, done)
 
-    async def cost(workers):
-        done = []
+    async def total(workers, count):
+        items, done = [str(number) for number in range(count)], []
         async with open_node() as node, node.client() as client, background_tasks() as nursery:
             for _ in range(0 if is_backlog else workers):
                 nursery.start_soon(work, node, done)
@@ -76,6 +74,12 @@ async def test_the_cost_of_an_item_does_not_depend_on_the_workers(
             await trio.sleep(0.5)
             assert sorted(done) == sorted(items)
             return requests.total()
+
+    async def cost(workers):
+        """The difference between two backlogs leaves out what the workers need to start."""
+        if is_backlog:
+            return await total(workers, 220) - await total(workers, 100)
+        return await total(workers, 20)
 
     assert await cost(16) < 1.3 * await cost(2)
 
