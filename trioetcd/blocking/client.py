@@ -235,14 +235,14 @@ class Block(limits.Limit):
             return False
         try:
             self._end(error)
-        except KeyboardInterrupt:
-            if not self._held.is_left:  # it came before the call was sent
-                self._end(error)
-            raise
         except RuntimeError:  # the client was closed, which ended the block
             if error is None:
                 raise
             return False
+        except BaseException:  # from a signal handler
+            if not self._held.is_left:  # it came before the call was sent
+                self._end(error)
+            raise
         if self._held.failure is not None and self._held.failure is not error:
             raise self._held.failure
         return isinstance(error, Exception) and self._held.failure is None

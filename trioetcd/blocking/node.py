@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import atexit
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
@@ -11,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from weakref import WeakSet
 
 from trioetcd.blocking.client import Client as ClientProxy
-from trioetcd.client.bridge.thread import Loop, Portal, is_exiting
+from trioetcd.client.bridge.thread import Loop, Portal
 from trioetcd.embedding.threaded_node import SYMPTOMS, ThreadedNode
 from trioetcd.wire.support.tasks import is_in_trio
 
@@ -72,7 +71,7 @@ class Node:
         self.client_urls: tuple[str, ...] = member.node.client_urls
         self._member = member
         self._client_loops = WeakSet[Loop[Any]]()
-        atexit.register(self._stop_at_exit)
+        _open_nodes.add(self)
 
     def client(self, *, user: str = "", password: str = "") -> Client:
         """Return a blocking client that calls this member without a port.  `with` is optional."""
@@ -138,15 +137,15 @@ class Node:
 
     def _stop(self) -> None:
         """Stop the clients first, since they need the member to revoke their leases."""
-        atexit.unregister(self._stop_at_exit)
+        _open_nodes.discard(self)
         with ExitStack() as stack:
             stack.callback(self._member.thread.stop)
             for loop in tuple(self._client_loops):
                 stack.callback(loop.stop)
+                loop.begin_drain()
 
-    def _stop_at_exit(self) -> None:
-        is_exiting.set()
-        self._stop()
+
+_open_nodes = set[Node]()  # a member keeps running even if the program discards its node
 
 
 class _ClientPortal(Portal):

@@ -36,6 +36,7 @@ class MemberThread:
         self._stopping = trio.Event()
         self._nursery: trio.Nursery
         self._loop = Loop(self._lifetime(), ended=ended)
+        self._loop.has_member = True
         self._loop.start()
         self.portal = Portal(self._loop)
 
@@ -58,8 +59,7 @@ class MemberThread:
             return self.portal.run(function)
         call = Call(self._loop, function, inf)
         with Undisturbed() as undisturbed:
-            call.start()
-            result: outcome.Outcome[T] | None = call.wait(undisturbed)
+            result: outcome.Outcome[T] | None = call.run(undisturbed)
         assert result is not None
         return result.unwrap()
 

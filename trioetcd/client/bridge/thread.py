@@ -21,6 +21,7 @@ from trioetcd import gevent_support, trio_internals
 from trioetcd.client.background.work import Work, drain
 from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.interrupts import Undisturbed
+from trioetcd.client.bridge.last_exit_handler import register_last
 from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
 from trioetcd.gevent_support import GreenletQueue
 from trioetcd.wire.errors import EtcdError
@@ -50,6 +51,7 @@ class Loop(Generic[T]):
         self.pool = TaskPool(lambda work: self.nursery.start_soon(work))
         self.open = set[Callable[[], object]]()  # ends open blocks; called in Trio by `stop`
         self.is_foreign = False  # this is a forked child, and the thread is its parent's
+        self.has_member = False  # the manager runs a server, which other loops may need
         self.ended = ended  # the message for calls after the end
         self._manager = manager
         self._starting = gevent_support.native("allocate_lock")()  # held until Trio is ready
@@ -65,7 +67,7 @@ class Loop(Generic[T]):
     @property
     def has_ended(self) -> bool:
         """Whether calls are refused."""
-        return self.is_foreign or self.is_lingering or not self._thread.is_alive()
+        return self.is_lingering or self not in _running
 
     def start(self) -> None:
         """Raises what the manager raises."""
@@ -83,6 +85,12 @@ class Loop(Generic[T]):
             with suppress(trio.RunFinishedError):
                 self.token.run_sync_soon(self._end)
 
+    def begin_drain(self) -> None:
+        """Begin the grace period of the background work, without waiting."""
+        with suppress(trio.RunFinishedError):
+            for work in () if self.has_ended else self._works:
+                self.token.run_sync_soon(work.shut_down)
+
     def drain(self) -> None:
         """Shut the background work down, and wait for that.  Calls and blocks continue."""
         if self.has_ended or not self._works:
@@ -90,9 +98,7 @@ class Loop(Generic[T]):
         with suppress(trio.RunFinishedError), Undisturbed() as undisturbed:
             if (own := current_work.get(None)) in self._works:  # a job must not wait for itself
                 self.token.run_sync_soon(own.cut_off)
-            call = Call(self, lambda: drain(self._works), inf)
-            call.start()
-            call.wait(undisturbed)
+            Call(self, lambda: drain(self._works), inf).run(undisturbed)
 
     def stop(self) -> None:
         """Drain, and then end all calls and blocks.  Raises the error that has ended Trio."""
@@ -106,12 +112,14 @@ class Loop(Generic[T]):
                 self._join()
 
     def _join(self) -> None:
-        for _ in range(round(STOP_SECONDS / STOP_POLL_SECONDS)):
-            if self.has_ended:
-                break
+        # Not `is_alive`, which is wrong before Python 3.13 once a signal has interrupted `join`.
+        deadline = portability.steady_seconds() + STOP_SECONDS
+        while not self.has_ended:
+            if portability.steady_seconds() > deadline:
+                raise TimeoutError(f"the client has not ended after {STOP_SECONDS:g} s")
             self._thread.join(STOP_POLL_SECONDS)
-        else:
-            raise TimeoutError(f"the client has not ended after {STOP_SECONDS:g} s")
+        if not self.is_lingering:
+            self._thread.join(STOP_SECONDS)
         if self._failure is not None:
             raise self._failure
 
@@ -190,8 +198,7 @@ class Portal:
             if self.loop.is_lingering:
                 raise trio.RunFinishedError
             with Undisturbed() as undisturbed:
-                call.start()
-                how = call.wait(undisturbed)
+                how = call.run(undisturbed)
             if how is None:
                 limits.check(around)
                 raise TimeoutError("the call has taken too long")
@@ -209,14 +216,26 @@ _running = set[Loop[Any]]()
 
 
 @atexit.register
-def _stop_all() -> None:
-    """Revoke the leases of clients that the program has not closed."""
+def _drain_all() -> None:
+    """Give the jobs of unclosed clients their grace, before `logging` closes its handlers."""
+    for loop in tuple(_running):
+        loop.begin_drain()
     for loop in tuple(_running):
         loop.drain()
-    is_exiting.set()
-    for loop in tuple(_running):
-        with suppress(Exception):
-            loop.stop()
+
+
+def _stop_all() -> None:
+    """Close what the program has left open.  Clients need the members to revoke their leases."""
+    try:
+        _drain_all()
+    finally:
+        is_exiting.set()
+        for loop in sorted(_running, key=lambda loop: loop.has_member):
+            with suppress(Exception):
+                loop.stop()
+
+
+register_last(_stop_all)
 
 
 def _after_fork() -> None:
@@ -243,14 +262,13 @@ class Callback:
         self._outcome: outcome.Outcome[Any]
 
     def run(self) -> None:
-        self._end(outcome.capture(self._function))
+        self._outcome = outcome.capture(self._function)
+        self._token.run_sync_soon(self._has_run.set)
 
     def refuse(self) -> None:
-        self._end(outcome.Error(RuntimeError("the calling thread was interrupted")))
-
-    def _end(self, how: outcome.Outcome[Any]) -> None:
-        self._outcome = how
-        self._token.run_sync_soon(self._has_run.set)
+        """In Trio."""
+        self._outcome = outcome.Error(RuntimeError("the calling thread was interrupted"))
+        self._has_run.set()
 
     async def result(self) -> Any:
         """In Trio."""
@@ -265,6 +283,9 @@ class Call(PooledCall):
     The outcome is None if the call was cancelled, and a trio.RunFinishedError if Trio has ended.
     """
 
+    _has_begun = _is_abandoned = False
+    _asked: Callback | None = None  # the latest
+
     def __init__(
         self, loop: Loop[Any], function: Callable[[], Awaitable[Any]], seconds: float
     ) -> None:
@@ -277,22 +298,23 @@ class Call(PooledCall):
 
     # -- In the calling thread
 
-    def start(self) -> None:
-        """Raises trio.RunFinishedError."""
+    def run(self, undisturbed: Undisturbed) -> outcome.Outcome[Any] | None:
+        """Start the call and wait for it.  Raises trio.RunFinishedError.
+
+        A signal handler's exception cancels the call, and is raised once the call has ended.
+        """
         context = limits.context_for_trio()
         context.run(current_call.set, self)
-        self._token.run_sync_soon(self._begin, context)
-
-    def wait(self, undisturbed: Undisturbed) -> outcome.Outcome[Any] | None:
-        """Ctrl-C cancels the call; KeyboardInterrupt is raised once the call has ended."""
         try:
+            self._token.run_sync_soon(self._begin, context)
             with undisturbed.interruptible():
                 while (callback := self._next_callback()) is not None:
                     callback.run()
         except BaseException:
-            self.cancel()
-            while (callback := self._next_callback()) is not None:
-                callback.refuse()
+            with suppress(trio.RunFinishedError):
+                self._token.run_sync_soon(self._abandon)
+                while self._next_callback() is not None:
+                    pass
             raise
         return self._outcome
 
@@ -310,7 +332,17 @@ class Call(PooledCall):
 
     # -- In Trio
 
+    def _abandon(self) -> None:
+        """The calling thread was interrupted, possibly before it had sent the call."""
+        self._is_abandoned = True
+        self.cancel_in_trio()
+        if self._asked is not None:
+            self._asked.refuse()
+        if not self._has_begun:
+            self.on_cancel()
+
     def _begin(self, context: Context) -> None:
+        self._has_begun = True
         try:
             self._pool.start(self, context)
         except RuntimeError:  # the nursery is closed
@@ -333,11 +365,13 @@ class Call(PooledCall):
 
     def _end(self, how: outcome.Outcome[Any] | None) -> None:
         self._outcome = how
-        for _ in range(2):  # one more for `wait`, if Ctrl-C comes as it takes the first
+        for _ in range(2):  # one more for `run`, if Ctrl-C comes as it takes the first
             self._callbacks.put(None)
 
     async def ask(self, function: Callable[..., Any], *arguments: Any) -> Any:
         """Have the calling thread run a function.  Returns or raises what the function does."""
-        callback = Callback(partial(function, *arguments), self._token)
+        callback = self._asked = Callback(partial(function, *arguments), self._token)
+        if self._is_abandoned:
+            callback.refuse()
         self._callbacks.put(callback)
         return await callback.result()

@@ -1,0 +1,30 @@
+"""Runs a function at the interpreter's exit, after all `atexit` handlers of the program.
+
+Handlers run in the reverse order of their registration, and a program may have registered some
+before it imports trioetcd.  But CPython drops its references to the handlers only when all of them
+have run, and before it stops daemon threads.  A handler's finalizer therefore runs last.
+"""
+
+from __future__ import annotations
+
+import atexit
+import sys
+from collections.abc import Callable
+
+
+def register_last(function: Callable[[], None]) -> None:
+    """Without reference counting, as on PyPy, the function is an ordinary handler."""
+    atexit.register(_Finalized(function) if sys.implementation.name == "cpython" else function)
+
+
+class _Finalized:
+    def __init__(self, function: Callable[[], None]) -> None:
+        self._function = function
+
+    def __call__(self) -> None:
+        """Other handlers may follow."""
+
+    def __del__(self) -> None:
+        # Python code, such as `multiprocessing` in a new child, may also clear the handlers.
+        if sys._getframe().f_back is None and not sys.is_finalizing():
+            self._function()
