@@ -37,7 +37,7 @@ from trioetcd.client import client as trio_client
 from trioetcd.client.background.work import BackgroundJob
 from trioetcd.client.bridge import proxies
 from trioetcd.client.bridge.asyncio_jobs import AsyncioCaller
-from trioetcd.client.bridge.guest import Answer, host_trio, in_loop, in_trio
+from trioetcd.client.bridge.guest import Answer, in_loop, in_trio
 from trioetcd.client.bridge.interrupts import Undisturbed
 from trioetcd.client.bridge.proxies import (
     HeldBlock,
@@ -51,6 +51,7 @@ from trioetcd.client.bridge.proxies import (
 )
 from trioetcd.client.recipes.lock import asking_task
 from trioetcd.client.recipes.stm import call_async
+from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.embedding.asyncio_in_trio import run_asyncio
 from trioetcd.embedding.threaded_node import ThreadedNode, open_threaded_node
 from trioetcd.wire.support.tasks import is_in_trio
@@ -214,6 +215,7 @@ class Block:
     async def __aenter__(self) -> Any:
         """Raises what the manager raises."""
         self._held.reserve()
+        self._lifetime = Lifetime()
         on_loss = partial(self._held.leave, asyncio.CancelledError())
         self._running = run(self._run, on_loss=on_loss, is_first=self._is_client)
         owner = asyncio.current_task()
@@ -238,6 +240,8 @@ class Block:
         trace: TracebackType | None,
     ) -> bool:
         if self._running.get_loop().is_closed():  # the loop is closed, so this task cannot wait
+            return False
+        if self._lifetime.is_foreign:  # a forked child exits; the block is its parent's
             return False
         with Undisturbed():
             self._held.leave(error)
@@ -375,8 +379,7 @@ def _work_method(function: Callable[..., BackgroundJob]) -> Callable[..., Backgr
         bound.arguments["function"] = caller
         with Undisturbed():
             job = function(*bound.args, **bound.kwargs)
-            caller.work = job._work
-            host_trio()
+            caller.attach(job._work)
         return job
 
     return start

@@ -55,6 +55,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/embedding/threaded_node.py": "waits for the end of the member's thread",
         "actors/kernel/sampler.py": "looks at threads, on one of them",
         "trioetcd/client/maintenance.py": "waits for the disk beside the program's loop",
+        "trioetcd/client/background/signals.py": "signals come to the main thread only",
         "trioetcd/client/bridge/interrupts.py": "Ctrl-C comes to the main thread only",
         "trioetcd/cli/log_output.py": "a log file is compressed beside the server",
         "trioetcd/cli/util/second_process.py": "a command that uses two cores",

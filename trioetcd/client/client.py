@@ -10,7 +10,7 @@ import os
 import platform
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
 from functools import cached_property
 from math import inf
@@ -20,6 +20,7 @@ from urllib.parse import quote
 import trio
 
 from trioetcd.client.background.caller import JobFunction
+from trioetcd.client.background.signals import SignalReceiver
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import shown
 from trioetcd.client.recipes.blocks import RequiredBlock
@@ -125,9 +126,17 @@ class Client(BaseClient):
     def _view(self, prefix: bytes, timeout: float) -> Client:
         view = Client(self._endpoints.view(prefix, timeout), self._nursery)
         view._locks.held, view._lease_pool = self._locks.held, self._lease_pool
-        view._shared_stream = self._shared_stream
+        view._shared_stream, view._lease_ends = self._shared_stream, self._lease_ends
         view._jobs, view._queue_memories = self._jobs, self._queue_memories
         return view
+
+    async def _close(self) -> None:
+        """End everything that needs the connections; `background/work.py` explains the order."""
+        try:
+            await self._jobs.aclose()
+            await self._wait_for_lease_blocks()
+        finally:
+            self._endpoints.lifetime.is_closed = True
 
     async def log_in(self) -> None:
         """Authenticate now, instead of with the first call.
@@ -615,13 +624,21 @@ def _credentials_of(login: User) -> Credentials | None:
 @asynccontextmanager
 async def _open_client_of(endpoints: Endpoints) -> AsyncIterator[Client]:
     """Run the channels of `endpoints`, and a client that uses them, during the block."""
+
+    def interrupt() -> None:
+        block.cancel()
+        if client is not None and client._jobs.is_closing:
+            client._jobs.cut_off()
+
     keep_clock_running()
-    async with outer_nursery() as nursery:  # outlives the blocks, so they can revoke their leases
-        for channel in endpoints.channels:
-            nursery.start_soon(channel.run)
-        client = Client(endpoints, nursery)
-        try:
-            async with aclosing(client._jobs):
-                yield client
-        finally:
-            endpoints.lifetime.is_closed = True
+    block, client = trio.CancelScope(), None
+    with SignalReceiver(interrupt):
+        async with outer_nursery() as nursery:  # outlives the blocks, which revoke their leases
+            for channel in endpoints.channels:
+                nursery.start_soon(channel.run)
+            client = Client(endpoints, nursery)
+            try:
+                with block:
+                    yield client
+            finally:
+                await client._close()

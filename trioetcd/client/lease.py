@@ -27,6 +27,7 @@ from trioetcd.wire.errors import EtcdError, LeaseNotFound, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support import portability
 
 MARGIN = 0.1  # part of the TTL by which the block is cancelled before the lease can expire
 KEEP_ALIVES = 3  # within each TTL
@@ -34,6 +35,7 @@ LOOP_CHECKS = 6  # within each TTL, of whether the event loop runs
 TRY_AGAIN = (EtcdError, trio.BrokenResourceError)  # errors after which the next endpoint is tried
 REVOKE_SECONDS = 2.0  # to revoke the lease at the end of the block; otherwise it expires
 REVOKE_TRY_SECONDS = 0.5  # for one server's answer, before the next is asked
+CLOSE_SECONDS = 1.0  # for other tasks to leave their blocks when the client closes
 LATE_SECONDS = 0.5  # in which a grant that was sent may still be applied
 POOL_SLACK = 0.05  # part of a key's TTL by which its shared lease may expire later
 POOL_SLACK_SECONDS = 1, 60  # the bounds of that time
@@ -91,6 +93,7 @@ class Lease:
             self.lose("the server does not know it: it was revoked, or has expired")
         self.ttl, self.renewed_at = ttl, sent_at
         self.ends_at = sent_at + ttl * (1 - MARGIN)
+        self._suspended = portability.suspended_seconds()
         self._stalls = [stall for stall in self._stalls if stall[0] > sent_at]
 
     def lose(self, why: str) -> None:
@@ -130,11 +133,16 @@ class Lease:
         """The seconds until the block is cancelled unless a renewal succeeds, or 0 if lost."""
         if self.lost_because or self._lifetime.has_ended:
             return 0.0
-        return max(0.0, self.ends_at - self._clock.current_time())
+        return max(0.0, self.ends_at - self._now())
+
+    def _now(self) -> float:
+        """Trio's time, plus the whole seconds of a system suspend since the last renewal."""
+        return self._clock.current_time() + round(portability.suspended_seconds() - self._suspended)
 
     async def run_out(self) -> None:
         """Cancel the block when `ends_at` is reached."""
-        while (now := trio.current_time()) < self.ends_at:
+        while self._now() < self.ends_at:
+            now = trio.current_time()
             if now > self._check_at:
                 self._stalls.append((now, now - self._check_at))
             self._check_at = min(now + self.ttl / LOOP_CHECKS, self.ends_at)
@@ -142,7 +150,7 @@ class Lease:
         self._lose_if_late()
 
     def _lose_if_late(self) -> None:
-        if (now := trio.current_time()) >= self.ends_at:
+        if (now := self._now()) >= self.ends_at:
             self.lose(f"no server has renewed it for {now - self.renewed_at:.0f} s")
 
 
@@ -238,6 +246,7 @@ class Leases:
         self._endpoints = endpoints
         self._nursery = nursery
         self._shared_stream = SharedStream(endpoints, nursery)
+        self._lease_ends: dict[Lease, trio.Event] = {}  # of open blocks; set after the revoke
 
     @asynccontextmanager
     async def lease(self, ttl: float) -> AsyncIterator[Lease]:
@@ -258,6 +267,7 @@ class Leases:
         stop = trio.CancelScope()
         lease._check_at = trio.current_time()  # the block may stop the loop before `_keep` starts
         self._nursery.start_soon(self._keep, lease, stop)
+        self._lease_ends[lease] = trio.Event()
         try:
             with lease.scope:
                 yield lease
@@ -268,8 +278,17 @@ class Leases:
             stop.cancel()
             with trio.move_on_after(REVOKE_SECONDS, shield=True):
                 await self._revoke_with_retries(lease.id)
+            self._lease_ends.pop(lease).set()
         if was_lost:
             raise lease.loss()
+
+    async def _wait_for_lease_blocks(self) -> None:
+        """Let tasks that were cancelled together with the client's own task revoke their leases."""
+        if not self._lease_ends:
+            return
+        with trio.move_on_after(CLOSE_SECONDS, shield=True):
+            for ended in tuple(self._lease_ends.values()):
+                await ended.wait()
 
     async def _granted(self, ttl: float) -> Lease:
         """Repeat the grant until a server has answered it, for at most `Retry.seconds`."""

@@ -14,6 +14,7 @@ from typing import Any, TypeAlias
 
 import trio
 
+from trioetcd.client.background.signals import is_in_job
 from trioetcd.wire.support.tasks import split
 
 JobFunction: TypeAlias = Callable[[], object] | Callable[[Any], object]
@@ -48,8 +49,7 @@ class JobCaller:
         """Free the caller's resources after its last call."""
 
     async def _await(self, function: Callable[[], Awaitable[object]]) -> None:
-        with OrdinaryErrors(trio.Cancelled, KeyboardInterrupt):
-            await function()
+        await await_job(function, trio.Cancelled)
 
     def _call_on_thread(self, argument: Any) -> object:
         with OrdinaryErrors():
@@ -59,6 +59,18 @@ class JobCaller:
             finally:
                 _close_old_django_connections()
         return None
+
+
+async def await_job(
+    function: Callable[[], Awaitable[object]], cancellation: type[BaseException]
+) -> None:
+    """Await the program's code in its event loop, which cancels it with this exception."""
+    is_in_job.set(True)
+    try:
+        with OrdinaryErrors(cancellation):
+            await function()
+    finally:
+        is_in_job.set(False)
 
 
 def _close_old_django_connections() -> None:

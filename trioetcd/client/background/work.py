@@ -47,18 +47,18 @@ class Work:
         self, name: str, caller: JobCaller, lifetime: Lifetime, grace: float, concurrency: int
     ) -> None:
         self.name = name  # for the log, such as "the scheduled job 'nightly'"
+        self.caller = caller
         self.lifetime = lifetime
         self.concurrency = concurrency  # the most calls that the main function makes at once
         self.is_stopping = False  # set at once by `stop`, whereas `stopping` may follow later
         self.stopping = trio.Event()
+        self.closing = trio.Event()  # the grace period has begun
         self.is_cut_off = False  # the grace period is over
         self.drained = trio.Event()  # it has ended, or only waits for functions that overrun
         self.ended = trio.Event()
         # Awaited if functions still run after they were cut off.  The process may exit next.
         self.on_overrun: Callable[[], Awaitable[object]] = trio.lowlevel.checkpoint
-        self._caller = caller
         self._token = trio.lowlevel.current_trio_token()
-        self._closing = trio.Event()
         self._grace_seconds = grace
         self._grace = trio.CancelScope()
         self._waits: dict[trio.CancelScope, None] = {}  # ordered, so that simulations repeat
@@ -110,10 +110,10 @@ class Work:
 
     async def _call_within(self, seconds: float, argument: object, name: str) -> None:
         if seconds == inf:
-            return await self._caller.call(argument)
+            return await self.caller.call(argument)
         async with background_tasks(partial(_report_overrun, name, seconds)):
             with trio.move_on_after(seconds) as limit:
-                await self._caller.call(argument)
+                await self.caller.call(argument)
         if limit.cancel_called:
             raise TimeoutError(f"the job has exceeded its time limit of {seconds:g} s")
 
@@ -129,7 +129,7 @@ class Work:
     def shut_down(self) -> None:
         """Stop claiming, and begin the grace period unless it has begun."""
         self._stop_claiming()
-        self._closing.set()
+        self.closing.set()
 
     def cut_off(self) -> None:
         """Shut down without the rest of the grace period."""
@@ -145,9 +145,9 @@ class Work:
             log.exception("%s has stopped because of an unexpected error", self.name)
         finally:
             self.is_stopping = True
-            self._caller.close()
             self.drained.set()
             self.ended.set()
+            self.caller.close()
 
     def _stop_claiming(self) -> None:
         self.is_stopping = True
@@ -157,7 +157,7 @@ class Work:
 
     async def _enforce_shutdown(self, main: trio.CancelScope) -> None:
         """Go through the steps of a shutdown.  The end of the main function cancels the rest."""
-        await self._closing.wait()
+        await self.closing.wait()
         with self._grace:
             await trio.sleep(self._grace_seconds)
         self.is_cut_off = True
@@ -210,8 +210,8 @@ async def drain(works: Collection[Work]) -> None:
 class BackgroundJob:
     """The program's handle of a scheduled job or a queue's worker.  Any thread may use it."""
 
-    def __init__(self, work: Work) -> None:
-        self._work = work
+    def __init__(self, runner: Work) -> None:
+        self._work = runner
 
     @property
     def is_running(self) -> bool:
@@ -233,7 +233,7 @@ class BackgroundJobs:
         self.works: dict[Work, bytes] = {}  # those that have not ended, with their `key`
         self._nursery = nursery
         self._lifetime = lifetime
-        self._is_closing = False
+        self.is_closing = False
 
     def start(
         self,
@@ -253,7 +253,7 @@ class BackgroundJobs:
             ValueError: `grace` or `concurrency` is invalid.
         """
         self._lifetime.require_own_process()
-        if self._is_closing or self._lifetime.is_closed:
+        if self.is_closing or self._lifetime.is_closed:
             raise RuntimeError("the client is closed")
         if isinstance(concurrency, bool) or not isinstance(concurrency, int) or concurrency < 1:
             raise ValueError(f"`concurrency` must be an integer, 1 or more, not {concurrency!r}")
@@ -270,10 +270,15 @@ class BackgroundJobs:
         finally:
             del self.works[work]
 
+    def cut_off(self) -> None:
+        for work in self.works:
+            work.cut_off()
+
     async def aclose(self) -> None:
         """Shut all work down and wait for its end, even if the caller is cancelled."""
-        self._is_closing = True
-        works = tuple(self.works)
+        self.is_closing = True
+        if not (works := tuple(self.works)):
+            return
         with trio.CancelScope(shield=True):
             try:
                 await drain(works)

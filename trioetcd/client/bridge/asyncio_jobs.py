@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
 import trio
 
-from trioetcd.client.background.caller import JobCaller, JobFunction, OrdinaryErrors
+from trioetcd.client.background.caller import JobCaller, JobFunction, await_job
 from trioetcd.client.background.work import CutOff, Work
-from trioetcd.client.bridge.guest import in_loop, is_paused
+from trioetcd.client.bridge.guest import host_trio, in_loop, in_trio, is_paused
 
 CLOSE_SECONDS = 1.0  # in which a program that has cancelled all tasks also closes its client
 
@@ -19,32 +20,50 @@ CLOSE_SECONDS = 1.0  # in which a program that has cancelled all tasks also clos
 class AsyncioCaller(JobCaller):
     """Runs an async function in a task of the loop that has started the work."""
 
-    work: Work
-
     def __init__(self, function: JobFunction, wrap: Callable[[Any], Any]) -> None:
         """`wrap` makes the asyncio version of the function's argument."""
         super().__init__(function)
         self._wrap = wrap
-        self._loop = asyncio.get_running_loop()
+        self.loop = asyncio.get_running_loop()
+        self._work: Work
+        self._has_shut_down = False
+
+    def attach(self, work: Work) -> None:
+        """Tie the work to the running loop, which the client may outlive, as a fixture's does."""
+        self._work = work
+        self._loop_end = self._end_with_loop()
+        _run_at_once(self._loop_end.asend(None))
+        host_trio()
+
+    async def _end_with_loop(self) -> AsyncGenerator[None, None]:
+        """A loop that ends closes its async generators.  A task would show up in `all_tasks`."""
+        try:
+            yield
+        finally:
+            if not self._work.ended.is_set() and self.loop.is_running():
+                self._work.shut_down()
+                await in_trio(self._work.ended.wait, self._work.cut_off)
+
+    def close(self) -> None:
+        with suppress(RuntimeError):  # the loop is closing the generator
+            _run_at_once(self._loop_end.aclose())
 
     async def call(self, argument: Any) -> None:
-        if self._loop.is_closed():
-            self.work.cut_off()
+        if self.loop.is_closed():
+            self._work.cut_off()
             raise CutOff("the job's event loop is closed")
         await super().call(self._wrap(argument))
 
     async def _await(self, function: Callable[[], Awaitable[object]]) -> None:
-        async def run() -> None:
-            with OrdinaryErrors(asyncio.CancelledError, KeyboardInterrupt):
-                await function()
-
         try:
-            await in_loop(self._loop, run, self._protect)
+            await in_loop(
+                self.loop, partial(await_job, function, asyncio.CancelledError), self._protect
+            )
         except Exception:
             raise
         except (asyncio.CancelledError, KeyboardInterrupt, SystemExit, BaseExceptionGroup) as error:
             with trio.move_on_after(CLOSE_SECONDS):
-                await self.work.stopping.wait()
+                await self._work.stopping.wait()
                 raise CutOff("the program has interrupted the job's task") from error
             raise RuntimeError("the job's task was cancelled") from error
 
@@ -58,7 +77,16 @@ class AsyncioCaller(JobCaller):
         task.add_done_callback(lambda _: delattr(task, "cancel"))
 
     def _cancel(self, cancel: Callable[[Any], bool], msg: Any = None) -> bool:
-        if not is_paused(self._loop):
+        if not is_paused(self.loop):
             return cancel(msg)
-        self.work.shut_down()
+        if not self._work.closing.is_set():
+            self._has_shut_down = True
+            self._work.shut_down()
+        elif not self._has_shut_down:  # a signal has interrupted the client's close
+            self._work.cut_off()
         return False
+
+
+def _run_at_once(step: Awaitable[object]) -> None:
+    """Take a step of an async generator that does not wait."""
+    next(step.__await__(), None)

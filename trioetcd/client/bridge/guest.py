@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 
 import trio
 
+from trioetcd.client.background import signals
 from trioetcd.client.bridge.interrupts import Undisturbed
 from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
 from trioetcd.trio_internals import SteadyClock, bypass_gevent, forget_run
@@ -180,6 +181,7 @@ class Guest:
         self._hooks = sys.get_asyncgen_hooks()
         sys.set_asyncgen_hooks(*loop_hooks)
         _guest.set(self)
+        signals.call_in_host.set(self._call_in_running_loop)
         _running_guests.add(self)
 
     def add(self, answer: Answer[Any]) -> None:
@@ -210,6 +212,13 @@ class Guest:
         """
         while not self._is_unneeded:
             await self._task_ended.park()
+
+    def _call_in_running_loop(self, function: Callable[[], None]) -> bool:
+        for loop in self._is_scheduled:
+            if loop.is_running():
+                loop.call_soon_threadsafe(function)
+                return True
+        return False
 
     def _abandon_closed_loops(self) -> None:
         for loop in [loop for loop in self._is_scheduled if loop.is_closed()]:
@@ -249,6 +258,7 @@ class Guest:
                     call_soon(self._run_step, loop)
 
     def _run_step(self, loop: asyncio.AbstractEventLoop) -> None:
+        signals.update_handlers()
         with Undisturbed():
             self._is_scheduled[loop] = False
             self._take_step()
@@ -257,6 +267,8 @@ class Guest:
             while self._step is not None and not self._answers:
                 self._take_step()  # Trio's last steps run at once: the loop may be closed next
             self._schedule_step()
+        if self._step is None:  # Trio is idle or has ended, so no step may follow
+            signals.update_handlers()
 
     def _take_step(self) -> None:
         if self._step is not None:

@@ -1,0 +1,163 @@
+"""Moves the exceptions of signal handlers to a place where they do no harm.
+
+Python raises such an exception, usually from `sys.exit`, in whatever code the main thread runs.  In
+an event loop or in the client it would lose a task or corrupt a connection, and in a job it would
+pass for the job's own result.  So while a Trio or asyncio client is open in the main thread, the
+program's handlers are wrapped.  They still run at once, and only their exceptions are redirected.
+"""
+
+from __future__ import annotations
+
+import inspect
+import signal
+from _signal import getsignal  # type: ignore[import-not-found]  # without the slow enums
+from collections.abc import Callable
+from contextvars import ContextVar
+from math import inf
+from threading import current_thread, main_thread
+from types import FrameType
+from typing import Any, Self
+
+import trio
+import trio.testing
+
+from trioetcd.wire.support import portability
+
+STUCK_SECONDS = 1.0  # if the loop has not run for this long, a further exception is raised in place
+EXITS = (SystemExit, KeyboardInterrupt)
+_SIGNALS = tuple(signal.Signals)
+_FRAGILE_PACKAGES = {"trio", "asyncio", "trioetcd"}
+_ASYNC_CODE = inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
+
+is_in_job = ContextVar("is_in_job", default=False)
+# If Trio is an asyncio loop's guest: has that loop call a function soon; False if no loop runs.
+call_in_host = trio.lowlevel.RunVar[Callable[[Callable[[], None]], bool] | None]("host", None)
+
+
+class SignalReceiver:
+    """`with`, around a client: a redirected exception calls `interrupt`, and is raised at the end.
+
+    The outermost client receives the exception.
+    """
+
+    def __init__(self, interrupt: Callable[[], None]) -> None:
+        self._interrupt = interrupt
+        self._token = trio.lowlevel.current_trio_token()
+        self._call_in_host = call_in_host.get()
+        self._error: BaseException | None = None
+        self._pending_since = inf  # of an exception that the loop has not taken up yet
+
+    def __enter__(self) -> Self:
+        is_simulated = isinstance(trio.lowlevel.current_clock(), trio.testing.MockClock)
+        if current_thread() is main_thread() and not is_simulated:
+            _receivers.append(self)
+            if self._call_in_host is None:  # a guest updates the handlers between its steps
+                trio.lowlevel.add_instrument(_rescan)
+                update_handlers()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self in _receivers:
+            _receivers.remove(self)
+            if not _receivers and self._call_in_host is None and trio.lowlevel.in_trio_run():
+                trio.lowlevel.remove_instrument(_rescan)
+                update_handlers()
+        if self._error is not None:
+            raise self._error from None
+
+    def redirect(self, error: BaseException) -> bool:
+        """Called in a signal handler.  False if the exception has to be raised in place."""
+
+        def deliver() -> None:
+            self._pending_since = inf
+            if ends_host:
+                raise error
+            self._interrupt()
+
+        now = portability.steady_seconds()
+        if now > self._pending_since + STUCK_SECONDS:
+            return False
+        # asyncio lets only these two kinds escape from a callback.
+        ends_host = self._call_in_host is not None and isinstance(error, EXITS)
+        if self._call_in_host is None:
+            self._token.run_sync_soon(deliver)
+        elif not self._call_in_host(deliver):
+            return False
+        self._pending_since = min(now, self._pending_since)
+        if not ends_host:
+            self._error = error
+        return True
+
+
+class _Guard:
+    """The wrapper of a signal handler."""
+
+    def __init__(self, handler: Callable[[int, FrameType | None], object]) -> None:
+        self.__wrapped__ = handler
+
+    def __getattr__(self, name: str) -> Any:
+        """Some programs find their web server through the handler's `__self__`."""
+        return getattr(self.__wrapped__, name)
+
+    def __call__(self, number: int, frame: FrameType | None) -> None:
+        try:
+            self.__wrapped__(number, frame)
+        except BaseException as error:
+            if not (_receivers and _would_harm(error, number, frame)):
+                raise
+            if _package_of(self.__wrapped__) == "trio" and not is_in_job.get():
+                self.__wrapped__(number, None)  # without a frame, Trio interrupts its main task
+            elif not _receivers[0].redirect(error):
+                raise
+
+
+def _would_harm(error: BaseException, number: int, frame: FrameType | None) -> bool:
+    if signal.Signals(number).name == "SIGALRM" and not isinstance(error, EXITS):
+        # A job may limit its own time, and a watchdog such as pytest-timeout must end any hang.
+        return isinstance(error, Exception) and _is_fragile(frame)
+    return is_in_job.get() or _is_fragile(frame)
+
+
+def _is_fragile(frame: FrameType | None) -> bool:
+    """Whether this code runs for an event loop or the client, and not for a program's coroutine."""
+    while frame is not None:
+        module = frame.f_globals.get("__name__", "")
+        if module == "selectors" or module.startswith("trioetcd.cli."):
+            return False  # asyncio is idle, or the program is one of our commands
+        if module.partition(".")[0] in _FRAGILE_PACKAGES:
+            return True
+        if frame.f_code.co_flags & _ASYNC_CODE and module != "contextlib":
+            return False
+        frame = frame.f_back
+    return False
+
+
+def update_handlers() -> None:
+    """Wrap the handlers that are not wrapped yet, or unwrap all of them if no client is open."""
+    global _seen
+    state = bool(_receivers), tuple(map(getsignal, _SIGNALS))
+    if state == _seen or current_thread() is not main_thread():
+        return
+    for number, handler in zip(_SIGNALS, state[1], strict=True):
+        if isinstance(handler, _Guard):
+            if not _receivers:
+                signal.signal(number, handler.__wrapped__)
+        elif _receivers and callable(handler) and _package_of(handler) not in ("asyncio", "uvloop"):
+            signal.signal(number, _Guard(handler))
+    _seen = bool(_receivers), tuple(map(getsignal, _SIGNALS))
+
+
+def _package_of(handler: object) -> str:
+    function = getattr(handler, "func", handler)  # of a `partial`
+    return str(getattr(function, "__module__", "")).partition(".")[0]
+
+
+class _Rescan(trio.abc.Instrument):
+    def before_io_wait(self, timeout: float) -> None:
+        update_handlers()
+
+
+_rescan = _Rescan()
+_receivers: list[SignalReceiver] = []
+_seen: object = None  # the state after the last update
+portability.after_fork(_receivers.clear)
