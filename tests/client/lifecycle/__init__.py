@@ -1,0 +1,1 @@
+"""Real processes, from their start to their exit."""

@@ -1,0 +1,62 @@
+"""Starts a Python program, and follows its output."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+CLIENTS = ("trio", "asyncio", "blocking")
+PATIENCE_SECONDS = 40
+PROGRAMS = Path(__file__).with_name("programs")
+
+
+class Process:
+    def __init__(self, popen: subprocess.Popen[str]) -> None:
+        self.output = ""  # of both streams, as far as it has been read
+        self.send_signal = popen.send_signal
+        self._popen = popen
+
+    def expect(self, text: str, count: int = 1) -> None:
+        while self.output.count(text) < count:
+            line = self._popen.stdout.readline()
+            assert line, f"the program has not printed {text!r}:\n{self.output}"
+            self.output += line
+
+    def tell(self, line: str) -> None:
+        print(line, file=self._popen.stdin, flush=True)
+
+    def expect_exit(self, status: int = 0) -> None:
+        self.output += self._popen.stdout.read()
+        found = self._popen.wait()
+        assert found == status, f"the exit status is {found}:\n{self.output}"
+        for noise in ("TrioInternalError", "Exception ignored", "never retrieved", "was destroyed"):
+            assert noise not in self.output, f"the exit is not clean:\n{self.output}"
+
+
+@contextmanager
+def started(*arguments: object) -> Iterator[Process]:
+    """Run Python with these arguments.  A program that hangs is killed."""
+    with subprocess.Popen(
+        [sys.executable, "-P", "-u", *map(str, arguments)],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+    ) as popen:
+        watchdog = threading.Timer(PATIENCE_SECONDS, popen.kill)
+        watchdog.start()
+        try:
+            yield Process(popen)
+        finally:
+            watchdog.cancel()
+            popen.kill()
+
+
+def output_of(*arguments: object) -> str:
+    with started(*arguments) as process:
+        process.expect_exit()
+        return process.output

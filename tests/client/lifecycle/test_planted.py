@@ -1,0 +1,152 @@
+"""For each guarantee of a shutdown, the tests of this folder notice a bug that breaks it."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from tests.client.lifecycle import test_exit_handlers, test_job_errors, test_matrix, test_signals
+
+ROOT = Path(__file__).resolve().parents[3]
+WORK = "client/background/work.py"
+
+
+class Bug(NamedTuple):
+    path: str  # in the package
+    old: str
+    new: str
+    test: Callable[..., None]
+    complaint: str  # with which that test must fail
+
+    def source(self) -> str:
+        source = (ROOT / "trioetcd" / self.path).read_text("utf-8")
+        assert source.count(self.old) == 1
+        return source.replace(self.old, self.new)
+
+
+def jobs(kind, ending):
+    return partial(test_matrix.test_jobs_finish_or_are_cut_off_in_order, kind=kind, ending=ending)
+
+
+def lock(kind, activity, ending):
+    test = test_matrix.test_a_process_leaves_no_lock_behind
+    return partial(test, kind=kind, activity=activity, ending=ending)
+
+
+BUGS = {
+    "claim-released-while-running": Bug(
+        "blocking/jobs.py",
+        "trio.CancelScope(shield=True)",
+        "trio.CancelScope()",
+        jobs("blocking", "close"),
+        "a running function has lost its claim",
+    ),
+    "claims-during-grace": Bug(
+        WORK,
+        "self._stop_claiming()\n        self.closing.set()",
+        "self._grace_seconds = min(self._grace_seconds, 3)\n        self.closing.set()",
+        jobs("trio", "return"),
+        "a job began in the shutdown",
+    ),
+    "no-grace": Bug(
+        WORK,
+        "await trio.sleep(self._grace_seconds)",
+        "pass",
+        jobs("trio", "return"),
+        "a job has not had its grace",
+    ),
+    "no-grace-after-sys-exit": Bug(
+        "client/bridge/asyncio_jobs.py",
+        "if not is_paused(self.loop):",
+        "if True:",
+        jobs("asyncio", "sigterm"),
+        "a job has not had its grace",
+    ),
+    "silent-cut-off": Bug(
+        WORK,
+        'log.warning(\n            "%s was cut off',
+        'log.debug(\n            "%s was cut off',
+        jobs("asyncio", "exception"),
+        "a job was cut off silently",
+    ),
+    "exit-counts-an-attempt": Bug(
+        WORK,
+        "await self.on_overrun()",
+        "pass",
+        jobs("blocking", "sigterm"),
+        "an attempt was counted",
+    ),
+    "exit-leaves-locks": Bug(
+        "client/bridge/thread.py",
+        "register_last(_stop_all)",
+        "",
+        lock("blocking", "holds", "ctrl-c"),
+        "a lease is left behind",
+    ),
+    "child-keeps-locks": Bug(
+        "client/transport/lifetime.py",
+        "lifetime.is_foreign = True",
+        "pass",
+        lock("asyncio", "holds", "fork"),
+        "the child holds the lock",
+    ),
+    "signal-raises-in-place": Bug(
+        "client/background/signals.py",
+        "signal.signal(number, _Guard(handler))",
+        "pass",
+        lock("trio", "holds", "sigterm"),
+        "a lease is left behind|the exit is not clean|the exit status is 1",
+    ),
+    "closed-before-exit-handlers": Bug(
+        "client/bridge/thread.py",
+        "register_last(_stop_all)",
+        "atexit.register(_stop_all)",
+        partial(
+            test_exit_handlers.test_handlers_find_the_client_and_its_locks_intact,
+            opened="open_client(sys.argv[1])",
+        ),
+        "the client is closed",
+    ),
+    "job-error-escapes": Bug(
+        "client/background/caller.py",
+        'raise RuntimeError(f"the job raised {error!r}") from error',
+        "pass",
+        partial(test_job_errors.test_any_exception_fails_only_its_run, kind="trio"),
+        "the exit status is 1",
+    ),
+    "is-lost-ignores-the-clock": Bug(
+        "client/lease.py",
+        "return not self.remaining",
+        "return bool(self.lost_because)",
+        test_signals.test_is_lost_is_true_at_once_after_a_pause,
+        "an expired lock seems to be held",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", BUGS)
+def test_the_bug_still_applies_to_the_source(name):
+    compile(BUGS[name].source(), name, "exec")
+
+
+@pytest.fixture(scope="module")
+def package(tmp_path_factory):
+    return shutil.copytree(ROOT / "trioetcd", tmp_path_factory.mktemp("planted") / "trioetcd")
+
+
+@pytest.mark.realtime
+@pytest.mark.parametrize("name", BUGS)
+def test_the_bug_is_noticed(name, package, server, monkeypatch):
+    bug = BUGS[name]
+    monkeypatch.setenv("PYTHONPATH", str(package.parent))
+    (package / bug.path).write_text(bug.source(), "utf-8")
+    try:
+        with pytest.raises(AssertionError, match=bug.complaint):
+            bug.test(server)
+    finally:
+        shutil.copy2(ROOT / "trioetcd" / bug.path, package / bug.path)

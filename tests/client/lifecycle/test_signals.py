@@ -1,0 +1,114 @@
+"""Signals at any instant, second signals, and pauses."""
+
+from __future__ import annotations
+
+import signal
+import time
+
+import pytest
+
+from tests.client.lifecycle.process import CLIENTS, PROGRAMS, output_of, started
+
+pytestmark = pytest.mark.realtime
+
+
+@pytest.mark.parametrize("kind", [*CLIENTS, "uvloop"])
+def test_a_handlers_exception_ends_the_client_wherever_it_arrives(server, kind):
+    output = output_of(PROGRAMS / "interrupted.py", server.url, kind, 30)
+    assert [line for line in output.splitlines() if "cut off" not in line] == [
+        "all rounds have ended"
+    ]
+    assert server.client.leases() == []
+
+
+@pytest.mark.parametrize("kind", CLIENTS)
+def test_the_manuals_worker_drains_on_sigterm(server, kind):
+    page = (PROGRAMS.parents[3] / "docs/library/clients.md").read_text("utf-8")
+    program = page.split(f"```python {kind}_worker.py")[1].split("```")[0]
+    program = program.replace("http://127.0.0.1:2379", server.url)
+    program = "import time" + program.replace("print(job.text)", "print(job.text) or time.sleep(1)")
+    queue = server.client.queue("jobs")
+    for _ in range(8):
+        queue.put("item")
+    with started("-c", program) as process:
+        process.expect("item", 8)
+        process.send_signal(signal.SIGTERM)
+        process.expect_exit()
+    assert process.output.replace("item", "").strip() == ""
+    assert server.client.count("jobs/") == 0
+
+
+IMPATIENT = """
+import asyncio, signal, sys, time, trio, trioetcd
+url, kind = sys.argv[1:]
+signal.signal(signal.SIGINT, signal.default_int_handler)
+
+def start(client, job):
+    global handle
+    handle = client.run_on_schedule("job", job, every=1e9, grace=600)
+
+def plain_job(run):
+    while not run.is_lost:
+        time.sleep(0.02)
+        print("working" if handle.is_running else "in grace")
+
+async def main(library, open_client):
+    async def job():
+        while True:
+            await library.sleep(0.02)
+            print("working" if handle.is_running else "in grace")
+
+    async with open_client(url) as client:
+        start(client, job)
+        await library.sleep(600)
+
+if kind == "blocking":
+    with trioetcd.blocking.open_client(url) as client:
+        start(client, plain_job)
+        time.sleep(600)
+elif kind == "asyncio":
+    asyncio.run(main(asyncio, trioetcd.aio.open_client))
+else:
+    trio.run(main, trio, trioetcd.open_client)
+"""
+
+
+@pytest.mark.parametrize("kind", CLIENTS)
+def test_a_second_ctrl_c_ends_the_grace_period(server, kind):
+    with started("-c", IMPATIENT, server.url, kind) as process:
+        for line in ("working", "in grace"):
+            process.expect(line)
+            process.send_signal(signal.SIGINT)
+        process.expect_exit(-signal.SIGINT)
+    assert "'job' was cut off" in process.output
+    assert server.client.leases() == []
+
+
+PAUSED = """
+import asyncio, signal, sys, trio, trioetcd
+url = sys.argv[1]
+
+async def in_trio(locks):
+    async with trioetcd.open_client(url) as client, client.lock("trio", ttl=2) as lock:
+        locks.append(lock)
+        sys.setswitchinterval(60)  # so that no other thread runs first after the pause
+        print("before", [lock.is_lost for lock in locks])
+        signal.raise_signal(signal.SIGSTOP)
+        print("after", [lock.is_lost for lock in locks], "the pause")
+
+async def main(first):
+    async with trioetcd.aio.open_client(url) as client, client.lock("asyncio", ttl=2) as lock:
+        await asyncio.to_thread(trio.run, in_trio, [first, lock])
+
+with trioetcd.blocking.open_client(url).lock("blocking", ttl=2) as lock:
+    asyncio.run(main(lock))
+"""
+
+
+def test_is_lost_is_true_at_once_after_a_pause(server):
+    with started("-c", PAUSED, server.url) as process:
+        process.expect("before [False, False, False]")
+        time.sleep(2)
+        process.send_signal(signal.SIGCONT)
+        process.expect("the pause")
+    assert "after [True, True, True]" in process.output, "an expired lock seems to be held"

@@ -1,0 +1,115 @@
+"""An application's tests may freeze the time, and may start jobs with our fixtures."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.client.lifecycle.process import output_of
+from tests.prerequisites import require_module
+
+pytestmark = pytest.mark.realtime
+
+FROZEN = """
+import asyncio, datetime, time
+from concurrent.futures import ThreadPoolExecutor
+import pytest, {library}
+
+def blocking_main(url):
+    with trioetcd.blocking.open_client(url) as client, client.lock("blocking", ttl=2):
+        with pytest.raises(TimeoutError), trioetcd.blocking.timeout(0.1):
+            client.lock("taken").acquire()
+        assert not client.lock("taken").acquire(timeout=3)
+
+async def use(opened, name):
+    async with opened as client, client.lock(name, ttl=2):
+        with pytest.raises(trioetcd.errors.NotAcquired):
+            async with client.lock("taken", wait=3):
+                pass
+
+async def use_cluster():
+    async with trioetcd.testing.open_cluster(3) as cluster, cluster.leader.client() as client:
+        await client.put("a", "1")
+
+with {freeze} as frozen:
+    import trio, trioetcd.aio, trioetcd.blocking.client, trioetcd.testing
+    with trioetcd.testing.serve(3) as server, server.client.lock("taken"):
+        server.client.put("expires", "", ttl=1)
+        with ThreadPoolExecutor(4) as pool, server.client.watch("expires") as expiry:
+            uses = [
+                pool.submit(blocking_main, server.url),
+                pool.submit(trio.run, use, trioetcd.open_client(server.url), "trio"),
+                pool.submit(asyncio.run, use(trioetcd.aio.open_client(server.url), "asyncio")),
+                pool.submit(trio.run, use_cluster),
+            ]
+            for year in (2040, 2000):
+                time.sleep(0.5)
+                frozen.move_to(datetime.datetime(year, 1, 1, tzinfo=datetime.UTC))
+            for one in uses:
+                one.result()
+            assert next(expiry).events[0].is_delete
+        with next(server.client.schedule("job", every=60)) as run:
+            print(time.gmtime(run.due).tm_year)
+"""
+FREEZES = {
+    "freezegun": "freezegun.freeze_time('2020-01-01')",
+    "time_machine": "time_machine.travel(1.6e9, tick=False)",
+}
+
+
+@pytest.mark.parametrize("library", FREEZES)
+def test_timers_run_in_real_time_and_schedules_follow_the_frozen_date(library):
+    require_module(library)
+    assert output_of("-c", FROZEN.format(library=library, freeze=FREEZES[library])) == "2000\n"
+
+
+JOBS = """
+import asyncio, pytest
+
+@pytest.fixture
+def anyio_backend():
+    return "asyncio"
+
+@pytest.fixture(autouse=True)
+def leaves_nothing(etcd_server, caplog):
+    yield
+    assert etcd_server.client.leases() == []
+    assert [r for r in caplog.get_records("teardown") if r.levelname == "ERROR"] == []
+
+async def check(client, kind):
+    ran, loop = asyncio.Event(), asyncio.get_running_loop()
+
+    async def short():
+        ran.set()
+
+    async def endless():
+        async with client.lock("lock"):
+            ran.set()
+            await asyncio.Future()
+
+    plain = lambda: loop.call_soon_threadsafe(ran.set)
+    client.run_on_schedule("job", locals()[kind], every=0.01)
+    await asyncio.wait_for(ran.wait(), 20)
+
+pytestmark = pytest.mark.parametrize("kind", ["short", "endless", "plain"])
+
+@pytest.mark.asyncio
+async def test_asyncio(etcd_aio_client, kind):
+    await check(etcd_aio_client, kind)
+
+@pytest.mark.anyio
+async def test_anyio(etcd_aio_client, kind):
+    await check(etcd_aio_client, kind)
+
+def test_own_loop(etcd_aio_client, kind):
+    asyncio.run(check(etcd_aio_client, kind))
+
+@pytest.mark.asyncio(loop_scope="module")
+async def test_shared_loop(etcd_aio_client, kind):
+    await check(etcd_aio_client, kind)
+"""
+
+
+def test_a_job_may_be_the_first_call_of_the_asyncio_fixture(pytester):
+    pytester.makepyfile(JOBS)
+    options = ("-W", "error", "-o", "asyncio_default_fixture_loop_scope=function")
+    pytester.runpytest_subprocess("-q", *options, timeout=60).assert_outcomes(passed=12)
