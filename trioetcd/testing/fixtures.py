@@ -88,7 +88,7 @@ def etcd_aio_client(request: pytest.FixtureRequest) -> Iterator[Client]:
     import asyncio
 
     from trioetcd import aio
-    from trioetcd.client.bridge.asyncio_jobs import AsyncioCaller
+    from trioetcd.client.bridge.asyncio_jobs import end_jobs_in_their_loops
 
     server: Server = request.getfixturevalue("etcd_server")
     # A client can be used in every loop of its thread, one after the other: see bridge/guest.py.
@@ -96,11 +96,7 @@ def etcd_aio_client(request: pytest.FixtureRequest) -> Iterator[Client]:
     opened = aio.open_client(*server.urls)
     client = loop.run_until_complete(opened.__aenter__())
     yield client
-    for work in tuple(client._jobs.works):
-        work.cut_off()
-        assert isinstance(work.caller, AsyncioCaller)
-        if not work.caller.loop.is_closed():  # as when several tests share a loop
-            work.caller.loop.run_until_complete(aio.in_asyncio(work.ended.wait)())
+    end_jobs_in_their_loops(client)
     loop.run_until_complete(opened.__aexit__(None, None, None))
     loop.close()
 

@@ -12,6 +12,7 @@ import trio
 
 from trioetcd.client.background.caller import JobCaller, JobFunction, await_job
 from trioetcd.client.background.work import CutOff, Work
+from trioetcd.client.base import BaseClient
 from trioetcd.client.bridge.guest import host_trio, in_loop, in_trio, is_paused
 
 CLOSE_SECONDS = 1.0  # in which a program that has cancelled all tasks also closes its client
@@ -85,6 +86,18 @@ class AsyncioCaller(JobCaller):
         elif not self._has_shut_down:  # a signal has interrupted the client's close
             self._work.cut_off()
         return False
+
+
+def end_jobs_in_their_loops(client: BaseClient) -> None:
+    """Cut off the jobs of loops that are paused, as between tests that share a loop."""
+
+    async def wait_for(work: Work) -> None:
+        await in_trio(work.ended.wait, work.cut_off)
+
+    for work in tuple(client._jobs.works):
+        work.cut_off()
+        if isinstance(work.caller, AsyncioCaller) and not work.caller.loop.is_closed():
+            work.caller.loop.run_until_complete(wait_for(work))
 
 
 def _run_at_once(step: Awaitable[object]) -> None:
