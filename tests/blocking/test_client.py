@@ -27,7 +27,7 @@ def server():
 def client(server):
     with blocking.open_client(server.url) as opened:
         yield opened
-        opened.delete_prefix("")
+    server.reset()  # an interrupted wait for a queue may leave an empty lease of two seconds
 
 
 def threads():
