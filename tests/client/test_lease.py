@@ -9,7 +9,7 @@ from functools import partial
 import pytest
 import trio
 
-from tests.client.conftest import cut_off
+from tests.client.conftest import cut_off, over_http2
 from trioetcd import Client, open_client, open_node
 from trioetcd.client import Lease, LeaseLost
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
@@ -188,6 +188,22 @@ async def test_a_cancelled_grant_leaves_no_lease(client):
     with trio.fail_after(10):
         while await client.leases():
             pass
+
+
+async def test_a_client_revokes_a_cancelled_grant_before_it_closes(autojump_clock):
+    async def grant_without_response(ttl, lease_id):
+        await other.grant_lease(ttl, lease_id)
+        await trio.sleep_forever()
+
+    async with open_node() as node, node.client() as other:
+        for _ in range(5):  # Trio varies the order of its tasks
+            async with over_http2(node) as closing:
+                await closing.get("a")
+                closing.grant_lease = grant_without_response
+                with trio.move_on_after(1):
+                    async with closing.lease(60):
+                        pass
+            assert await other.leases() == []
 
 
 @pytest.mark.slow

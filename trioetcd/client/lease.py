@@ -246,7 +246,7 @@ class Leases:
         self._endpoints = endpoints
         self._nursery = nursery
         self._shared_stream = SharedStream(endpoints, nursery)
-        self._lease_ends: dict[Lease, trio.Event] = {}  # of open blocks; set after the revoke
+        self._lease_ends: dict[int, trio.Event] = {}  # by id; set after the lease's revoke
 
     @asynccontextmanager
     async def lease(self, ttl: float) -> AsyncIterator[Lease]:
@@ -267,7 +267,7 @@ class Leases:
         stop = trio.CancelScope()
         lease._check_at = trio.current_time()  # the block may stop the loop before `_keep` starts
         self._nursery.start_soon(self._keep, lease, stop)
-        self._lease_ends[lease] = trio.Event()
+        self._lease_ends[lease.id] = trio.Event()
         try:
             with lease.scope:
                 yield lease
@@ -278,7 +278,7 @@ class Leases:
             stop.cancel()
             with trio.move_on_after(REVOKE_SECONDS, shield=True):
                 await self._revoke_with_retries(lease.id)
-            self._lease_ends.pop(lease).set()
+            self._lease_ends.pop(lease.id).set()
         if was_lost:
             raise lease.loss()
 
@@ -318,11 +318,16 @@ class Leases:
         except (trio.Cancelled, MaybeApplied):
             with suppress(RuntimeError):  # the client is closed: the lease will expire
                 self._nursery.start_soon(self._revoke_cancelled_grant, lease_id)
+                if any(channel.is_ready for channel in self._endpoints.channels):
+                    self._lease_ends[lease_id] = trio.Event()  # the client may close next
             raise
 
     async def _revoke_cancelled_grant(self, lease_id: int) -> None:
         """Revoke a lease whose grant was cancelled, and may be applied later than the revoke."""
-        if not await self._revoke_with_retries(lease_id):
+        is_revoked = await self._revoke_with_retries(lease_id)
+        if lease_id in self._lease_ends:
+            self._lease_ends.pop(lease_id).set()
+        if not is_revoked:
             await trio.sleep(LATE_SECONDS)
             await self._revoke_with_retries(lease_id)
 
