@@ -53,7 +53,7 @@ _HOMES = {
     ),
     "Node": "trioetcd.server.node.running_node",
     "NodeStopped": "trioetcd.server.node.embedded_node",
-    "open_node": "trioetcd.server.startup.start",
+    "open_node": "trioetcd.embedding.trio_node",
     "StartError": "trioetcd.server.errors",
     "NodeSettings": "trioetcd.server.config.node_settings",
 }

@@ -1,4 +1,4 @@
-"""Embeds a member in a program that is not written for Trio alone.
+"""Embeds a member in a Trio, asyncio or blocking program.
 
 The asyncio and blocking clients import this package, so it loads the server only when a member
 starts.

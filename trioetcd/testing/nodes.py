@@ -25,10 +25,10 @@ from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.client.client import Client, open_client
 from trioetcd.embedding.member_thread import log_stop
+from trioetcd.embedding.trio_node import open_node
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.embedded_node import NodeStopped, StandardLog, serve_clients
 from trioetcd.server.node.running_node import Node
-from trioetcd.server.startup.start import open_node
 from trioetcd.wire.net.memory_network import MemoryNetwork, MemoryStream
 from trioetcd.wire.net.network import Address, NetworkError
 from trioetcd.wire.support.tasks import background_tasks

@@ -62,6 +62,31 @@ def test_timers_run_in_real_time_and_schedules_follow_the_frozen_date(library):
     assert output_of("-c", FROZEN.format(library=library, freeze=FREEZES[library])) == "2000\n"
 
 
+FROZEN_NODE = """
+import asyncio, trio, trioetcd, {library}
+
+async def use(open_node):
+    async with open_node() as node, node.client() as client, client.watch("a") as changes:
+        await client.put("a", "1", ttl=1)
+        await anext(changes), await anext(changes)
+        print(await client.get("a"))
+
+with {freeze}:
+    with trioetcd.blocking.open_node() as node, node.client() as client:
+        client.put("a", "1", ttl=1)
+        trio.run(use, trioetcd.open_node)
+        asyncio.run(use(trioetcd.aio.open_node))
+        print(client.get("a"))
+"""
+
+
+@pytest.mark.parametrize("library", FREEZES)
+def test_embedded_members_let_keys_expire_in_real_time(library):
+    require_module(library)
+    program = FROZEN_NODE.format(library=library, freeze=FREEZES[library])
+    assert output_of("-c", program).split() == ["None"] * 3
+
+
 JOBS = """
 import asyncio, pytest
 
