@@ -9,9 +9,11 @@ use_directory_urls: false
 theme:
   name: readthedocs
   navigation_depth: 2
+  highlightjs: false # the browser would download it; Pygments highlights during the build instead
 
 extra_css:
   - docs/site.css
+  - highlighting.css
 
 plugins:
   - search
@@ -20,6 +22,8 @@ hooks:
   - scripts/manual_site.py
 
 markdown_extensions:
+  - codehilite:
+      guess_lang: false
   - sane_lists
   - toc:
       permalink: true

@@ -15,6 +15,7 @@ from pathlib import Path
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
+from pygments.formatters import HtmlFormatter
 
 FRONT_PAGE = "README.md"
 CONTENTS = "docs/README.md"
@@ -33,6 +34,8 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
     """Move the manual below docs/, and add the files that its pages link to."""
     root = _root(config)
     site = Files([file for file in files if file.src_dir != config.docs_dir])  # the theme's files
+    colours = HtmlFormatter().get_style_defs(".codehilite")
+    site.append(File.generated(config, "highlighting.css", content=colours))
     waiting = [f"docs/{file.src_uri}" for file in files if file.src_dir == config.docs_dir]
     waiting.append(FRONT_PAGE)
     while waiting:

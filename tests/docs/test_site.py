@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -33,6 +34,11 @@ def test_the_manual_builds_and_every_page_can_be_searched(tmp_path: Path):
         location = page.with_name(name).relative_to(ROOT).as_posix()
         assert location in indexed
         assert "```" not in (tmp_path / location).read_text(), f"a raw code block in {page}"
+
+    front_page = (tmp_path / "index.html").read_text()
+    assert '<span class="kn">import</span>' in front_page
+    assert ".codehilite .kn" in (tmp_path / "highlighting.css").read_text()
+    assert re.findall(r'<(?:script|link|img)\b[^>]*="(?:https?:)?//[^>]*', front_page) == []
 
 
 def test_only_broken_links_fail_the_build(tmp_path: Path):
