@@ -53,8 +53,9 @@ CATALOG = Catalog[Run](
         "certs": "certs",
         "completion": "...completion.commands:UTIL_COMMANDS",
         "link": "program",
+        "link-etcd3": "link_etcd3",
         "version": "program",
     },
-    additions=frozenset({"backup", "certs", "link", "salvage", "verify", "wal"}),
+    additions=frozenset({"backup", "certs", "link", "link-etcd3", "salvage", "verify", "wal"}),
 )
 all_commands, find = CATALOG.all_commands, CATALOG.find
