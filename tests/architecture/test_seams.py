@@ -59,7 +59,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/client/bridge/interrupts.py": "Ctrl-C comes to the main thread only",
         "trioetcd/cli/log_output.py": "a log file is compressed beside the server",
         "trioetcd/cli/util/second_process.py": "a command that uses two cores",
-        "trioetcd/cli/log_thread.py": "a log output may hang",
+        "wire/support/log_thread.py": "a log output may hang",
         "trioetcd/client/bridge/thread.py": "Trio beside a program that blocks",
         "trioetcd/blocking/handles.py": "runs the callback of a watch, and starts threads for jobs",
         "trioetcd/client/background/caller.py": "runs a job that blocks",

@@ -21,9 +21,9 @@ from functools import partial
 from pathlib import Path, PurePath
 from typing import Protocol
 
-from trioetcd.cli.log_thread import LogThread
 from trioetcd.server.config.log import LogSettings, Rotation
 from trioetcd.wire.support.durable_files import PendingFile, copy_access, create_file, replace_file
+from trioetcd.wire.support.log_thread import LogThread
 
 LEVELS = {
     "debug": 10,

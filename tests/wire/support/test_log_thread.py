@@ -4,8 +4,8 @@ import io
 import json
 import threading
 
-from trioetcd.cli import log_thread
 from trioetcd.cli.log_output import LineLog
+from trioetcd.wire.support import log_thread
 
 
 class HungOutput(io.StringIO):
