@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import compileall
 import fcntl
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from tests.interop.processes import ROOT
-from tests.prerequisites import missing, require_program
+from tests.promises.history import unpack
 
 
 class Sources:
@@ -24,21 +22,9 @@ class Sources:
         with open(source.with_suffix(".lock"), "w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)  # another worker may be unpacking the same release
             if not source.exists():
-                _unpack(commit, source)
+                unpack(commit, source, "actors", "trioetcd", "wire")
+                compileall.compile_dir(source, quiet=1)  # instead of in each of many processes
         return source
-
-
-def _unpack(commit: str, source: Path) -> None:
-    archive = subprocess.run(
-        [require_program("git"), "archive", commit, "actors", "trioetcd", "wire"],
-        cwd=ROOT,
-        capture_output=True,
-    )
-    if archive.returncode:
-        missing(f"commit {commit}; fetch the whole history: {archive.stderr.decode()}")
-    source.mkdir()
-    subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, check=True)
-    compileall.compile_dir(source, quiet=1)  # once, instead of in each of many processes
 
 
 @pytest.fixture(scope="session")

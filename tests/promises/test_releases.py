@@ -16,6 +16,7 @@ from tests.free_port import free_port
 from tests.interop.processes import running
 from tests.interop.snapshots import PEER_URL, fill, restored, save, state_of
 from tests.interop.test_join import join_and_replace
+from tests.promises.history import RELEASES
 from tests.system.cluster import Cluster, Member, cluster_of, until
 from tests.system.load import load_on
 from trioetcd import open_client
@@ -24,7 +25,6 @@ from trioetcd.wire.errors import EtcdError
 
 pytestmark = pytest.mark.realtime
 
-RELEASES = ("61845ce", "b1729a42", "5515ef75", "dc8c2036", "a2ae131c")  # 0.1.0 to 0.5.0
 PATIENCE = 60.0
 OPERATIONS = 60  # that must succeed in each state of a mixed cluster
 LONG = "n" * 600

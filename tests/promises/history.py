@@ -1,0 +1,21 @@
+"""The released commits, and their files from git's history."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+from tests.architecture.source import ROOT
+from tests.prerequisites import missing, require_program
+
+RELEASES = ("61845ce", "b1729a42", "5515ef75", "dc8c2036", "a2ae131c")  # 0.1.0 to 0.5.0
+
+
+def unpack(commit: str, folder: Path, *paths: str) -> None:
+    archive = subprocess.run(
+        [require_program("git"), "archive", commit, *paths], cwd=ROOT, capture_output=True
+    )
+    if archive.returncode:
+        missing(f"commit {commit}; fetch the whole history: {archive.stderr.decode()}")
+    folder.mkdir(exist_ok=True)
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)

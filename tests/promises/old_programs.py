@@ -1,0 +1,36 @@
+"""Runs the programs of an earlier release, with that release's expectations, on today's package.
+
+A program that fails here shows a break, unless docs/operate/upgrade.md lists it as deliberate.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.architecture.source import ROOT
+from tests.promises.history import unpack
+
+OF_THE_RELEASE = ("README.md", "docs", "examples", "tests/examples", "tests/docs")
+OF_TODAY = (".venv", "scripts", "trioetcd", "actors", "wire", "conftest.py", "pyproject.toml")
+
+
+def run_tests_of(release: str, clone: Path, *arguments: str) -> int:
+    """Run pytest in a clone that has the release's programs.  Returns how many tests passed."""
+    replaced = shutil.ignore_patterns("examples", "docs", "__pycache__")
+    shutil.copytree(ROOT / "tests", clone / "tests", ignore=replaced)
+    unpack(release, clone, *OF_THE_RELEASE)
+    for name in OF_TODAY:
+        (clone / name).symlink_to(ROOT / name)
+    options = ["-q", "-m", "", "--tb=short", f"--basetemp={clone / 'tmp'}"]
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", *options, *arguments],
+        cwd=clone,
+        capture_output=True,
+        text=True,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    return sum(map(int, re.findall(r"(\d+) passed", done.stdout.splitlines()[-1])))
