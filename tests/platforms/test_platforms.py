@@ -29,8 +29,8 @@ def run(command: list[str]) -> subprocess.CompletedProcess[str]:
 @pytest.mark.slow
 @PLATFORMS
 def test_the_library(name):
-    tests = "tests/platforms/disguised_tests.py"
-    done = run(disguised(name, "pytest", "-q", "-p", "no:cacheprovider", tests))
+    tests = "tests/platforms/portable_tests.py", "tests/platforms/disguised_tests.py"
+    done = run(disguised(name, "pytest", "-q", "-p", "no:cacheprovider", *tests))
     assert "5 passed, 1 skipped" in done.stdout, done.stdout + done.stderr
 
 

@@ -1,0 +1,34 @@
+# This workflow is checked with actionlint, but has never run; see docs/internals/releasing.md.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  tests:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    # The tests compare with this Debian release's etcd, and create network namespaces and mounts.
+    container:
+      image: debian:bookworm
+      options: --privileged --init --volume /dev:/dev
+    steps:
+      - name: Install what a developer's machine has
+        run: |
+          apt-get update
+          apt-get install -y ca-certificates curl git python3 python3-dev python3-venv
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the tests take earlier releases from the history
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: .ci/run

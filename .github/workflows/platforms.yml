@@ -1,0 +1,35 @@
+# This workflow is checked with actionlint, but has never run; see docs/internals/releasing.md.
+name: Clients on macOS and Windows
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  clients:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+        python: ["3.11", "3.14"]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 20
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version: ${{ matrix.python }}
+      - run: python -m pip install . pytest pytest-trio
+      # The checkout's links and its conftest.py do not work on Windows, so the tests run outside.
+      - run: cp tests/platforms/portable_tests.py "$RUNNER_TEMP"
+      - run: python -m pytest -o trio_mode=true portable_tests.py
+        working-directory: ${{ runner.temp }}

@@ -1,0 +1,88 @@
+# This workflow is checked with actionlint, but has never run; see docs/internals/releasing.md.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  tests:
+    uses: ./.github/workflows/ci.yml
+
+  build:
+    runs-on: ubuntu-24.04
+    steps:
+      - name: Check the repository's settings
+        env:
+          REGISTRY: ${{ vars.REGISTRY }}
+        run: ': "${REGISTRY:?is not set; see docs/internals/releasing.md}"'
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - run: python scripts/release.py --repository "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" --tag "$GITHUB_REF_NAME"
+      - run: python -m pip install -c scripts/requirements.txt mkdocs pygments && mkdocs build
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages
+          path: dist
+      - uses: actions/upload-pages-artifact@v3
+        with:
+          path: build/site
+
+  image-and-chart:
+    needs: [tests, build]
+    runs-on: ubuntu-24.04
+    environment: release
+    env:
+      REGISTRY: ${{ vars.REGISTRY }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: azure/setup-helm@v4
+      - name: Build the image, and a chart that uses it
+        run: |
+          image="$REGISTRY/trioetcd:${GITHUB_REF_NAME#v}"
+          docker build -t "$image" -f deploy/Containerfile .
+          docker run --rm "$image" --version
+          yq -i '.image.repository = strenv(REGISTRY) + "/trioetcd"' deploy/helm/trioetcd/values.yaml
+          helm package deploy/helm/trioetcd --destination build
+      - name: Push both
+        env:
+          LOGIN: ${{ vars.REGISTRY_USER }}
+          PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
+        run: |
+          docker login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
+          helm registry login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
+          docker push "$REGISTRY/trioetcd:${GITHUB_REF_NAME#v}"
+          helm push "build/trioetcd-${GITHUB_REF_NAME#v}.tgz" "oci://$REGISTRY/charts"
+
+  # A version on PyPI cannot be replaced, so this follows the steps that can be repeated.
+  package:
+    needs: image-and-chart
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: packages
+          path: dist
+      - uses: pypa/gh-action-pypi-publish@release/v1
+
+  manual:
+    needs: package
+    runs-on: ubuntu-24.04
+    environment: github-pages
+    permissions:
+      id-token: write
+      pages: write
+    steps:
+      - uses: actions/deploy-pages@v4
