@@ -40,6 +40,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/server/metrics/process.py": "/proc, which is no disk",
         "trioetcd/server/node/seams.py": "/proc, which is no disk",
         "trioetcd/cli/log_output.py": "log files",
+        "trioetcd/compat/link.py": "the module that provides the name etcd3",
         "trioetcd/server/config/tokens.py": "keys of tokens",
         "trioetcd/cli/util/commands/certs.py": "certificates",
         "trioetcd/cli/ctl/commands/export_import.py": "a file of keys that is read",
