@@ -37,6 +37,7 @@ from trioetcd.wire.http2.limits import BANDWIDTH_PAYLOAD, Limits
 _ALTSVC, _UNKNOWN = 0xA, b"\xff"  # frame types; we ignore both, RFC 7838 §4
 _OPEN, _HALF_CLOSED = StreamState.OPEN, StreamState.HALF_CLOSED_REMOTE
 _SETTINGS = frozenset(SettingCodes)
+_ENDED_HERE, _CLOSED = StreamState.HALF_CLOSED_LOCAL, StreamState.CLOSED
 _Result = tuple[list[Any], list[Event]]  # frames to send, and events
 
 Decode = Callable[[bytes], Headers]
@@ -249,6 +250,14 @@ class H2Server(H2Endpoint):
         machine = stream.state_machine
         machine.state = _HALF_CLOSED if has_ended else _OPEN
         machine.client, machine.headers_received = False, True
+
+    @staticmethod
+    def note_headers(stream: H2Stream, ends: bool) -> None:
+        """Account for HEADERS that are sent without h2."""
+        machine = stream.state_machine
+        machine.headers_sent = True
+        if ends:
+            machine.state = _ENDED_HERE if machine.state is _OPEN else _CLOSED
 
     @staticmethod
     def take_data(stream: H2Stream, count: int, ends: int) -> bool:

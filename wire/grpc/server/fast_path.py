@@ -1,9 +1,9 @@
-"""The fast path: accelerates ordinary unary calls, and the DATA of open streams.
+"""The fast path: accelerates the frames of ordinary calls.
 
 h2 takes about twenty times as long for a call.  The fast path handles only frames that are valid in
 every respect, and rejects none: it leaves any other frame to h2.  A call whose request is one
 HEADERS and one DATA frame has no stream in h2, unless anything else happens to it; then h2 *adopts*
-the stream, in the state that it has reached.
+the stream, in the state that it has reached.  The stream of a streaming call is adopted at once.
 
 Tests: tests/wire/grpc/server/test_differential.py compares this with h2 alone, for any bytes.
 Source: RFC 9113; grpc/doc/PROTOCOL-HTTP2.md.
@@ -20,6 +20,7 @@ from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.framing import PREFIX, PREFIX_BYTES
 from trioetcd.wire.grpc.server.request_headers import CallHeaders, ClassifiedHeaders
 from trioetcd.wire.grpc.server.service import GRPC, UnaryCall
+from trioetcd.wire.grpc.server.streaming_call import StreamingCall
 from trioetcd.wire.grpc.server.streams import Streams
 from trioetcd.wire.grpc.server.unary_calls import (
     OK,
@@ -48,7 +49,6 @@ _HEADERS, _WINDOW_UPDATE = int(Type.HEADERS), 4 << 8 | Type.WINDOW_UPDATE  # the
 _header_at, _pack_header = HEADER.unpack_from, HEADER.pack
 _MESSAGE = struct.Struct(HEADER.format + PREFIX.format[1:])  # a frame header, a message's prefix
 _data_at, _DATA_BYTES = _MESSAGE.unpack_from, _MESSAGE.size
-_UPDATE_BYTES = HEADER_BYTES + 4
 
 # The frames of a successful response; "#" is the stream id, the last 4 bytes of a frame's header:
 #   HEADERS:  _HEAD # _HEAD_BLOCK
@@ -112,7 +112,7 @@ class FastPath(UnaryResponses):
         streams, h2, size, max_bytes = self._streams, self._h2, len(buffer), self._message_bytes
         known, incomplete, open_calls = self._decoder.get, self.incomplete, self.open
         highest, calls, message_bytes = h2.highest_inbound_stream_id, 0, 0
-        while size - at >= _UPDATE_BYTES:
+        while size - at >= HEADER_BYTES:
             if size - at >= _DATA_BYTES:
                 # Every frame is read as DATA that holds a message: frame header (length and type
                 # in `first`), then gRPC's prefix.  For others the last two are meaningless.
@@ -137,7 +137,7 @@ class FastPath(UnaryResponses):
                 block = buffer[at + HEADER_BYTES : stop]
                 classified = known(block) or self._decoder.decode(block)
                 head = classified.fast_call
-                if head is None:  # a streaming call, plain HTTP, or a fault in the headers
+                if head is None:  # plain HTTP, or a fault in the headers
                     self.decoded = classified  # a block may be decoded only once
                     break
                 deadline = head.timeout
@@ -145,7 +145,11 @@ class FastPath(UnaryResponses):
                     deadline += now
                     if deadline < streams.soonest:
                         streams.soonest = deadline
-                incomplete[stream] = head, deadline
+                if head.method.stream is None:
+                    incomplete[stream] = head, deadline
+                else:
+                    h2.adopt(stream, self._inbound, self._outbound, has_ended=False)
+                    StreamingCall(streams, stream, head, deadline).start()
                 head.counts.started += 1
                 highest = stream
                 streams_left -= 1
@@ -195,12 +199,12 @@ class FastPath(UnaryResponses):
         if stream is None:
             return at
         payloads, size, end, ends = [], len(buffer), at, 0
-        while not ends and size - end > HEADER_BYTES:
+        while not ends and size - end >= HEADER_BYTES:
             first, flags, number = _header_at(buffer, end)
             start, count = end + HEADER_BYTES, first >> 8
             if first & 0xFF or number != stream_id or flags & ~_END_STREAM:
                 break
-            if not 0 < count <= MAX_FRAME_BYTES or start + count > size:
+            if not (count or flags) or count > MAX_FRAME_BYTES or start + count > size:
                 break
             if not self._h2.take_data(stream.h2, count, flags):
                 break

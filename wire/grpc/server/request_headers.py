@@ -86,8 +86,8 @@ class ClassifiedHeaders:
     """What one header block means.
 
     `call` is set if the block opens a gRPC call.  `fast_call` is the same object, or None if the
-    call is streamed or has a fault.  `refusal` is set if no request may begin with these headers:
-    the stream is reset with this code.
+    call has a fault.  `refusal` is set if no request may begin with these headers: the stream is
+    reset with this code.
     """
 
     __slots__ = ("call", "fast_call", "headers", "refusal")
@@ -97,7 +97,7 @@ class ClassifiedHeaders:
     ) -> None:
         self.headers = headers
         self.call = call
-        self.fast_call = None if call is None or call.fault or call.method.stream else call
+        self.fast_call = None if call is None or call.fault else call
         self.refusal = refusal
 
     @property

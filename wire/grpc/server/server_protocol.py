@@ -42,6 +42,9 @@ from trioetcd.wire.http2.headers import HeaderDecoder, Headers
 from trioetcd.wire.http2.limits import BANDWIDTH_PAYLOAD, BandwidthPings, Budget, Limits
 from trioetcd.wire.net.network import Peer
 
+# The headers of these frames, whose payload has eight bytes.
+_PING, _PING_ACK = (HEADER.pack(8 << 8 | Type.PING, flags, 0) for flags in (0, Flag.ACK))
+
 OpenPlain = Callable[[Streams, int, ClassifiedHeaders], object]
 """Makes the `Stream` of a request that is not gRPC."""
 
@@ -133,7 +136,23 @@ class ServerProtocol:
             if calls_left <= 0 and self._fast.decoded is None:
                 return True
             self._at = end
-            self._frame(first & 0xFF, flags, stream_id & STREAM_MASK, buffer[at:end], now)
+            if self._may_bypass and buffer.startswith(_PING, at):
+                self._acknowledge_ping(buffer[at + HEADER_BYTES : end])
+            else:
+                self._frame(first & 0xFF, flags, stream_id & STREAM_MASK, buffer[at:end], now)
+            if end == size:
+                return False
+
+    def _acknowledge_ping(self, payload: bytes) -> None:
+        """The fast path of a PING, which gRPC's clients send after most responses."""
+        self._count_ping(payload)
+        if payload != BANDWIDTH_PAYLOAD:
+            self.streams.put(_PING_ACK + payload)
+        self._controls.spend()
+
+    def _count_ping(self, payload: bytes) -> None:
+        self.pings += 1
+        self.bandwidth_pings.unanswered += payload == BANDWIDTH_PAYLOAD
 
     def _take_preface(self) -> bool:
         """Check the connection preface, RFC 9113 §3.4; False while it is incomplete."""
@@ -212,8 +231,7 @@ class ServerProtocol:
     def _handle_control(self, event: events.Event) -> None:
         match event:
             case events.PingReceived():
-                self.pings += 1
-                self.bandwidth_pings.unanswered += event.ping_data == BANDWIDTH_PAYLOAD
+                self._count_ping(event.ping_data)
             case events.RemoteSettingsChanged():
                 self._fast.settings_changed()
                 self.streams.send_queue.windows_changed()

@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
+from functools import lru_cache
 from typing import Protocol
 
 import trio
@@ -20,13 +21,23 @@ from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.server.request_admission import SMALL_WINDOW, RequestAdmission
 from trioetcd.wire.grpc.server.request_headers import CallBatch
 from trioetcd.wire.grpc.server.service import Registry
-from trioetcd.wire.http2.frames import HEADER_BYTES, MAX_FRAME_BYTES, MAX_WINDOW, Code
+from trioetcd.wire.http2.frames import (
+    HEADER_BYTES,
+    MAX_FRAME_BYTES,
+    MAX_WINDOW,
+    Code,
+    Flag,
+    Type,
+    frame,
+)
 from trioetcd.wire.http2.h2_adapter import H2Server
-from trioetcd.wire.http2.headers import Headers
+from trioetcd.wire.http2.headers import Headers, encode
 from trioetcd.wire.http2.limits import Limits, ResetBudget
 from trioetcd.wire.http2.send_queue import Piece, SendQueue
 
 PIECE_BYTES = 4096  # shorter DATA is joined as it comes, since each piece takes memory of its own
+_FIRST, _LAST = Flag.END_HEADERS, Flag.END_HEADERS | Flag.END_STREAM  # flags of HEADERS
+_encode = lru_cache(maxsize=8)(encode)  # nearly all responses have the same headers and trailers
 
 
 class Transport(Protocol):
@@ -265,12 +276,23 @@ class Stream:
     def _send_end(self, trailers: Headers) -> None:
         streams = self._streams
         if self._head or trailers:
-            streams.h2.send_headers(self.stream_id, self._head + trailers, end_stream=True)
+            self._send_headers(self._head + trailers, ends=True)
         else:
             streams.h2.end_stream(self.stream_id)
+            streams.put_h2()
         streams.answers += 1
-        streams.put_h2()
         self._response_ended()
+
+    def _send_headers(self, headers: Headers, *, ends: bool) -> None:
+        """The fast path writes a block that fits one frame."""
+        streams, h2 = self._streams, self._streams.h2
+        may_bypass = streams.registry.fast_path and not h2.encoder.owes_update
+        if may_bypass and len(block := _encode(headers)) <= MAX_FRAME_BYTES:
+            h2.note_headers(self.h2, ends)
+            streams.put(frame(Type.HEADERS, _LAST if ends else _FIRST, self.stream_id, block))
+        else:
+            h2.send_headers(self.stream_id, headers, end_stream=ends)
+            streams.put_h2()
 
     def _response_ended(self) -> None:
         if self.h2.closed:
@@ -312,8 +334,7 @@ class Stream:
 
     def begin(self, output: list[Piece]) -> None:
         if self._head:
-            self._streams.h2.send_headers(self.stream_id, self._head)
-            self._streams.put_h2()
+            self._send_headers(self._head, ends=False)
             self._head = ()
 
     def sent(self, count: int, output: list[Piece]) -> None:

@@ -14,7 +14,7 @@ import pytest
 import trio
 import trio.testing
 from h2.connection import H2Connection
-from hyperframe.frame import GoAwayFrame
+from hyperframe.frame import GoAwayFrame, PingFrame
 
 from tests.wire.hostile.peer import (
     PREFACE,
@@ -61,7 +61,8 @@ async def outcome(chunks: list[bytes], *, fast_path: bool) -> object:
             while await peer.read():
                 pass
     goaways = [(one.error_code, one.last_stream_id) for one in peer.of(GoAwayFrame)]
-    return held, goaways, {} if goaways else peer.responses
+    pings = [(one.opaque_data, set(one.flags)) for one in peer.of(PingFrame)]
+    return held, goaways, None if goaways else (peer.responses, pings)
 
 
 def chunks(wire: bytes, cuts: list[int]) -> Iterator[bytes]:
@@ -271,7 +272,7 @@ async def test_h2_sees_every_frame_only_without_the_fast_path(
         received.clear()
         await peer.send(unary, opening, streamed)
         assert [(await peer.response(n)).body for n in (1, 3)] == [message(b"x"), message(b"y")]
-    assert b"".join(received) == (opening if fast_path else unary + opening + streamed)
+    assert b"".join(received) == (b"" if fast_path else unary + opening + streamed)
     assert sent == ([] if fast_path else [1, 3])
 
 
@@ -296,5 +297,5 @@ async def test_h2_sends_a_refusal_only_without_the_fast_path(fast_path: bool, mo
 async def test_headers_on_a_reset_stream_of_plain_http_reset_only_that_stream(autojump_clock):
     fields = block([field for field in request_fields(PAGE) if field[0] != b"content-type"])
     frames = raw(4, 0, 0), raw(1, 4, 1, fields), raw(3, 0, 1, bytes(4)), raw(1, 5, 1, fields)
-    _, goaways, responses = await outcome([PREFACE + b"".join(frames)], fast_path=True)
+    _, goaways, (responses, _) = await outcome([PREFACE + b"".join(frames)], fast_path=True)
     assert (goaways, responses[1].reset) == ([], 5)
