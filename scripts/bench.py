@@ -1,16 +1,18 @@
-"""Measure trioetcd against Go etcd; see `--help`, `sweep --help` and `clients --help`."""
+"""Measure trioetcd against Go etcd; see `--help`, also after `sweep`, `fleet` and `clients`."""
 
 import sys
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from scripts.bench import compare, sweep
+from scripts.bench import compare, fleet, sweep
 from scripts.bench.clients import compare as clients
 
 if __name__ == "__main__":
     if sys.argv[1:2] == ["sweep"]:
         sweep.main(sys.argv[2:])
+    elif sys.argv[1:2] == ["fleet"]:
+        fleet.main(sys.argv[2:])
     elif sys.argv[1:2] == ["clients"]:
         clients.main(sys.argv[2:])
     else:

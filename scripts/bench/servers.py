@@ -187,6 +187,31 @@ def commands(options: argparse.Namespace) -> dict[str, list[str]]:
     return {name: command for name, command in found.items() if command and name in only}
 
 
+def add_server_options(parser: argparse.ArgumentParser) -> None:
+    """Add the options that `compared` and `scratch_directory` need."""
+    parser.add_argument("--directory", default=str(ROOT), help="disk to measure on")
+    parser.add_argument("--only", help="comma separated names of servers to run")
+    parser.add_argument(
+        "--baseline", default="", help="a commit to compare with; Go runs only if --only names it"
+    )
+    parser.set_defaults(
+        etcd34=None if EXTRA else shutil.which("etcd", path="/usr/bin"),
+        etcd35=None if EXTRA else find_etcd35(),
+        pypy=None,
+    )
+
+
+def compared(options: argparse.Namespace, scratch: Path) -> dict[str, list[str]]:
+    """How to start each server: those of Go, then the baseline, then ours."""
+    found = commands(options)
+    if not options.baseline:
+        return found
+    ours = found.pop("trioetcd")
+    baseline = ["env", f"--chdir={checkout(options.baseline, scratch)}", *ours]
+    go = found if options.only else {}
+    return {**go, options.baseline.replace("/", "-"): baseline, "trioetcd": ours}
+
+
 def checkout(commit: str, parent: Path) -> Path:
     """Write the files of a commit of this repository to a new directory in `parent`."""
     tree = parent / "checkout"

@@ -11,6 +11,7 @@ A row counts only if the server's metrics show no failed call.
     python scripts/bench.py sweep --generator /tmp/grpcload # single gRPC calls by grpc-go
     python scripts/bench.py sweep --members 3 --follower lease
     python scripts/bench.py sweep --baseline 5515ef75 JSON  # against that commit instead of Go
+    python scripts/bench.py sweep --baseline 5515ef75 --only go-3.5.1,trioetcd  # against both
 
 Left out are calls that change the cluster or its users, and those that work on the whole database:
 compaction, defragmentation and snapshots.
@@ -21,13 +22,13 @@ from __future__ import annotations
 import argparse
 import random
 import re
-import shutil
 import statistics
 import subprocess
 import time
 import urllib.request
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
+from itertools import groupby
 from pathlib import Path
 
 import grpc
@@ -35,8 +36,7 @@ import trio
 from google.protobuf.json_format import MessageToJson
 from google.protobuf.message import Message
 
-from scripts.bench.servers import ROOT, Server, checkout, commands, find_etcd35, scratch_directory
-from tests.interop.etcd_process import EXTRA
+from scripts.bench.servers import Server, add_server_options, compared, scratch_directory
 from trioetcd.wire.grpc.client.channel import open_channel
 from trioetcd.wire.grpc.framing import frame
 from trioetcd.wire.net.network import Address, RealNetwork
@@ -273,7 +273,10 @@ async def open_watches(port: int, request: bytes) -> float:
 
 
 def report(name: str, servers: list[Server]) -> float | None:
-    """Print a row.  Returns the median of the rounds' ratios to the fastest Go server, if any."""
+    """Print a row, with the median of the rounds' ratios to the fastest Go server and the baseline.
+
+    Returns the last of these ratios, if there is one.
+    """
 
     def median(server: Server, figure: str = name) -> float:
         return statistics.median(server.figures[figure])
@@ -281,28 +284,24 @@ def report(name: str, servers: list[Server]) -> float | None:
     line = f"{name:<44}" + "".join(
         f"{median(server):>10,.0f}{median(server, f'{name} CPU'):>8,.0f}" for server in servers
     )
-    go, ours, ratio = servers[:-1], servers[-1], None
-    if go:
-        rounds = zip(ours.figures[name], max(go, key=median).figures[name], strict=True)
+    *others, ours = servers
+    ratio = None
+    for _, group in groupby(others, is_go):
+        rounds = zip(ours.figures[name], max(group, key=median).figures[name], strict=True)
         ratio = statistics.median(own / other for own, other in rounds)
         line += f"{ratio:>8.2f}"
     print(line, flush=True)
     return ratio
 
 
+def is_go(server: Server) -> bool:
+    return server.name.startswith("go-")
+
+
 def summary(ratios: dict[str, float]) -> str:
     lowest = min(ratios, key=ratios.__getitem__)
     mean = statistics.geometric_mean(ratios.values())
     return f"lowest ratio {ratios[lowest]:.2f} ({lowest}); geometric mean {mean:.2f}"
-
-
-def compared(options: argparse.Namespace, scratch: Path) -> dict[str, list[str]]:
-    """How to start each server; ours is the last."""
-    if not options.baseline:
-        return commands(options)
-    ours = commands(options)["trioetcd"]
-    tree = checkout(options.baseline, scratch)
-    return {options.baseline.replace("/", "-"): ["env", f"--chdir={tree}", *ours], "trioetcd": ours}
 
 
 def main(arguments: list[str]) -> None:
@@ -322,7 +321,8 @@ def main(arguments: list[str]) -> None:
             fill(server)
             servers.append(server)
         names = "".join(f"{server.name:>18}" for server in servers)
-        print(f"{'calls/s, and CPU µs per call':<44}{names}   ratio")
+        names += "".join("   to Go" if go else " to base" for go, _ in groupby(servers[:-1], is_go))
+        print(f"{'calls/s, and CPU µs per call':<44}{names}")
         ratios, has_users = {}, False
         for row in chosen:
             if row.user and not has_users:
@@ -345,14 +345,9 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--quick", action="store_true", help="one round of 0.6 seconds")
     parser.add_argument("--members", type=int, default=1, help="of each server")
     parser.add_argument("--follower", action="store_true", help="call one, not the leader")
-    parser.add_argument("--directory", default=str(ROOT), help="disk to measure on")
     parser.add_argument("--generator", default="h2load", help="what sends calls, e.g. grpcload")
-    parser.add_argument("--only", help="comma separated names of servers to run")
-    parser.add_argument("--baseline", default="", help="a commit to compare with, instead of Go")
+    add_server_options(parser)
     options = parser.parse_args(arguments)
     if options.quick:
         options.rounds, options.seconds = 1, 0.6
-    options.etcd34 = None if EXTRA else shutil.which("etcd", path="/usr/bin")
-    options.etcd35 = None if EXTRA else find_etcd35()
-    options.pypy = None
     return options

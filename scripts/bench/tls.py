@@ -1,7 +1,7 @@
 """For scripts/bench.py: servers that speak TLS, and the update of an object as Kubernetes sends it.
 
-Clients show no certificate, since h2load has none: it is looked at in the handshake only.  Members
-show theirs to each other.
+Clients usually show no certificate, since h2load has none: it is looked at in the handshake only.
+Members show theirs to each other.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ class Security:
     clients: bool = False
     members: bool = False
     folder: Path = Path()
+    is_mutual: bool = False  # clients show client.pem, which client-ca.pem has signed
 
     @property
     def client_scheme(self) -> str:
@@ -40,6 +41,8 @@ class Security:
         flags = []
         if self.clients:
             flags += [f"--cert-file={cert}", f"--key-file={key}"]
+        if self.is_mutual:
+            flags += [f"--trusted-ca-file={self.folder / 'client-ca.pem'}", "--client-cert-auth"]
         if self.members:
             flags += [f"--peer-cert-file={cert}", f"--peer-key-file={key}"]
             flags += [f"--peer-trusted-ca-file={ca}", "--peer-client-cert-auth"]
@@ -47,7 +50,10 @@ class Security:
 
     def client_flags(self) -> list[str]:
         """Of etcdctl."""
-        return [f"--cacert={self.folder / 'ca.pem'}"] if self.clients else []
+        flags = [f"--cacert={self.folder / 'ca.pem'}"] if self.clients else []
+        if self.is_mutual:
+            flags += [f"--{flag}={self.folder / 'client.pem'}" for flag in ("cert", "key")]
+        return flags
 
 
 def security(kind: str, folder: Path) -> Security:
