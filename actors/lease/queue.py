@@ -28,6 +28,7 @@ EXPIRIES_PER_WINDOW = 500  # at most 1000 revokes/s, which leaves capacity in th
 EXPIRIES_PER_SECOND_PROMOTED = (
     750  # 3/4 of that rate, which leaves capacity for leases granted later
 )
+REQUEUE_AHEAD = 0.1  # seconds; the entries of renewed leases are moved this much before their time
 SPREAD_FROM = 1000  # leases; fewer than that cannot exceed the rate for long
 CHECKPOINT_BATCH = 1000  # leases in one LeaseCheckpoint entry
 T = TypeVar("T")
@@ -226,6 +227,8 @@ class LeaseQueue:
         if now >= self._window_ends:
             self._window_ends = now + EXPIRY_WINDOW
             self._window_left = EXPIRIES_PER_WINDOW
+        if self._expiries.next_time > now:
+            return []
         due = []
         while self._expiries.next_time <= now and self._window_left:
             lease = self._expiries.pop()
@@ -235,7 +238,15 @@ class LeaseQueue:
                 due.append(lease.lease_id)
                 self._expiries.push(now + REVOKE_RETRY, lease)
                 self._window_left -= 1
+        self._requeue_renewed(now + REQUEUE_AHEAD)
         return due
+
+    def _requeue_renewed(self, until: float) -> None:
+        """Move the next entries whose leases live beyond `until`; each would wake the member."""
+        expiries = self._expiries
+        while expiries.next_time <= until and expiries.first.deadline > until:
+            lease = expiries.pop()
+            expiries.push(lease.deadline, lease)
 
     @property
     def next_checkpoint(self) -> float:
@@ -315,6 +326,11 @@ class Schedule(Generic[T]):
         self._heap += [(time, number, thing) for number, (time, thing) in filed]
         self._pushed += len(self._heap)
         self._sweep()
+
+    @property
+    def first(self) -> T:
+        """The earliest item, which is live."""
+        return self._heap[0][2]
 
     def pop(self) -> T:
         """Remove and return the earliest item, which is live."""

@@ -308,3 +308,15 @@ def test_no_lease_expires_early_or_is_forgotten():
             for gone in due:
                 revoke(queue, gone, now)
                 del deadlines[gone]
+
+
+def test_renewed_leases_share_their_wake_ups_and_delay_no_expiry():
+    queue = primary()
+    for lease in range(1, 1001):
+        grant(queue, lease, ttl=10, now=lease / 1000)
+    queue.extend(set(range(1, 1001)) - {500}, 5.0)
+    wake_ups = {}
+    while (now := queue.next_expiry) < 12:
+        wake_ups[now] = queue.due(now)
+    assert {now: due for now, due in wake_ups.items() if due} == {10.5: [500]}
+    assert len(wake_ups) <= 12
