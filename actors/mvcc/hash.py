@@ -10,12 +10,15 @@ Source: etcd server/storage/mvcc/hash.go, index.go (Keep).
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
+from itertools import chain
 
 import google_crc32c
 
 from trioetcd.actors.backend.backend import may_be_cut
 from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.backend.engine import Row
 from trioetcd.actors.mvcc.rows import checked_rows, is_tombstone, key_of, parse_row_key
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
 from trioetcd.actors.mvcc.store import Hash, Store
@@ -63,6 +66,11 @@ class KVHash:
     def result(self) -> Hash:
         return Hash(self.value, self.revision, self.compact_revision)
 
+    @property
+    def parameters(self) -> tuple[int, int, int]:
+        """Equal for hashes that have the same result, also if they have to start again."""
+        return self._requested, self.revision, self.compact_revision
+
     def keep(self) -> None:
         """Store the complete hash of a compaction, in place of the oldest."""
         hashes = self._store.compaction_hashes
@@ -93,36 +101,35 @@ class KVHash:
             raise MemberDamaged
         if store.index is not self._index:
             self._begin()
-        page = store.backend.scan(KEY, self._start, None, rows, SLICE_BYTES)
-        pieces: list[bytes] = []
-        for row, keyvalue in checked_rows(page):
-            main, _, sub = parse_row_key(row)
-            if main > self.revision:
-                page = []
-                break
-            if main <= self.compact_revision and self._is_removable(row, keyvalue, main, sub):
-                continue
-            pieces += (row, keyvalue)
-        self.value = google_crc32c.extend(self.value, b"".join(pieces))
-        if not may_be_cut(page, rows, SLICE_BYTES):
+        page = checked_rows(store.backend.scan(KEY, self._start, None, rows, SLICE_BYTES))
+        end = bisect_right(page, self.revision, key=_main_revision)
+        compacted = bisect_right(page, self.compact_revision, hi=end, key=_main_revision)
+        hashed = self._survivors(page[:compacted]) + page[compacted:end]
+        data = b"".join(chain.from_iterable(hashed))
+        self.value = google_crc32c.extend(self.value, data)
+        if end < len(page) or not may_be_cut(page, rows, SLICE_BYTES):
             return False
         self._start = page[-1][0] + b"\0"
         return True
 
-    def _is_removable(self, row: bytes, keyvalue: bytes, main: int, sub: int) -> bool:
-        """Return whether a row at or below the compact revision is left out.
+    def _survivors(self, rows: list[Row]) -> list[Row]:
+        """Return those of the rows at or below the compact revision that are hashed.
 
         Such a row counts only if its key shows it at the hashed revision.  If no key at all is
-        alive there, etcd does not apply this rule.
+        alive there, etcd leaves out only the deletions at the compact revision.
         """
-        if main == self.compact_revision and is_tombstone(row):
-            return True
-        if self._anything_alive is None:
+        latest = bisect_left(rows, self.compact_revision, key=_main_revision)
+        rows = rows[:latest] + [row for row in rows[latest:] if not is_tombstone(row[0])]
+        if rows and self._anything_alive is None:
             self._anything_alive = any(self._alive_keys())
         if not self._anything_alive:
-            return False
-        entry = self._store.index.at(key_of(keyvalue), self.revision)
-        return entry is None or entry[:2] != (main, sub)
+            return rows
+        at, revision, survivors = self._store.index.at, self.revision, []
+        for row in rows:
+            main, _, sub = parse_row_key(row[0])
+            if at(key_of(row[1]), revision) == (main, sub, False):
+                survivors.append(row)
+        return survivors
 
     def _alive_keys(self) -> Iterator[bool]:
         index, start = self._store.index, b""
@@ -130,6 +137,10 @@ class KVHash:
             for key in keys:
                 yield index.at(key, self.revision) is not None
             start = keys[-1] + b"\0"
+
+
+def _main_revision(row: Row) -> int:
+    return parse_row_key(row[0])[0]
 
 
 def backend_hash(buckets: Iterator[tuple[str, Iterator[tuple[bytes, bytes]]]]) -> Iterator[int]:
