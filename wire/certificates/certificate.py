@@ -65,6 +65,7 @@ class Certificate:
         self.not_after = asn1.time(body["validity"]["not_after"])
         self.key_info = bytes(body["key_info"])
         self._extensions = asn1.optional_bytes(body["extensions"])
+        self._signer: bytes | None = None  # the `key_info` that has verified the signature
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Certificate) and self.der == other.der
@@ -115,10 +116,13 @@ class Certificate:
 
     def is_signed_by(self, issuer: Certificate) -> bool:
         """Whether the issuer's key made the signature.  Raises Malformed, for that key."""
+        if issuer.key_info == self._signer:
+            return True
         algorithm = self.signature_algorithm
-        return algorithm is not None and algorithm.verifies(
-            issuer.public_key, self._signature, self._body
-        )
+        if algorithm and algorithm.verifies(issuer.public_key, self._signature, self._body):
+            self._signer = issuer.key_info
+            return True
+        return False
 
 
 _cached_certificate = lru_cache(maxsize=CACHED_CERTIFICATES)(Certificate)
