@@ -10,6 +10,7 @@ Source: etcd api/etcdserverpb/rpc.proto; protobuf encoding guide.
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Any
 
 from google.protobuf.message import DecodeError
@@ -37,6 +38,8 @@ from trioetcd.actors.mvcc.txn import (
 from trioetcd.wire.errors import Compacted, FutureRevision, LeaseNotFound
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import decode_length, decode_signed
+
+CACHED_RANGES, CACHED_RANGE_BYTES = 1024, 1024  # parsed requests that are kept, and the longest one
 
 # -- Decoding
 
@@ -139,7 +142,16 @@ def _operation(data: bytes, at: int, end: int) -> Operation:
             lease, stop = decode_signed(data, stop + 1)
     if not key:
         raise ValueError("no key")
-    return kind, key, value, lease, None if stop == end else _parse(message, data[start:end])
+    if stop == end:
+        return kind, key, value, lease, None
+    is_cached = kind == "request_range" and end - start <= CACHED_RANGE_BYTES
+    return (
+        kind,
+        key,
+        value,
+        lease,
+        (_parse_cached if is_cached else _parse)(message, data[start:end]),
+    )
 
 
 def _parse(kind: Any, data: bytes) -> Any:
@@ -153,6 +165,10 @@ def _parse(kind: Any, data: bytes) -> Any:
     if request.SerializeToString() != data:
         raise ValueError("not in canonical form")
     return request
+
+
+# All sessions of a lock read the same range, in both branches.  Requests are never changed.
+_parse_cached = lru_cache(maxsize=CACHED_RANGES)(_parse)
 
 
 # -- Validating and executing

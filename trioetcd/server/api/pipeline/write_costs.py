@@ -23,17 +23,22 @@ def estimate(index: KeyIndex, intervals: Sequence[Interval]) -> tuple[int, int]:
 
     An empty interval counts as a value, since it may be filled before it is read.
     """
-    cost = values = 0
-    for request in intervals:
-        if isinstance(request, RangeRequest):
-            keys = keys_to_read(index, request)
-            if not request.count_only:
-                values += max(1, min(keys, request.limit) if request.limit > 0 else keys)
-        else:
-            keys = index.count(*bounds(request.key, request.range_end))
-            if isinstance(request, DeleteRangeRequest) and request.prev_kv:
-                values += max(1, keys)
+    cost = values = keys = returned = 0
+    previous = None
+    for number, request in enumerate(intervals, 1):
+        if request is not previous:  # a lock has the same range in both branches
+            keys, returned = _keys_and_values(index, request)
+            previous = request
+        values += returned
         cost += KEY_BYTES * (1 + keys)
         if cost >= WRITE_WINDOW:  # there may be very many, and any of the others may be long
-            return WRITE_WINDOW, values if request is intervals[-1] else LIST_BYTES // VALUE_BYTES
+            return WRITE_WINDOW, values if number == len(intervals) else LIST_BYTES // VALUE_BYTES
     return cost, values
+
+
+def _keys_and_values(index: KeyIndex, request: Interval) -> tuple[int, int]:
+    if isinstance(request, RangeRequest):
+        keys, limit = keys_to_read(index, request), request.limit
+        return keys, 0 if request.count_only else max(1, min(keys, limit) if limit > 0 else keys)
+    keys = index.count(*bounds(request.key, request.range_end))
+    return keys, max(1, keys) if isinstance(request, DeleteRangeRequest) and request.prev_kv else 0
