@@ -232,7 +232,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser("bench.py fleet", description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--agents", type=int, default=3000)
     parser.add_argument("--certificates", type=int, default=1, help="that the agents share")
-    parser.add_argument("--curve", default="X25519", help="of the key exchange, e.g. secp384r1")
+    parser.add_argument("--curve", default="prime256v1", help="of the key exchange")
     parser.add_argument("--rounds", type=int, default=1)
     add_server_options(parser)
     return parser.parse_args(arguments)

@@ -50,6 +50,11 @@ encode_length: Callable[[int], bytes] = _Lengths().__getitem__
 """`encode` for numbers that are usually below 16,384; for those it takes half the time."""
 
 
+def encode_field(tag: bytes, value: bytes) -> bytes:
+    """Encode a field that has a length: bytes, or a nested message."""
+    return tag + encode_length(len(value)) + value
+
+
 def encode_run(first: int) -> list[bytes]:
     """Encode RUN numbers from `first` on, which is a positive multiple of RUN."""
     rest = encode(first // RUN)

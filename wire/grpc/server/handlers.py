@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import traceback
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 
 import trio
@@ -24,13 +24,13 @@ async def wait_for_admission(admit: Callable[[Callable[[object], None]], bool]) 
         await admitted.wait()
 
 
-async def _run_coroutine(call: UnaryCall) -> None:
-    """Answer a call of a *unary* method.  Raises what its handler raises."""
+async def _run_coroutine(call: UnaryCall) -> bytes:
+    """Return the response to a call of a *unary* method.  Raises what its handler raises."""
     method = call.method
     assert method.unary is not None
     if method.returns:
         await wait_for_admission(partial(call.admit, method.returns))
-    call.reply(await method.unary(call))
+    return await method.unary(call)
 
 
 class UnaryTasks:
@@ -42,18 +42,19 @@ class UnaryTasks:
 
     def submit(self, calls: list[UnaryCall]) -> None:
         for call in calls:
-            self._nursery.start_soon(self._run, call)
+            self._nursery.start_soon(self.run, call, _run_coroutine)
 
     def flush(self) -> None:
         pass
 
-    async def _run(self, call: UnaryCall) -> None:
+    async def run(self, call: UnaryCall, handler: Callable[[UnaryCall], Awaitable[bytes]]) -> None:
+        """Answer a call with `handler`, which is cancelled when the client stops waiting."""
         with trio.CancelScope() as scope:
             call.on_close = scope.cancel
             if call.closed:
                 scope.cancel()
             try:
-                await _run_coroutine(call)
+                call.reply(await handler(call))
             except Exception as error:
                 call.refuse(self.error_response(call.method.path, error))
 
@@ -123,7 +124,7 @@ async def run_unary(
     call = UnaryCall(slot, 0, method, context, request, deadline)
     try:
         if (handler := method.batch or method.each_message) is None:
-            await _run_coroutine(call)
+            call.reply(await _run_coroutine(call))
         else:
             handler.submit([call])
             # So the writes that tasks make in one pass of the loop share a proposal.  Reads gain a

@@ -14,6 +14,12 @@ from trioetcd import Node, open_node
 from trioetcd.actors.auth.simple_tokens import DEFAULT_TTL
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.server.api.pipeline.local_calls import Caller as LocalCaller
+from trioetcd.server.api.services.concurrency import (
+    acquisition,
+    created_first,
+    if_created_at,
+    own_key,
+)
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.wire.errors import EtcdError, LeaseNotFound
 from trioetcd.wire.grpc.server.service import Context
@@ -138,6 +144,7 @@ async def test_a_cancelled_lock_call_removes_its_key(node: Node, held):
         assert await keys(node) == [b"n/1", b"n/2"]
         waiting.scope.cancel()
         await waiting.done.wait()
+    await trio.testing.wait_all_tasks_blocked()
     assert await keys(node) == [b"n/1"]
 
 
@@ -305,3 +312,33 @@ async def test_an_earlier_leadership_cannot_change_a_later_one(autojump_clock, n
         await call(node, PROCLAIM, proclamation, v3electionpb.ProclaimResponse)
     await call(node, RESIGN, resignation, v3electionpb.ResignResponse)
     assert await keys(node) == [earlier.key]
+
+
+@pytest.mark.parametrize("name", [b"", b"n", b"\xff" * 120, b"n" * 20_000], ids=len)
+@pytest.mark.parametrize("lease", [1, 2**63 - 1, -1])
+def test_the_transaction_of_a_lock_is_encoded_as_protobuf_does(name: bytes, lease: int):
+    prefix = name + b"/"
+    key, oldest = own_key(prefix, lease), {"request_range": created_first(prefix)}
+    expected = etcdserverpb.TxnRequest(
+        compare=[if_created_at(key, 0)],
+        success=[{"request_put": {"key": key, "lease": lease}}, oldest],
+        failure=[{"request_range": {"key": key}}, oldest],
+    )
+    assert acquisition(key, prefix, lease) == expected.SerializeToString()
+
+
+async def test_a_waiter_without_a_lease_does_not_block_the_holder(autojump_clock, node: Node, held):
+    acquired = trio.Event()
+
+    async def wait() -> None:
+        await lock(node, 0)
+        acquired.set()
+
+    with trio.fail_after(DEADLINE):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(wait)
+            await trio.sleep(1)
+            assert (await lock(node, 1)).key == held.key
+            assert len(await keys(node)) == 2
+            assert not acquired.is_set()
+            await revoke(node, 1)

@@ -21,7 +21,7 @@ from trioetcd.actors.raft.types import Entry, Result
 from trioetcd.server.api.observe.request_summary import summarize, summarize_message
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.go import show_duration
-from trioetcd.wire.grpc.server.service import Method, Registry, UnaryCall
+from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
 
@@ -42,7 +42,7 @@ class SlowRequestLog:
         apply_seconds: float = APPLY_SECONDS,
         request_seconds: float = REQUEST_SECONDS,
     ) -> None:
-        self._log = log
+        self.log = log
         self._unix_seconds = unix_seconds
         self.apply_seconds = apply_seconds
         self.request_seconds = request_seconds
@@ -79,11 +79,12 @@ class SlowRequestLog:
         """Time the unary methods that run in tasks.  Call it before the registry is served."""
         for key, method in registry.methods.items():
             if method.unary is not None:
-                registry.methods[key] = replace(method, unary=self._timed(method))
+                registry.methods[key] = replace(method, unary=self.timed(method.unary))
 
-    def _timed(self, method: Method) -> Callable[[UnaryCall], Awaitable[bytes]]:
-        handler = method.unary
-        assert handler is not None
+    def timed(
+        self, handler: Callable[[UnaryCall], Awaitable[bytes]]
+    ) -> Callable[[UnaryCall], Awaitable[bytes]]:
+        """Wrap a handler, so that its slow calls are logged."""
 
         async def run(call: UnaryCall) -> bytes:
             began = trio.current_time()
@@ -158,7 +159,7 @@ class SlowRequestLog:
         self._lines += 1
         if self._suppressed:
             fields["not logged before"], self._suppressed = self._suppressed, 0
-        self._log.warning(message, **fields)
+        self.log.warning(message, **fields)
 
 
 def show(seconds: float) -> str:

@@ -35,6 +35,7 @@ from trioetcd.server.api.pipeline.write_costs import BYTES_PER_COST
 from trioetcd.server.api.pipeline.write_queues import WriteQueues
 from trioetcd.wire.errors import EtcdError, NoSpace, Stopped
 from trioetcd.wire.grpc.metadata import Metadata
+from trioetcd.wire.grpc.server.handlers import UnaryTasks
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.support.invariant import invariant
 
@@ -251,6 +252,23 @@ class Dispatcher:
             refuse_all(calls, Stopped())
         else:
             self._nursery.start_soon(resume)
+
+    def finish_in_task(
+        self, call: UnaryCall, handler: Callable[[UnaryCall], Awaitable[bytes]]
+    ) -> None:
+        """Leave a call to a coroutine, which runs like the handler of a *unary* method."""
+
+        async def finish(tasks: UnaryTasks) -> None:
+            try:
+                await tasks.run(call, self._slow.timed(handler))
+            except trio.Cancelled:
+                call.refuse(Stopped())
+                raise
+
+        if self._nursery is None:
+            call.refuse(Stopped())
+        else:
+            self._nursery.start_soon(finish, UnaryTasks(self._nursery, self._slow.log))
 
     def _resume(self, call: UnaryCall) -> None:
         self._resumed.append(call)

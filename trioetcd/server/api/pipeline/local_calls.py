@@ -33,6 +33,9 @@ UNSENT_BYTES = 256 * 1024  # unread bytes at which `send` waits
 
 M = TypeVar("M", bound=Message)
 
+Respond = Callable[[UnaryCall, bytes], None]
+"""Continues a call, given the response to its relayed call.  May raise EtcdError or DecodeError."""
+
 
 async def call_unary(
     method: Method,
@@ -76,23 +79,22 @@ def _wrapped(refusal: EtcdError) -> EtcdError:
 
 @dataclass(frozen=True, eq=False)
 class Relay:
-    """The handler of a method that makes one call, like a `Caller` but without a task."""
+    """Makes a call on behalf of a call in a batch, like a `Caller` but without a task."""
 
     registry: Registry
     path: str  # of a method of the same dispatcher
-    request: Callable[[UnaryCall], Message]  # may raise EtcdError
-    response: Callable[[bytes], bytes]  # may raise EtcdError or DecodeError
 
-    def __call__(self, call: UnaryCall, batch: Batch) -> None:
-        batch.gather(self._submit, (call, self.request(call).SerializeToString()))
+    def call(self, call: UnaryCall, batch: Batch, request: bytes, respond: Respond) -> None:
+        """If the request is refused, so is `call`."""
+        batch.gather(self._submit, (call, request, respond))
 
-    def _submit(self, requests: list[tuple[UnaryCall, bytes]]) -> None:
+    def _submit(self, requests: list[tuple[UnaryCall, bytes, Respond]]) -> None:
         method = self.registry.methods[self.path.encode()]
         responder = _RelayResponder(self, requests[0][0].connection)
-        for call, payload in requests:
+        for call, payload, respond in requests:
             context = Context(self.path, call.context.metadata, call.context.peer)
             inner = UnaryCall(responder, 0, method, context, payload)
-            responder.outer[inner], call.on_close = call, inner.close
+            responder.outer[inner], call.on_close = (call, respond), inner.close
         assert method.batch is not None
         method.batch.submit(list(responder.outer))
 
@@ -102,14 +104,14 @@ class _RelayResponder:
 
     def __init__(self, relay: Relay, connection: Responder) -> None:
         self._relay = relay
-        self.outer: dict[UnaryCall, UnaryCall] = {}
+        self.outer: dict[UnaryCall, tuple[UnaryCall, Respond]] = {}
         self.backlog = Backlog()  # the outer calls have reserved in their connection's
         self.cork, self.uncork = connection.cork, connection.uncork
 
     def answer(self, call: UnaryCall, message: bytes) -> None:
-        outer = self.outer.pop(call)
+        outer, respond = self.outer.pop(call)
         try:
-            outer.reply(self._relay.response(message))
+            respond(outer, message)
         except DecodeError:
             outer.refuse(self._relay.registry.unreadable_response())
         except EtcdError as refusal:
@@ -119,7 +121,8 @@ class _RelayResponder:
         self.answer(call, b"".join(pieces))
 
     def refuse(self, call: UnaryCall, error: EtcdError) -> None:
-        self.outer.pop(call).refuse(_wrapped(error))
+        outer, _ = self.outer.pop(call)
+        outer.refuse(_wrapped(error))
 
     def cancelled(self, call: UnaryCall) -> None:
         del self.outer[call]

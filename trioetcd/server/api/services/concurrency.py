@@ -9,16 +9,18 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 
 import trio
 
-from trioetcd.server.api.pipeline.dispatcher import Dispatcher
+from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher
 from trioetcd.server.api.pipeline.local_calls import Caller, LocalStream, Relay
 from trioetcd.server.api.pipeline.proposals import Proposals
-from trioetcd.server.api.pipeline.request_parser import parse, parse_streamed
+from trioetcd.server.api.pipeline.request_parser import parse, parse_flat, parse_streamed
 from trioetcd.wire.errors import Compacted, EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
 from trioetcd.wire.pb import etcdserverpb, mvccpb, v3electionpb, v3lockpb
+from trioetcd.wire.pb.varint import encode_field, encode_signed
 
 SESSION_TTL = 60  # seconds; TTL of the lease that is granted when a request has none
 CLEANUP_SECONDS = 5.0  # to delete the key of a client that has disconnected
@@ -153,30 +155,43 @@ class LockService:
         self._proposals = proposals
 
     def register(self, registry: Registry) -> None:
-        registry.unary(f"{_LOCK}/Lock", self.lock)
-        unlock = Relay(registry, f"{_KV}/DeleteRange", _deletion, _unlocked)
-        self._dispatcher.register(registry, f"{_LOCK}/Unlock", unlock)
+        txn, delete = Relay(registry, f"{_KV}/Txn"), Relay(registry, f"{_KV}/DeleteRange")
+        self._dispatcher.register(registry, f"{_LOCK}/Lock", partial(self._lock, txn))
+        self._dispatcher.register(registry, f"{_LOCK}/Unlock", partial(_unlock, delete))
 
-    async def lock(self, call: UnaryCall) -> bytes:
-        """Wait until the lock is held.  It is released by Unlock, or when its lease expires."""
-        request = parse(v3lockpb.LockRequest, call)
+    def _lock(self, txn: Relay, call: UnaryCall, batch: Batch) -> None:
+        """Respond once the lock is held.  It is released by Unlock, or when its lease expires.
+
+        A call gets a task only if it needs a lease, or has to wait for another session.
+        """
+        request = parse_flat(v3lockpb.LockRequest, call)
+        prefix, lease = request.name + b"/", request.lease
+        if lease:
+            key = own_key(prefix, lease)
+            respond = partial(self._answer_or_wait, key, prefix)
+            txn.call(call, batch, acquisition(key, prefix, lease), respond)
+        else:
+            self._dispatcher.finish_in_task(call, partial(self._lock_with_new_lease, prefix))
+
+    def _answer_or_wait(self, key: bytes, prefix: bytes, call: UnaryCall, message: bytes) -> None:
+        response = etcdserverpb.TxnResponse.FromString(message)
+        if revision := _waiting_revision(response):
+            self._dispatcher.finish_in_task(call, partial(self._wait, key, prefix, revision))
+        else:
+            call.reply(_lock_response(response.header, key))
+
+    async def _lock_with_new_lease(self, prefix: bytes, call: UnaryCall) -> bytes:
         caller = self._caller(call.context)
-        lease = await session(caller, request.lease)
-        prefix = request.name + b"/"
+        lease = await session(caller, 0)
         key = own_key(prefix, lease)
-        response = await commit(caller, _acquisition(key, prefix, lease))
-        own, owners = response.responses[0], response.responses[1].response_range.kvs
-        revision = response.header.revision
-        if not response.succeeded:
-            revision = own.response_range.kvs[0].create_revision
-        header = response.header
-        if owners and owners[0].create_revision != revision:
-            header = await self._wait(caller, key, prefix, revision)
-        return v3lockpb.LockResponse(header=header, key=key).SerializeToString()
+        request = etcdserverpb.TxnRequest.FromString(acquisition(key, prefix, lease))
+        response = await commit(caller, request)
+        if revision := _waiting_revision(response):
+            return await self._wait(key, prefix, revision, call)
+        return _lock_response(response.header, key)
 
-    async def _wait(
-        self, caller: Caller, key: bytes, prefix: bytes, revision: int
-    ) -> etcdserverpb.ResponseHeader:
+    async def _wait(self, key: bytes, prefix: bytes, revision: int, call: UnaryCall) -> bytes:
+        caller = self._caller(call.context)
         try:
             await wait_for_predecessors(caller, prefix, revision)
             found = await read(caller, Range(key=key))
@@ -185,27 +200,55 @@ class LockService:
             raise
         if not found.kvs:
             raise Refused(Status.UNKNOWN, "mutex: session is expired")
-        return found.header
+        return _lock_response(found.header, key)
 
 
-def _deletion(call: UnaryCall) -> etcdserverpb.DeleteRangeRequest:
-    return etcdserverpb.DeleteRangeRequest(key=parse(v3lockpb.UnlockRequest, call).key)
+def acquisition(key: bytes, prefix: bytes, lease: int) -> bytes:
+    """The TxnRequest that adds the session's key, unless it exists, and reads the oldest one.
+
+    It is encoded by hand, because building its messages takes half as long as applying it.
+    """
+    # Compare: target = 2 (CREATE), key = 3, create_revision = 5 (0).
+    is_absent = b"\x10\x01" + encode_field(b"\x1a", key) + b"\x28\x00"
+    # RangeRequest: key = 1, range_end = 2, limit = 3 (1), sort_order = 5, sort_target = 6.
+    own = encode_field(b"\x0a", key)
+    waiters = encode_field(b"\x0a", prefix) + encode_field(b"\x12", prefix_end(prefix))
+    oldest = waiters + b"\x18\x01\x28\x01\x30\x02"  # as in `created_first`
+    # RequestOp: request_range = 1, request_put = 2.  PutRequest: key = 1, lease = 3.
+    get, get_oldest = encode_field(b"\x0a", own), encode_field(b"\x0a", oldest)
+    put = encode_field(b"\x12", own + b"\x18" + encode_signed(lease))
+    # TxnRequest: compare = 1, success = 2, failure = 3.
+    success = encode_field(b"\x12", put) + encode_field(b"\x12", get_oldest)
+    failure = encode_field(b"\x1a", get) + encode_field(b"\x1a", get_oldest)
+    return encode_field(b"\x0a", is_absent) + success + failure
 
 
-def _unlocked(response: bytes) -> bytes:
+def _waiting_revision(response: etcdserverpb.TxnResponse) -> int:
+    """After an `acquisition`: the create revision of the session's key; 0 if it holds the lock."""
+    own, oldest = response.responses[:]
+    waiters = oldest.response_range
+    if waiters.count <= 1:
+        return 0
+    if response.succeeded:
+        revision = response.header.revision
+    else:
+        revision = own.response_range.kvs[0].create_revision
+    return 0 if waiters.kvs[0].create_revision == revision else revision
+
+
+def _lock_response(header: etcdserverpb.ResponseHeader, key: bytes) -> bytes:
+    """LockResponse: header = 1, key = 2."""
+    return encode_field(b"\x0a", header.SerializeToString()) + encode_field(b"\x12", key)
+
+
+def _unlock(delete: Relay, call: UnaryCall, batch: Batch) -> None:
+    request = etcdserverpb.DeleteRangeRequest(key=parse_flat(v3lockpb.UnlockRequest, call).key)
+    delete.call(call, batch, request.SerializeToString(), _answer_unlock)
+
+
+def _answer_unlock(call: UnaryCall, response: bytes) -> None:
     header = etcdserverpb.DeleteRangeResponse.FromString(response).header
-    return v3lockpb.UnlockResponse(header=header).SerializeToString()
-
-
-def _acquisition(key: bytes, prefix: bytes, lease: int) -> etcdserverpb.TxnRequest:
-    """The transaction that adds the session's key, unless it exists, and reads the oldest one."""
-    request = etcdserverpb.TxnRequest(compare=[if_created_at(key, 0)])
-    put, get = request.success.add(), request.failure.add()
-    put.request_put.key, put.request_put.lease = key, lease
-    get.request_range.key = key
-    for branch in (request.success, request.failure):
-        branch.add().request_range.CopyFrom(created_first(prefix))
-    return request
+    call.reply(v3lockpb.UnlockResponse(header=header).SerializeToString())
 
 
 # Election
@@ -226,7 +269,7 @@ class ElectionService:
     def register(self, registry: Registry) -> None:
         registry.unary(f"{_ELECTION}/Campaign", self.campaign)
         registry.unary(f"{_ELECTION}/Proclaim", self.proclaim)
-        leader = Relay(registry, f"{_KV}/Range", _first_candidate, _leader_in)
+        leader = partial(_leader, Relay(registry, f"{_KV}/Range"))
         self._dispatcher.register(registry, f"{_ELECTION}/Leader", leader)
         registry.unary(f"{_ELECTION}/Resign", self.resign)
         registry.stream(f"{_ELECTION}/Observe", self.observe, "server_stream", long_lived=True)
@@ -304,15 +347,16 @@ class ElectionService:
                     await stream.send(_leader_response(response.header, event.kv))
 
 
-def _first_candidate(call: UnaryCall) -> Range:
-    return created_first(parse(v3electionpb.LeaderRequest, call).name + b"/")
+def _leader(ranges: Relay, call: UnaryCall, batch: Batch) -> None:
+    request = created_first(parse(v3electionpb.LeaderRequest, call).name + b"/")
+    ranges.call(call, batch, request.SerializeToString(), _answer_leader)
 
 
-def _leader_in(response: bytes) -> bytes:
+def _answer_leader(call: UnaryCall, response: bytes) -> None:
     found = etcdserverpb.RangeResponse.FromString(response)
     if not found.kvs:
         raise Refused(Status.UNKNOWN, "election: no leader")
-    return _leader_response(found.header, found.kvs[0])
+    call.reply(_leader_response(found.header, found.kvs[0]))
 
 
 def _candidacy(key: bytes, value: bytes, lease: int) -> etcdserverpb.TxnRequest:
