@@ -1,4 +1,4 @@
-"""scripts/bench/parts.py divides CPU time completely, among parts that exist."""
+"""scripts/bench/cpu/parts.py divides CPU time completely, among parts that exist."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 import trio._core._run
 
-from scripts.bench.part_table import PARTS, REST, part_of, place_of
-from scripts.bench.parts import Usage, table
-from scripts.bench.sampler import Samples, read_samples
+from scripts.bench.cpu.part_table import PARTS, REST, part_of, place_of
+from scripts.bench.cpu.parts import Usage, table
+from scripts.bench.cpu.sampler import Samples, read_samples
 from tests.architecture.source import ROOT, sources, tree_of
 
 KEYS = [key for keys in PARTS.values() for key in keys]

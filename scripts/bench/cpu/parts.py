@@ -1,13 +1,13 @@
 """Where the CPU time of a call goes: a table with a row per part and a column per shape.
 
-    python scripts/bench/parts.py put:1x1 update:10x1
-    python scripts/bench/parts.py --members 3 --tls all update:1x1    # leader and one follower
-    python scripts/bench/parts.py --functions 10 txn:10x10            # and the functions behind it
-    python scripts/bench/parts.py --kubernetes /tmp/k8s/bin workers:10    # an API server's writes
+    python scripts/bench/cpu/parts.py put:1x1 update:10x1
+    python scripts/bench/cpu/parts.py --members 3 --tls all update:1x1  # leader and one follower
+    python scripts/bench/cpu/parts.py --functions 10 txn:10x10  # and the functions behind it
+    python scripts/bench/cpu/parts.py --kubernetes /tmp/k8s/bin workers:10  # an API server's writes
 
 Servers and calls are those of bench.py, and the CPU time per call is measured as there, after
-a warm-up.  `bench/sampler.py` runs the members and tells how the time of their event loops is
-divided among the parts in `bench/part_table.py`; their other threads have a row of their own.  What
+a warm-up.  `sampler.py` runs the members and tells how the time of their event loops is
+divided among the parts in `part_table.py`; their other threads have a row of their own.  What
 the kernel does for a part is in its row, and is given in sum below.  Go's etcd 3.5.1 takes its
 turns in the same run, undivided.
 
@@ -29,13 +29,13 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT))
 
 from scripts.bench.compare import SHAPES  # noqa: E402
+from scripts.bench.cpu.part_table import PARTS, REST  # noqa: E402
+from scripts.bench.cpu.sampler import read_samples  # noqa: E402
 from scripts.bench.kubernetes import Contender  # noqa: E402
-from scripts.bench.part_table import PARTS, REST  # noqa: E402
-from scripts.bench.sampler import read_samples  # noqa: E402
 from scripts.bench.servers import Server, find_etcd35, scratch_directory  # noqa: E402
 from scripts.bench.tls import Cost, processor_seconds, security  # noqa: E402
 from scripts.bench.workloads import measure_calls  # noqa: E402
@@ -145,7 +145,7 @@ def main() -> None:
         scratch = Path(stack.enter_context(scratch_directory(options.directory)))
         spoken, etcd = security(options.tls, scratch), find_etcd35()
         home = scratch / "trioetcd"
-        command = [options.python, "-m", "scripts.bench.sampler", str(home), "serve"]
+        command = [options.python, "-m", "scripts.bench.cpu.sampler", str(home), "serve"]
         ours = SampledServer("trioetcd", command, home, options.members, spoken)
         servers: list[Server] = [ours]
         if etcd is not None:

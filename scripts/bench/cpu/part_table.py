@@ -1,4 +1,4 @@
-"""For scripts/bench/parts.py: which part of a call each function of a member belongs to.
+"""For parts.py: which part of a call each function of a member belongs to.
 
 Keys are folders, files, and beginnings of functions' names; the longest key that fits decides.  So
 a new file has the part of its folder.

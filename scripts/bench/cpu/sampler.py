@@ -1,10 +1,10 @@
-"""For scripts/bench/parts.py: runs a member, and counts where its event loop's CPU time goes.
+"""For parts.py: runs a member, and counts where its event loop's CPU time goes.
 
-    python -m scripts.bench.sampler FOLDER serve --data-dir=…
+    python -m scripts.bench.cpu.sampler FOLDER serve --data-dir=…
 
 The kernel sends a signal for every few milliseconds of CPU time that the main thread has
 used; time that it waits, and other threads, do not count.  The handler finds the innermost function
-that has a part in `bench/part_table.py`, and counts it in a file that is mapped into memory.  So
+that has a part in `part_table.py`, and counts it in a file that is mapped into memory.  So
 the counts are complete at any time, however the member ends.
 
 Python runs the handler at the next call, or the next round of a loop.  So what a function does just
@@ -24,7 +24,7 @@ from collections import Counter
 from pathlib import Path
 from types import CodeType, FrameType
 
-from scripts.bench.part_table import CALLER, REST, part_of, place_of
+from scripts.bench.cpu.part_table import CALLER, REST, part_of, place_of
 
 INTERVAL_NANOSECONDS = 1_000_000  # of CPU time; the kernel looks once per tick of its clock
 MAX_PLACES = 8192  # that are told apart; further ones are counted as the first

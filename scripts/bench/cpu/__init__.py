@@ -1,0 +1,1 @@
+"""Divides the CPU time of a call among the parts of a member."""
