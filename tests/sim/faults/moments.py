@@ -22,6 +22,7 @@ from trioetcd.wire.support.tasks import background_tasks
 SYNC_SECONDS = (0.02, 0.06, 0.2)  # slow enough for other members to get ahead
 PAUSE_SECONDS = 0.1  # by which a pause is prolonged at a time
 MISSED_WRITES = 14  # more than a short log keeps, and than a new leader usually appends
+DELAY_SECONDS, OVERTAKING_WRITES = 0.15, 5
 CRASHES = (FaultyMember.lose_power, FaultyMember.kill)
 
 
@@ -133,6 +134,7 @@ async def leave_behind(fault: Fault) -> None:
     leader = await _leader(fault)
     member = fault.choose(one for one in cluster.serving if one is not leader)
     log = member.node.parts.core.log
+    await _delay_responses(fault, leader, member)
     fault.network.cut([member.name], [one.name for one in cluster.members])
     fault.network.disconnect(leader.name, member.name)  # or the entries would only be delayed
     is_behind = await write_through(cluster, [leader], MISSED_WRITES, STEP_SECONDS)
@@ -144,6 +146,14 @@ async def leave_behind(fault: Fault) -> None:
         await trio.sleep(rng.uniform(0, 0.02))
     if victim is not None:
         fault.start(await fault.take_down([victim], rng.choice(CRASHES)))
+
+
+async def _delay_responses(fault: Fault, leader: FaultyMember, follower: FaultyMember) -> None:
+    """Let writes overtake the read indexes that are on their way to a follower."""
+    fault.network.change(leader.name, follower.name, Route(delay=DELAY_SECONDS))
+    await write_through(fault.cluster, [leader], OVERTAKING_WRITES, STEP_SECONDS)
+    await trio.sleep(2 * DELAY_SECONDS)
+    fault.network.change(leader.name, follower.name, fault.network.usual)
 
 
 async def _leader(fault: Fault) -> FaultyMember:

@@ -64,7 +64,7 @@ READS = [
         f"{PIPELINE}/reads.py",
         "now + reads.timeout, reads.attempts + 1)",
         "now + reads.timeout, reads.attempts)",
-        _focus("", "distance", pause=0.05),
+        _focus("left-behind"),
     ),
 ]
 
