@@ -7,7 +7,6 @@ from enum import IntEnum, IntFlag
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 HEADER_BYTES = 9  # length 3, type 1, flags 1, stream 4
-PRIORITY_BYTES = 5  # of HEADERS with a priority
 MAX_FRAME_BYTES = 16384  # SETTINGS_MAX_FRAME_SIZE that we announce: the smallest allowed
 STREAM_MASK = 0x7FFF_FFFF
 DEFAULT_WINDOW = 65535  # RFC 9113 §6.9.2
@@ -70,25 +69,20 @@ def frame(kind: Type, flags: int, stream: int, payload: bytes) -> bytes:
     return HEADER.pack(len(payload) << 8 | kind, flags, stream) + payload
 
 
-def window_update(stream: int, increment: int) -> bytes:
-    return frame(Type.WINDOW_UPDATE, 0, stream, increment.to_bytes(4, "big"))
-
-
 def rst_stream(stream: int, code: Code) -> bytes:
     return frame(Type.RST_STREAM, 0, stream, code.to_bytes(4, "big"))
 
 
-def unpadded(payload: bytes, flags: int) -> bytes:
-    """Remove the padding of a DATA or HEADERS payload.
+def frame_at(buffer: bytes, at: int) -> tuple[int, int, int, int] | None:
+    """Return type, flags, stream and end of the frame at `at`; None while it is incomplete.
 
     Raises:
-        ConnectionFault: the padding is longer than the frame, RFC 9113 §6.1, §6.2.
+        ConnectionFault: the frame is too long; h2 would wait for all of it.
     """
-    if not flags & Flag.PADDED:
-        return payload
-    if not payload:
-        raise ConnectionFault(Code.FRAME_SIZE_ERROR, "padded frame without a pad length")
-    end = len(payload) - payload[0]
-    if end < 1:
-        raise ConnectionFault(Code.PROTOCOL_ERROR, "padding is longer than the frame")
-    return payload[1:end]
+    if len(buffer) - at < HEADER_BYTES:
+        return None
+    first, flags, stream = HEADER.unpack_from(buffer, at)
+    if first >> 8 > MAX_FRAME_BYTES:
+        raise ConnectionFault(Code.FRAME_SIZE_ERROR, f"frame of {first >> 8} bytes")
+    end = at + HEADER_BYTES + (first >> 8)
+    return (first & 0xFF, flags, stream & STREAM_MASK, end) if end <= len(buffer) else None

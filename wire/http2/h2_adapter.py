@@ -24,6 +24,8 @@ from h2.windows import WindowManager
 
 from trioetcd.wire.http2.frames import (
     HEADER_BYTES,
+    MAX_WINDOW,
+    STREAM_MASK,
     Code,
     ConnectionFault,
     Flag,
@@ -145,6 +147,34 @@ class H2Endpoint(H2Connection):
         highest = self.highest_inbound_stream_id or self.highest_outbound_stream_id
         return stream_id > highest or not stream_id & 1
 
+    # -- For the fast paths
+
+    def _new_stream(self, stream_id: int, inbound: int, outbound: int) -> H2Stream:
+        stream = self.streams[stream_id] = H2Stream(stream_id, self.config, inbound, outbound)
+        stream.max_outbound_frame_size = self.max_outbound_frame_size
+        return stream
+
+    @staticmethod
+    def take_data(stream: H2Stream, count: int, ends: int) -> bool:
+        """Account for DATA that bypasses h2; False if the stream's state or window forbids it."""
+        window, machine = stream._inbound_window_manager, stream.state_machine
+        may_receive = machine.state is _OPEN or (machine.state is _ENDED_HERE and not ends)
+        if not (may_receive and machine.headers_received) or count > window.current_window_size:
+            return False
+        window.current_window_size -= count
+        if ends:
+            machine.state = _HALF_CLOSED
+        return True
+
+    def take_window(self, stream_id: int, increment: int) -> bool:
+        """Apply a WINDOW_UPDATE that bypasses h2; False if h2 has to see it."""
+        owner = self.streams.get(stream_id) if stream_id else self
+        if owner is None:
+            return False
+        if is_valid := 0 < increment <= MAX_WINDOW - abs(owner.outbound_flow_control_window):
+            owner.outbound_flow_control_window += increment
+        return is_valid
+
     # -- Overrides
 
     @property
@@ -200,7 +230,10 @@ class H2Endpoint(H2Connection):
         return super()._receive_priority_frame(frame)
 
     def _receive_goaway_frame(self, frame: Any) -> _Result:
-        return [], [ConnectionTerminated()]
+        event = ConnectionTerminated()
+        event.last_stream_id = frame.last_stream_id & STREAM_MASK
+        event.error_code, event.additional_data = frame.error_code, frame.additional_data
+        return [], [event]
 
 
 class H2Server(H2Endpoint):
@@ -245,9 +278,7 @@ class H2Server(H2Endpoint):
 
     def adopt(self, stream_id: int, inbound: int, outbound: int, *, has_ended: bool) -> None:
         """Take over a stream, with these windows, whose request h2 has not seen."""
-        stream = self.streams[stream_id] = H2Stream(stream_id, self.config, inbound, outbound)
-        stream.max_outbound_frame_size = self.max_outbound_frame_size
-        machine = stream.state_machine
+        machine = self._new_stream(stream_id, inbound, outbound).state_machine
         machine.state = _HALF_CLOSED if has_ended else _OPEN
         machine.client, machine.headers_received = False, True
 
@@ -258,17 +289,6 @@ class H2Server(H2Endpoint):
         machine.headers_sent = True
         if ends:
             machine.state = _ENDED_HERE if machine.state is _OPEN else _CLOSED
-
-    @staticmethod
-    def take_data(stream: H2Stream, count: int, ends: int) -> bool:
-        """Account for DATA that bypasses h2; False if the stream's state or window forbids it."""
-        window, machine = stream._inbound_window_manager, stream.state_machine
-        if machine.state is not _OPEN or count > window.current_window_size:
-            return False
-        window.current_window_size -= count
-        if ends:
-            machine.state = _HALF_CLOSED
-        return True
 
     # -- Overrides
 
@@ -284,6 +304,65 @@ class H2Server(H2Endpoint):
     def _receive_ping_frame(self, frame: Any) -> _Result:
         acks, events = super()._receive_ping_frame(frame)
         return [] if frame.opaque_data == BANDWIDTH_PAYLOAD else acks, events  # `BandwidthPings`
+
+
+class H2Client(H2Endpoint):
+    """The client's side of a connection.
+
+    It ignores the frames of all closed streams, as grpc-go does: a program may cancel any number of
+    calls whose responses are under way.
+    """
+
+    def __init__(self, stream_window: int, connection_window: int, decode: Decode) -> None:
+        settings = {SettingCodes.ENABLE_PUSH: 0, SettingCodes.INITIAL_WINDOW_SIZE: stream_window}
+        super().__init__(settings, connection_window, decode, client_side=True)
+
+    def send_block(self, stream_id: int, block: bytes) -> H2Stream:
+        """Like `send_headers` for a new stream, with fields that the owner has encoded."""
+        self.encoder = SimpleNamespace(encode=lambda _: block)  # type: ignore[assignment]
+        self.send_headers(stream_id, ())
+        return self.streams[stream_id]
+
+    def forget(self, stream_id: int) -> None:
+        self.streams.pop(stream_id, None)
+
+    def is_late(self, stream_id: int) -> bool:
+        return stream_id not in self.streams
+
+    # -- For the fast path
+
+    def adopt(self, stream_id: int, inbound: int, outbound: int) -> H2Stream:
+        """Take over a stream, with these windows, whose HEADERS were sent without h2."""
+        stream = self._new_stream(stream_id, inbound, outbound)
+        machine = stream.state_machine
+        machine.state, machine.client, machine.headers_sent = _OPEN, True, True
+        return stream
+
+    @staticmethod
+    def end_request(stream: H2Stream) -> None:
+        """Account for END_STREAM that was sent without h2."""
+        stream.state_machine.state = _ENDED_HERE
+
+    @staticmethod
+    def take_headers(stream: H2Stream) -> bool:
+        """Account for a response's headers that bypass h2; False if they are not the first."""
+        machine = stream.state_machine
+        is_first, machine.headers_received = not machine.headers_received, True
+        return is_first
+
+    # -- Overrides
+
+    @property
+    def open_outbound_streams(self) -> int:
+        return 0  # see `open_inbound_streams`
+
+    def _receive_headers_frame(self, frame: Any) -> _Result:
+        if self._is_idle(frame.stream_id):
+            raise ProtocolError(f"HEADERS on stream {frame.stream_id}, which is idle")  # §5.1
+        if self.is_late(frame.stream_id):
+            self.decoder.decode(frame.data, raw=True)  # it may change HPACK's table
+            return [], []
+        return super()._receive_headers_frame(frame)
 
 
 def _unshared(settings: Settings) -> Settings:

@@ -31,8 +31,7 @@ from hpack.huffman_table import (
 )
 from hpack.table import HeaderTable
 
-from trioetcd.wire.http2.frames import PRIORITY_BYTES, Code, ConnectionFault, Flag, unpadded
-from trioetcd.wire.http2.limits import Limits
+from trioetcd.wire.http2.frames import Code, ConnectionFault
 
 Headers = tuple[tuple[bytes, bytes], ...]
 
@@ -263,44 +262,6 @@ def _octet(state: int, octet: int) -> tuple[int, int, bytes]:
 T = TypeVar("T")
 
 
-class BlockFrames:
-    """A header block that comes in as HEADERS and CONTINUATION frames."""
-
-    __slots__ = ("_frames", "_limits", "_pieces", "flags", "stream")
-
-    def __init__(self, stream: int, flags: int, payload: bytes, limits: Limits) -> None:
-        """Begin with the payload of HEADERS.  Raises ConnectionFault for wrong padding."""
-        if flags & (Flag.PADDED | Flag.PRIORITY):
-            payload = _without_extras(flags, payload)
-        self.stream = stream
-        self.flags = flags
-        self._limits = limits
-        self._pieces = bytearray(payload)
-        self._frames = 1
-
-    def add(self, payload: bytes) -> None:
-        """Add a CONTINUATION.  Raises ConnectionFault for too long a block, CVE-2024-27316."""
-        self._pieces += payload
-        self._frames += 1
-        limits = self._limits
-        if len(self._pieces) > limits.header_block_bytes or self._frames > limits.header_frames:
-            raise ConnectionFault(Code.ENHANCE_YOUR_CALM, "header block is too long")
-
-    @property
-    def bytes(self) -> bytes:
-        return bytes(self._pieces)
-
-
-def _without_extras(flags: int, payload: bytes) -> bytes:
-    """Remove padding and priority, which is ignored, RFC 9113 §5.3.2."""
-    payload = unpadded(payload, flags)
-    if flags & Flag.PRIORITY:
-        if len(payload) < PRIORITY_BYTES:
-            raise ConnectionFault(Code.FRAME_SIZE_ERROR, "HEADERS too short for its priority")
-        payload = payload[PRIORITY_BYTES:]
-    return payload
-
-
 class HeaderDecoder(Generic[T]):
     """The connection's only HPACK decoder, behind a cache.
 
@@ -320,10 +281,18 @@ class HeaderDecoder(Generic[T]):
         # Counts changes of the table; between two, the same bytes mean the same headers
         self.changes = 0
         self.get = self._cache.get  # looks up a block in the cache
+        self.pending: T | None = None  # see `put_back`
+
+    def put_back(self, meaning: T) -> None:
+        """Have `decode` return this once more, when a fast path leaves a decoded block to h2.
+
+        Decoding the block again could change the table a second time.
+        """
+        self.pending = meaning
 
     def decode(self, block: bytes) -> T:
         """Translate a block.  Raises ConnectionFault: without a valid table nothing can follow."""
-        known = self._cache.get(block)
+        known, self.pending = self.pending or self._cache.get(block), None
         if known is not None:
             return known
         decoder, is_kept = self._decoder, len(self._cache) < CACHED_BLOCKS
@@ -427,14 +396,18 @@ class RequestEncoder:
 
     def resize(self, maximum: int) -> None:
         """Limit the table to `maximum` bytes, as the server's SETTINGS say."""
-        self._encoder.header_table_size = min(maximum, TABLE_BYTES)
-        self._known.clear()
+        encoder, size = self._encoder, min(maximum, TABLE_BYTES)
+        if size != encoder.header_table_size:  # else hpack would forget an update that is due
+            encoder.header_table_size = size
+            # The next block announces only the smallest size and the last, RFC 7541 §4.2.
+            encoder.table_size_changes = sorted({min(encoder.table_size_changes), size})
+            self._known.clear()
 
     def encode(self, request: Request) -> bytes:
         block = self._known.get(request)
         if block is None:
             fields = self._fields_of(request)
-            block = self._encoder.encode(fields)
+            block = self._encoder.encode(fields, huffman=False)  # which is slow on both sides
             is_known = len(block) == len(fields)
             if not is_known or len(self._known) >= MAX_CACHED_BLOCKS:
                 self._known.clear()

@@ -24,8 +24,6 @@ class Limits(NamedTuple):
     stream_window: int = 1 << 20
     unread_bytes: int = 16 << 20  # of large requests that are not answered; others wait
     calls_in_batch: int = 512  # given to a handler at once
-    header_block_bytes: int = 1 << 20  # of one block that a client receives
-    header_frames: int = 80  # HEADERS and CONTINUATION of such a block
     control_frames: int = 1000  # PING, SETTINGS, PRIORITY, unknown and empty frames
     resets: int = 5000  # streams that the peer resets at once, or violates the protocol on
     http_body_bytes: int = 8 << 20  # of a plain HTTP request

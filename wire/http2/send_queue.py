@@ -9,7 +9,7 @@ Source: RFC 9113 §5.2, §6.9.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Iterable
 from typing import Protocol
 
@@ -27,6 +27,7 @@ class QueuedStream(Protocol):
     stream_id: int
     pieces: deque[Piece]
     size: int  # of all pieces, in bytes
+    ends: bool  # the frame with the last of the pieces has END_STREAM
 
     @property
     def window(self) -> int:
@@ -38,7 +39,7 @@ class QueuedStream(Protocol):
         ...
 
     def begin(self, output: list[Piece]) -> None:
-        """Called before frames are sent: add the response's headers to `output`, the first time."""
+        """Called before frames are sent: add a response's headers to `output`, the first time."""
         ...
 
     def sent(self, count: int, output: list[Piece]) -> None:
@@ -53,13 +54,19 @@ class SendQueue:
     is the sum of their unsent bytes.
     """
 
-    def __init__(self, connection: H2Connection, *, bypass: bool = True) -> None:
-        """With `bypass`, DATA frames are made here: h2 would copy each piece several times."""
+    def __init__(
+        self, connection: H2Connection, *, bypass: bool = True, in_turns: bool = True
+    ) -> None:
+        """With `bypass`, DATA frames are made here: h2 would copy each piece several times.
+
+        Without `in_turns`, a stream that has begun sends all that it can before the next begins.
+        """
         self._h2 = connection
-        self._bypass = bypass
+        self.bypass = bypass
+        self._in_turns = in_turns
         self._small: deque[int] = deque()  # streams in `ready` that go first; may be outdated
         # Streams that wait only for the connection's window or the socket; first in, first out.
-        self.ready: dict[int, QueuedStream] = {}
+        self.ready: OrderedDict[int, QueuedStream] = OrderedDict()
         self._blocked: dict[int, QueuedStream] = {}
         self.size = 0
 
@@ -109,11 +116,18 @@ class SendQueue:
     def window_opened(self, stream_id: int) -> None:
         stream = self._blocked.pop(stream_id, None)
         if stream is not None:
-            self.ready[stream_id] = stream
+            self._resume(stream)
+
+    def _resume(self, stream: QueuedStream) -> None:
+        self.ready[stream.stream_id] = stream
+        if not self._in_turns:
+            self.ready.move_to_end(stream.stream_id, last=False)
 
     def windows_changed(self) -> None:
         """Check all streams again: every window may have opened."""
-        self.ready.update(self._blocked)
+        blocked = self._blocked.values()
+        for stream in blocked if self._in_turns else reversed(blocked):
+            self._resume(stream)
         self._blocked.clear()
 
     def pump(self, limit: int, output: list[Piece]) -> int:
@@ -132,33 +146,35 @@ class SendQueue:
                 self._blocked[stream_id] = stream
                 continue
             # A turn is one frame; a stream that is alone sends as many as are left.
-            turn = max_frame if ready else max_frame * -(-(limit - put_out) // max_frame)
+            is_alone = not (ready and self._in_turns)
+            turn = max_frame * -(-(limit - put_out) // max_frame) if is_alone else max_frame
             count = min(stream.size, turn, window, connection.outbound_flow_control_window)
             frames += self._send(stream, count, max_frame, output)
             put_out += count
             if stream.size:
-                ready[stream_id] = stream
+                self._resume(stream)
         return frames
 
     def _send(self, stream: QueuedStream, count: int, max_frame: int, output: list[Piece]) -> int:
         """Add `count` bytes of a stream to `output`; return the number of frames."""
         stream.begin(output)
-        frames, rest = 0, count
+        frames, rest, ends = 0, count, stream.ends and count == stream.size
         while rest or not frames:
             size = min(rest, max_frame)
-            if self._bypass:
-                output.append(_pack_header(size << 8, 0, stream.stream_id))
+            end_stream = ends and size == rest  # as a number, it is the flag
+            if self.bypass:
+                output.append(_pack_header(size << 8, end_stream, stream.stream_id))
                 _move(stream.pieces, size, output)
             else:
                 payload: list[Piece] = []
                 _move(stream.pieces, size, payload)
-                self._h2.send_data(stream.stream_id, b"".join(payload))
+                self._h2.send_data(stream.stream_id, b"".join(payload), end_stream)
                 output.append(self._h2.data_to_send())
             rest -= size
             frames += 1
         stream.size -= count
         self.size -= count
-        if self._bypass:
+        if self.bypass:
             self._h2.outbound_flow_control_window -= count
             stream.charge(count)
         stream.sent(count, output)

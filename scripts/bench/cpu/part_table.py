@@ -41,6 +41,8 @@ PARTS: dict[str, tuple[str, ...]] = {  # in the order in which a write meets the
         "wire/grpc/server/fast_path.py:FastPath._read_data",
         "wire/grpc/server/streaming_call.py",
         "wire/http2/client_connection.py",
+        "wire/http2/client_fast_path.py",
+        "wire/http2/client_stream.py",
         "wire/http2/headers.py:RequestEncoder",
     ),
     "notices, counts and times": (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import struct
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -17,15 +18,18 @@ from hypothesis import strategies as st
 
 from tests.wire.hostile.peer import block, raw, rst, window_update
 from tests.wire.hostile.peer import settings as settings_frame
+from trioetcd.wire.grpc.client import connection as channel_connection
 from trioetcd.wire.http2.client_connection import (
     CONNECTION_WINDOW,
     CONTROL_FRAMES,
     STREAM_WINDOW,
     ClientConnection,
-    ClientStream,
 )
+from trioetcd.wire.http2.client_stream import ClientStream
 from trioetcd.wire.http2.frames import PREFACE, Code, ConnectionFault
 from trioetcd.wire.http2.headers import Headers, RequestEncoder, encode
+
+pytestmark = pytest.mark.usefixtures("either_path")
 
 REQUEST = [
     (b":method", b"POST"),
@@ -69,9 +73,14 @@ class Heard(ClientStream[Headers]):
         self.lost = (why, maybe_sent)
 
 
+def new_connection() -> ClientConnection[Headers]:
+    """Return the kind of connection that `either_path` has chosen."""
+    return channel_connection.FastClientConnection(lambda headers: headers)
+
+
 def connection(*server_settings: tuple[int, int]) -> ClientConnection[Headers]:
     """Greeted by its server; what it says from here on is new."""
-    made: ClientConnection[Headers] = ClientConnection(lambda headers: headers)
+    made = new_connection()
     made.receive(settings_frame(*server_settings))
     made.take()
     return made
@@ -111,7 +120,7 @@ class Server:
     """h2, which checks every frame of ours by the rules of RFC 9113."""
 
     def __init__(self, **changes: int) -> None:
-        self.client: ClientConnection[Headers] = ClientConnection(lambda headers: headers)
+        self.client = new_connection()
         self.h2 = h2.connection.H2Connection(
             h2.config.H2Configuration(client_side=False, header_encoding=None)
         )
@@ -282,10 +291,10 @@ def test_adding_a_blocked_stream_does_not_scan_the_others():
 
     class Counting(Heard):
         @property
-        def unsent(self) -> int:
+        def window(self) -> int:
             nonlocal looks
             looks += 1
-            return super().unsent
+            return super().window
 
     made = connection()
     for _ in range(3000):
@@ -338,14 +347,14 @@ def test_a_block_larger_than_a_frame_is_continued():
     assert server.requests == {1: b"body"}
 
 
-def test_frames_are_as_large_as_the_server_allows():
+def test_frames_stay_small_whatever_the_server_allows():
     server = Server(MAX_FRAME_SIZE=1 << 20, INITIAL_WINDOW_SIZE=1 << 20)
     server.h2.increment_flow_control_window(1 << 20)
     server.pump()
     opened(server.client, bytes(100_000))
     server.pump()
-    [data] = [one for one in server.events if isinstance(one, h2.events.DataReceived)]
-    assert len(data.data) == 100_000
+    sizes = [len(one.data) for one in server.events if isinstance(one, h2.events.DataReceived)]
+    assert sizes == [16_384] * 6 + [1696]
 
 
 @pytest.mark.parametrize("size", [0, 100, 4096, 1 << 16])
@@ -361,6 +370,39 @@ def test_a_server_may_change_its_header_table_at_any_time(size: int):
     server.pump()
     timed = [*REQUEST, (b"grpc-timeout", b"5S")]
     assert server.headers == {1: REQUEST, 3: REQUEST, 5: timed, 7: REQUEST}
+
+
+@pytest.mark.parametrize(
+    ("sizes", "updates"), [((0, 0), b"\x20"), ((20, 0), b"\x20"), ((9, 0, 20), b"\x20\x34")]
+)
+def test_the_next_block_announces_the_smallest_table_size_and_the_last(sizes, updates: bytes):
+    made = connection()
+    made.receive(b"".join(settings_frame((1, size)) for size in sizes))
+    made.take()
+    opened(made)
+    assert frames(made)[0][3].startswith(updates + b"\x83")  # :method POST
+
+
+def test_a_request_that_has_begun_continues_before_those_that_have_not():
+    made = connection((4, 40_000))
+    for _ in range(3):
+        opened(made, bytes(50_000))
+    made.take()
+    made.receive(window_update(1, 10_000) + window_update(0, 20_000))
+    assert [(stream, len(data)) for _, _, stream, data in frames(made)] == [
+        (1, 10_000),
+        (3, 10_000),
+    ]
+
+
+@pytest.mark.slow
+def test_responses_to_any_number_of_cancelled_calls_are_ignored():
+    made = connection()
+    for _ in range(2000):
+        made.reset(opened(made, b"x"))
+    made.take()
+    made.receive(raw(HEADERS, END_HEADERS, 1, RESPONSE) + raw(DATA, 0, 1, b"x") + rst(1))
+    assert made.take() == b""
 
 
 def test_repeated_fields_are_indexed():
@@ -547,7 +589,7 @@ def test_a_wrong_window_of_a_stream_ends_that_stream(increment: int, code: Code)
     [
         (raw(4, 0, 1), Code.PROTOCOL_ERROR),
         (raw(4, 0, 0, bytes(5)), Code.FRAME_SIZE_ERROR),
-        (raw(4, 1, 0, bytes(6)), Code.FRAME_SIZE_ERROR),
+        (raw(4, 1, 0, bytes(6)), Code.PROTOCOL_ERROR),
         (settings_frame((2, 1)), Code.PROTOCOL_ERROR),
         (settings_frame((4, 1 << 31)), Code.FLOW_CONTROL_ERROR),
         (settings_frame((5, 16383)), Code.PROTOCOL_ERROR),
@@ -572,12 +614,13 @@ def test_a_wrong_window_of_a_stream_ends_that_stream(increment: int, code: Code)
         (raw(DATA, PADDED, 1), Code.FRAME_SIZE_ERROR),
         (raw(DATA, PADDED, 1, b"\x05abc"), Code.PROTOCOL_ERROR),
         (raw(HEADERS, END_HEADERS, 0, RESPONSE), Code.PROTOCOL_ERROR),
+        (raw(HEADERS, END_HEADERS, 2, RESPONSE), Code.PROTOCOL_ERROR),
         (raw(HEADERS, END_HEADERS, 5, RESPONSE), Code.PROTOCOL_ERROR),
         (raw(HEADERS, END_HEADERS, 1, b"\xff\xff\xff"), Code.COMPRESSION_ERROR),
         (raw(HEADERS, 0, 1, RESPONSE) + raw(6, 0, 0, bytes(8)), Code.PROTOCOL_ERROR),
         (raw(HEADERS, 0, 1, RESPONSE) + raw(DATA, 0, 1), Code.PROTOCOL_ERROR),
         (raw(HEADERS, 0, 1) + raw(CONTINUATION, 0, 3), Code.PROTOCOL_ERROR),
-        (raw(HEADERS, 0, 1) + raw(CONTINUATION, 0, 1) * 100, Code.ENHANCE_YOUR_CALM),
+        (raw(HEADERS, 0, 1) + raw(CONTINUATION, 0, 1) * 100, Code.PROTOCOL_ERROR),
         (raw(DATA, 0, 1, b"", size=16385), Code.FRAME_SIZE_ERROR),
     ],
 )
@@ -595,26 +638,27 @@ def test_a_server_that_violates_the_protocol_gets_the_error_code(said: bytes, co
 
 
 def test_the_first_frame_must_be_settings():
-    made: ClientConnection[Headers] = ClientConnection(lambda headers: headers)
+    made = new_connection()
     with pytest.raises(ConnectionFault):
         made.receive(raw(6, 0, 0, bytes(8)))
 
 
 def test_an_http_1_server_is_named_in_the_error():
-    made: ClientConnection[Headers] = ClientConnection(lambda headers: headers)
+    made = new_connection()
     with pytest.raises(ConnectionFault, match="it speaks HTTP/1, not gRPC"):
         made.receive(b"HTTP/1.1 400 Bad Request\r\n\r\n")
 
 
-def test_more_data_than_the_window_allows_is_a_fault():
+def test_more_data_than_the_window_allows_resets_the_stream():
     made = connection()
-    opened(made)
+    stream = opened(made)
+    made.receive(raw(HEADERS, END_HEADERS, 1, RESPONSE))
     full = raw(DATA, 0, 1, bytes(16384))
     for _ in range(STREAM_WINDOW // 16384):
         made.receive(full)
-    with pytest.raises(ConnectionFault) as fault:
-        made.receive(raw(DATA, 0, 1, b"x"))
-    assert fault.value.code == Code.FLOW_CONTROL_ERROR
+    made.receive(raw(DATA, 0, 1, b"x"))
+    assert (len(stream.body), stream.code) == (STREAM_WINDOW, Code.FLOW_CONTROL_ERROR)
+    assert made.take().endswith(rst(1, Code.FLOW_CONTROL_ERROR))
 
 
 @pytest.mark.slow
@@ -702,12 +746,12 @@ def test_the_servers_stream_limit_is_obeyed():
 
 
 def test_the_clients_settings_forbid_pushes():
-    made: ClientConnection[Headers] = ClientConnection(lambda headers: headers)
+    made = new_connection()
     said = made.take()
     assert said.startswith(PREFACE)
     [first, update] = split_frames(said[len(PREFACE) :])
     assert first[0] == 4
-    assert first[3].startswith(b"\x00\x02\x00\x00\x00\x00")
+    assert (2, 0) in struct.iter_unpack(">HI", first[3])
     assert update[:3] == (8, 0, 0)
 
 
@@ -732,9 +776,12 @@ def frames_of(rng: random.Random) -> Iterator[bytes]:
         yield rng.choice(makers)()
 
 
-@pytest.mark.parametrize("seed", range(300))
-def test_any_bytes_cause_a_connection_fault_at_worst(seed: int):
-    rng = random.Random(seed)
+def test_any_bytes_cause_a_connection_fault_at_worst():
+    for seed in range(300):
+        receive_any_bytes(random.Random(seed))
+
+
+def receive_any_bytes(rng: random.Random) -> None:
     made = connection()
     streams = [opened(made, bytes(rng.randrange(100_000)), end=rng.random() < 0.8)]
     try:

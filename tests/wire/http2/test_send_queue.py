@@ -19,6 +19,7 @@ class Flow:
         self.stream_id = stream_id
         self.pieces: deque[Piece] = deque()
         self.size = 0
+        self.ends = False
         self.window = window
         self.begun = 0
         self.got = 0

@@ -453,6 +453,7 @@ class Components:
                 initial_urls=() if is_joining else self._initial_urls(),
                 is_replica=self.membership.is_replica,
                 name_of=self._name_of,
+                fast_path=self.settings.fast_path,
                 refused_as_foreign=lambda *rival: self.rivals.note(*rival),
             ),
             catch_up,

@@ -148,7 +148,8 @@ class DirectCalls:
 
         address = parse_url(url)
         await look_up(self.network, address)
-        options = ChannelOptions(connect_seconds=self.seconds)
+        # A single call gains little from the fast path.
+        options = ChannelOptions(connect_seconds=self.seconds, fast_path=False)
         tls = self.tls if address.secure else None
         async with open_channel(
             self.network, address, self.rng, tls=tls, options=options

@@ -19,7 +19,8 @@ from trioetcd.wire.grpc.framing import (
     frame,
     too_large,
 )
-from trioetcd.wire.http2.client_connection import ClientStream
+from trioetcd.wire.http2.client_stream import ClientStream
+from trioetcd.wire.http2.send_queue import Piece
 from trioetcd.wire.support.invariant import invariant
 
 SEND_BUFFER_BYTES = 256 * 1024  # unsent on one stream; with as many, `send` waits
@@ -305,7 +306,7 @@ class ClientStreamingCall(ClientStream[ResponseHeaders]):
             self._finish(head.outcome())
         elif head.fault is not None:
             self._fail(head.fault)
-        elif self.headers is None and not head.is_informational:
+        else:
             self.headers = head
             if self._slicing is None:
                 self._reader = MessageReader(self._connection.receive_bytes, head.encoding)
@@ -342,7 +343,7 @@ class ClientStreamingCall(ClientStream[ResponseHeaders]):
     def was_lost(self, why: str, maybe_sent: bool) -> None:
         self._finish(Unavailable(why, maybe_sent=maybe_sent))
 
-    def progressed(self) -> None:
+    def sent(self, count: int, output: list[Piece]) -> None:
         self._progress.unpark_all()
 
     def _fail(self, error: EtcdError) -> None:

@@ -72,6 +72,7 @@ class ChannelOptions:
     server_name: str = ""  # in the server's certificate; if empty, the address's host
     authority: str = ""  # in requests; if empty, the address
     user_agent: str = "trioetcd"
+    fast_path: bool = True  # False: h2 reads and writes every frame, which is slower
 
 
 @asynccontextmanager
@@ -328,7 +329,11 @@ class Channel:
                 attempt.deadline = trio.current_time() + self._options.connect_seconds
                 stream = await self._dial()
                 connection = ChannelConnection(
-                    stream, self._headers, self._options.receive_bytes, self._keep_alive
+                    stream,
+                    self._headers,
+                    self._options.receive_bytes,
+                    self._keep_alive,
+                    fast_path=self._options.fast_path,
                 )
             except OSError as error:
                 why = f"Error while dialing: {error}"

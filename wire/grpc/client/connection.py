@@ -28,7 +28,9 @@ from trioetcd.wire.grpc.client.errors import CLOSED, ResponseHeaders, Unseen
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive, KeepaliveMonitor
 from trioetcd.wire.grpc.framing import PREFIX
 from trioetcd.wire.grpc.metadata import encode_timeout
-from trioetcd.wire.http2.client_connection import ClientConnection, ClientStream
+from trioetcd.wire.http2.client_connection import ClientConnection
+from trioetcd.wire.http2.client_fast_path import FastClientConnection
+from trioetcd.wire.http2.client_stream import ClientStream
 from trioetcd.wire.http2.frames import ConnectionFault
 from trioetcd.wire.http2.headers import Headers, Request, encode
 from trioetcd.wire.net.streams import receiver_of, sender_of
@@ -53,11 +55,12 @@ class ChannelConnection:
         headers: RequestHeaders,
         receive_bytes: int,
         keep_alive: ClientKeepAlive,
+        *,
+        fast_path: bool,
     ) -> None:
         """`receive_bytes`: size of the largest message that is accepted."""
-        self.protocol: ClientConnection[ResponseHeaders] = ClientConnection(
-            ResponseHeaders, headers.of
-        )
+        kind = FastClientConnection if fast_path else ClientConnection
+        self.protocol: ClientConnection[ResponseHeaders] = kind(ResponseHeaders, headers.of)
         self.settled = trio.Event()  # set when the server's SETTINGS have arrived, or it has closed
         self.ended = ""  # the reason, once the connection has closed
         self.receive_bytes = receive_bytes
@@ -223,12 +226,12 @@ class ChannelConnection:
                 if not data:
                     return self.goaway_text or "error reading from server: EOF"
                 under_way, pongs = len(protocol.streams), protocol.pongs
-                before, updates = protocol.unreturned, protocol.window_updates
+                before, updates = protocol.data_bytes, protocol.window_updates
                 protocol.receive(data)
                 if protocol.window_updates != updates:
                     self._monitor.read_at = trio.current_time()
                 self._answered = under_way - len(protocol.streams)
-                spoke = self._answered > 0 or protocol.unreturned != before
+                spoke = self._answered > 0 or protocol.data_bytes != before
                 self._monitor.note_input(self._answered > 0, spoke, protocol.pongs != pongs)
                 if protocol.is_ready and not self.settled.is_set():
                     self.settled.set()

@@ -83,7 +83,7 @@ def lost_error(why: str, maybe_sent: bool) -> EtcdError:
 class ResponseHeaders:
     """A header block of a response: its headers, its trailers, or both in one."""
 
-    __slots__ = ("encoding", "fault", "headers", "is_informational", "status", "text")
+    __slots__ = ("encoding", "fault", "headers", "status", "text")
 
     def __init__(self, headers: Headers) -> None:
         found = dict(headers)
@@ -92,9 +92,8 @@ class ResponseHeaders:
         self.status = _grpc_status(found.get(b"grpc-status"))  # None: the field is missing
         self.text = decode_message(found.get(b"grpc-message", b""))
         http_status = found.get(b":status")
-        self.is_informational = http_status is not None and http_status[:1] == b"1"
         self.fault: EtcdError | None = None  # why this cannot be the beginning of a response
-        if http_status is not None and self.status is None and not self.is_informational:
+        if http_status is not None and self.status is None:
             self.fault = _no_grpc(http_status, found.get(b"content-type", b""))
 
     def outcome(self) -> EtcdError | None:

@@ -19,7 +19,7 @@ from trioetcd.wire.grpc.server.request_headers import CallHeaders
 from trioetcd.wire.grpc.server.service import GRPC, Registry
 from trioetcd.wire.grpc.server.streaming_call import SEND_BUFFER_BYTES
 from trioetcd.wire.grpc.server.unary_calls import response_head, trailers_of
-from trioetcd.wire.http2.client_connection import ClientStream
+from trioetcd.wire.http2.client_stream import ClientStream
 from trioetcd.wire.http2.limits import Limits
 
 _HEAD = ResponseHeaders(response_head(GRPC))

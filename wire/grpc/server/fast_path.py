@@ -84,7 +84,6 @@ class FastPath(UnaryResponses):
         # Both by stream, with the call's deadline.
         self.incomplete: dict[int, tuple[CallHeaders, float | None]] = {}  # DATA is missing
         self.open: dict[int, tuple[CallHeaders, float | None, UnaryCall]] = {}
-        self.decoded: ClassifiedHeaders | None = None  # the block at which `read` has stopped
         self._h2 = streams.h2
         self._decoder = decoder
         self._credit: dict[int, int] = {}  # by stream: the sum of its WINDOW_UPDATEs
@@ -138,7 +137,7 @@ class FastPath(UnaryResponses):
                 classified = known(block) or self._decoder.decode(block)
                 head = classified.fast_call
                 if head is None:  # plain HTTP, or a fault in the headers
-                    self.decoded = classified  # a block may be decoded only once
+                    self._decoder.put_back(classified)
                     break
                 deadline = head.timeout
                 if deadline is not None:
@@ -224,12 +223,8 @@ class FastPath(UnaryResponses):
             if is_valid := increment > 0 and self._outbound + credit <= MAX_WINDOW:
                 self._credit[stream_id] = credit
             return bool(is_valid)
-        owner = self._h2.streams.get(stream_id) if stream_id else self._h2
-        if owner is None or not 0 < increment <= MAX_WINDOW - abs(
-            owner.outbound_flow_control_window
-        ):
+        if not self._h2.take_window(stream_id, increment):
             return False
-        owner.outbound_flow_control_window += increment
         self._streams.send_queue.window_opened(stream_id)
         return True
 

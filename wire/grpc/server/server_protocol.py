@@ -29,13 +29,12 @@ from trioetcd.wire.grpc.server.unary_calls import UnaryResponses, UnaryStream
 from trioetcd.wire.http2.frames import (
     HEADER,
     HEADER_BYTES,
-    MAX_FRAME_BYTES,
     PREFACE,
-    STREAM_MASK,
     Code,
     ConnectionFault,
     Flag,
     Type,
+    frame_at,
 )
 from trioetcd.wire.http2.h2_adapter import H2Server
 from trioetcd.wire.http2.headers import HeaderDecoder, Headers
@@ -124,22 +123,17 @@ class ServerProtocol:
             at = self._at
             if self._may_bypass:
                 at = self._at = self._fast.read(buffer, at, self._streams_left(), calls_left, now)
-            if size - at < HEADER_BYTES:
+            if at == size or not (found := frame_at(buffer, at)):
                 return False
-            first, flags, stream_id = HEADER.unpack_from(buffer, at)
-            if first >> 8 > MAX_FRAME_BYTES:  # h2 would wait for all of it
-                raise ConnectionFault(Code.FRAME_SIZE_ERROR, f"frame of {first >> 8} bytes")
-            end = at + HEADER_BYTES + (first >> 8)
-            if end > size:
-                return False
+            kind, flags, stream_id, end = found
             calls_left = self._limits.calls_in_batch - sum([len(b.calls) for b in streams.ready])
-            if calls_left <= 0 and self._fast.decoded is None:
+            if calls_left <= 0 and self._decoder.pending is None:
                 return True
             self._at = end
             if self._may_bypass and buffer.startswith(_PING, at):
                 self._acknowledge_ping(buffer[at + HEADER_BYTES : end])
             else:
-                self._frame(first & 0xFF, flags, stream_id & STREAM_MASK, buffer[at:end], now)
+                self._frame(kind, flags, stream_id, buffer[at:end], now)
             if end == size:
                 return False
 
@@ -197,8 +191,7 @@ class ServerProtocol:
 
     def _decode(self, block: bytes) -> Headers:
         """Decode a header block for h2, and keep its meaning for the event."""
-        self._block = self._fast.decoded or self._decoder.decode(block)
-        self._fast.decoded = None
+        self._block = self._decoder.decode(block)
         return self._block.for_h2
 
     def _handle(self, event: events.Event, now: float) -> bool:

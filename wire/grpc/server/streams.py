@@ -155,6 +155,8 @@ class Streams:
 class Stream:
     """One open stream; a `QueuedStream`.  Subclasses serve its request."""
 
+    ends = False  # `sent` ends the response, usually with trailers
+
     def __init__(self, streams: Streams, stream_id: int, body_bytes: int | None) -> None:
         """`body_bytes` is the request's content-length."""
         self.stream_id = stream_id

@@ -12,6 +12,7 @@ import pytest
 from tests.wire.hostile.peer import block, raw, settings, window_update
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client import calls as client_calls
+from trioetcd.wire.grpc.client import connection as channel_connection
 from trioetcd.wire.grpc.client.calls import ClientUnaryCall
 from trioetcd.wire.grpc.client.errors import ResponseHeaders
 from trioetcd.wire.http2.client_connection import ClientConnection
@@ -70,7 +71,7 @@ def outcomes(said: list[list[bytes]], arrive: Arrival) -> tuple[list[str], int, 
     `said` are the frames that answer each call; its number is put in here.  One call in ten is
     answered before the server has let it out.
     """
-    connection = ClientConnection(ResponseHeaders)
+    connection = channel_connection.FastClientConnection(ResponseHeaders)
     connection.receive(settings() + window_update(0, 1 << 30))
     calls = [ClientUnaryCall() for _ in said]
     for number, call in enumerate(calls):
@@ -85,7 +86,7 @@ def outcomes(said: list[list[bytes]], arrive: Arrival) -> tuple[list[str], int, 
     for data in arrive(numbered):
         connection.receive(data)
     assert not connection.streams
-    return [_shown(call) for call in calls], connection.unreturned, connection.take()
+    return [_shown(call) for call in calls], connection.data_bytes, connection.take()
 
 
 def _shown(call: ClientUnaryCall) -> str:
@@ -126,7 +127,9 @@ def test_an_answer_means_the_same_whole_and_frame_by_frame(name: str):
     assert all((shown == f"answer: {answer!r}") == is_good for shown in found)
 
 
-@pytest.mark.parametrize("seed", range(100))
+@pytest.mark.parametrize(
+    "seed", [*range(10), *(pytest.param(n, marks=pytest.mark.slow) for n in range(10, 100))]
+)
 def test_many_answers_mean_the_same_together_and_frame_by_frame(seed: int):
     """Most look alike, and are read at one go; what does not must not be taken for it."""
     rng = random.Random(seed)

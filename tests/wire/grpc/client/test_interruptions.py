@@ -255,4 +255,5 @@ async def test_a_server_that_violates_the_protocol_gets_goaway_and_is_disconnect
         assert server.goaway.error_code == Code.PROTOCOL_ERROR
         error = failure(asked)
         assert error.maybe_sent
-        assert str(error) == "the server has broken the protocol: PING on a stream"
+        assert str(error).startswith("the server has broken the protocol: ")
+        assert "Stream ID must be zero for PingFrame" in str(error)

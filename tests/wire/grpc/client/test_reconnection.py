@@ -135,7 +135,8 @@ async def test_a_server_that_sends_no_settings_is_given_up(autojump_clock: Clock
     async with scene(connect_seconds=5) as play:
         asked = play.ask()
         server = await play.server.accept_silently()
-        await server.listen()
+        async for _ in server.stream:  # until the client closes
+            pass
         assert trio.current_time() == pytest.approx(5)
         await play.settled()
         assert not failure(asked).maybe_sent

@@ -95,6 +95,7 @@ class PeerConnector:
             connect_seconds=self._timeouts.connect,
             receive_bytes=MAX_MESSAGE_BYTES,
             keep_alive=ClientKeepAlive(ping_interval, ping_timeout, without_calls=True),
+            fast_path=self._settings.fast_path,
         )
         tls = self._settings.tls if address.secure else None
         channel = Channel(network, address, self._settings.rng, tls, options)

@@ -65,6 +65,7 @@ class LinkSettings:
     # Gets a member that has another history, its URLs, and whether it lacks this replica's writes.
     refused_as_foreign: Callable[[NodeID, tuple[str, ...], bool], None] = lambda *_: None
     forced_out: Callable[[], None] = lambda: None  # `removed` follows, because of `ForcedOut`
+    fast_path: bool = True  # see `NodeSettings`
     turns: SnapshotTurns = field(default_factory=SnapshotTurns)
 
     @cached_property

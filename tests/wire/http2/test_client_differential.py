@@ -1,0 +1,300 @@
+"""The client's fast path does what h2 alone does, whatever the caller and the server do.
+
+A script of calls and of the server's bytes runs on both kinds of connection.  They have to send the
+same bytes, tell the calls the same, and leave h2 in the same state.
+"""
+
+from __future__ import annotations
+
+import inspect
+import random
+from collections.abc import Iterator
+from types import SimpleNamespace
+
+import hpack
+import pytest
+
+from tests.wire.hostile.peer import block, message, ping, raw, rst, settings, window_update
+from trioetcd.wire.grpc.client import calls
+from trioetcd.wire.grpc.client.errors import ResponseHeaders
+from trioetcd.wire.http2 import client_fast_path
+from trioetcd.wire.http2.client_connection import STREAM_WINDOW, ClientConnection
+from trioetcd.wire.http2.client_fast_path import FastClientConnection
+from trioetcd.wire.http2.client_stream import ClientStream
+from trioetcd.wire.http2.frames import MAX_WINDOW, ConnectionFault, Type
+from trioetcd.wire.http2.h2_adapter import H2Client, H2Endpoint
+
+FIELDS = ((b":method", b"POST"), (b":path", b"/s/m"))
+HEAD = [(b":status", b"200"), (b"content-type", b"application/grpc")]
+OK = [(b"grpc-status", b"0")]
+OTHER_BLOCKS = [
+    HEAD,
+    OK,
+    [(b":status", b"103"), *OK],
+    [(b":status", b"502")],
+    [(b"grpc-status", b"5")],
+]
+SIZES = (0, 1, 99, 100, 101, 16_384, 16_385, 70_000)
+SEEDS = 2000
+
+
+class Script:
+    """Random steps.  `wildness` is the chance of each departure from an ordinary call."""
+
+    def __init__(self, seed: int) -> None:
+        self.rng = rng = random.Random(seed)
+        self.wildness = rng.choice([0.01, 0.05, 0.2])
+        self.encode = rng.choice([block, hpack.Encoder().encode])
+        self.responses: list[Iterator[bytes]] = []
+        self.newest = -1
+
+    def usually(self, usual, *others):
+        return self.rng.choice(others) if self.rng.random() < self.wildness else usual
+
+    def steps(self) -> Iterator[tuple]:
+        rng = self.rng
+        yield (
+            "receive",
+            self.usually(b"", ping(), b"", b"") + settings((4, rng.choice([100, 65_535, 1 << 20]))),
+        )
+        for _ in range(6):
+            for _ in range(rng.randrange(6)):
+                self.newest += 2
+                self.responses.append(self.response(self.newest))
+                size = self.usually(10, *SIZES) if rng.random() < 0.8 else None
+                yield "open", size, self.usually(0, 10, 17_000)
+            for _ in range(rng.randrange(4)):
+                yield "send", self.stream(), rng.choice(SIZES), rng.random() < 0.3
+            if rng.random() < 0.2:
+                yield "reset", self.stream()
+            if rng.random() < 0.8:
+                yield ("take",)
+            data = b"".join(self.frame() for _ in range(rng.randrange(20)))
+            cut = rng.choice([0, rng.randrange(len(data) + 1)])
+            yield "receive", data[:cut]
+            yield "receive", data[cut:]
+
+    def stream(self) -> int:
+        return max(1, self.newest - 2 * self.rng.randrange(5))
+
+    def frame(self) -> bytes:
+        rng = self.rng
+        if not self.responses:
+            return b""
+        if rng.random() < self.wildness:
+            frame = bytearray(self.other_frame())
+        else:
+            at = self.usually(0, rng.randrange(len(self.responses)))
+            frame = bytearray(next(self.responses[at], b""))
+            if not frame:
+                del self.responses[at]
+        if frame and rng.random() < self.wildness / 3:  # another type, flag or stream
+            frame[rng.choice([3, 4, 4, 5, 8, 8])] ^= rng.choice([1, 2, 4, 8, 32, 128])
+        return bytes(frame)
+
+    def response(self, stream: int) -> Iterator[bytes]:
+        for _ in range(self.usually(1, 0, 2)):
+            yield self.headers(stream, 0, HEAD)
+        for _ in range(self.usually(1, 0, 2, 3)):
+            body = message(self.rng.randbytes(self.usually(6, 0, 7, 300, 16_379, 16_380)))
+            body = self.usually(body, b"", b"\1" + body[1:], body[:-1])
+            yield self.usually(
+                raw(0, 0, stream, body),
+                raw(0, 1, stream, body),
+                raw(0, 8, stream, b"\1" + body + b"\0"),
+            )
+        yield self.headers(stream, 1, OK)
+
+    def headers(self, stream: int, end: int, fields: list) -> bytes:
+        encoded = self.encode(self.usually(fields, *OTHER_BLOCKS))
+        between = self.usually(b"", ping())
+        continued = raw(1, end, stream, encoded[:1]) + between + raw(9, 4, stream, encoded[1:])
+        return self.usually(raw(1, end | 4, stream, encoded), continued)
+
+    def other_frame(self) -> bytes:
+        rng, stream = self.rng, self.stream()
+        increment = self.usually(rng.choice(SIZES[1:]), 0, MAX_WINDOW, 1 << 31 | 5)
+        return rng.choice(
+            [
+                window_update(0, increment),
+                window_update(stream, increment),
+                raw(Type.PING, rng.randrange(2), 0, rng.randbytes(8)),
+                rst(stream, rng.choice([0, 2, 7, 8, 99])),
+                settings((4, rng.choice([*SIZES, MAX_WINDOW]))),
+                settings(rng.choice([(1, 0), (1, 4096), (3, 50), (5, 20_000)])),
+                raw(Type.GOAWAY, 0, 0, stream.to_bytes(4) + bytes(4)),
+            ]
+        )
+
+
+class Recorder(ClientStream[ResponseHeaders]):
+    """A streaming call that logs what it is told."""
+
+    def __init__(self, log: list) -> None:
+        self.log = log
+
+    def head(self, head: ResponseHeaders, ended: bool) -> None:
+        self.data(head.headers, ended)
+
+    def data(self, *given: object) -> None:
+        self.log.append((self.stream_id, given))
+
+    was_reset = was_lost = data
+
+
+@pytest.fixture(autouse=True)
+def _log_unary_calls(monkeypatch: pytest.MonkeyPatch) -> None:
+    def finished(log: list, call: calls.ClientUnaryCall) -> None:
+        error = call._error
+        log.append((call.stream_id, call.answer, repr(error), getattr(error, "maybe_sent", None)))
+
+    monkeypatch.setattr(calls, "reschedule", finished)
+
+
+def outcome(kind: type[ClientConnection], steps: list[tuple]) -> list:
+    made, log = kind(ResponseHeaders), []
+    host = SimpleNamespace(receive_bytes=20_000, cancel=made.reset, give_back=made.give_back)
+    try:
+        for step in steps:
+            match step:
+                case "open", size, literals if made.has_capacity():
+                    call = Recorder(log) if size is None else calls.ClientUnaryCall()
+                    call.connection, call.task = host, log
+                    made.open(call, FIELDS, bytes(literals), None if size is None else bytes(size))
+                case "send", number, size, end:
+                    if isinstance(call := made.streams.get(number), Recorder) and not call.ends:
+                        made.send(call, bytes(size), end=end)
+                case "reset", number if number in made.streams:
+                    made.reset(made.streams[number])
+                case "receive", data:
+                    made.receive(data)
+                case ("take",):
+                    log.append((made.output_bytes, made._controls.spent, made.take()))
+            log.append((list(made.streams), made.data_bytes, made.pongs, made.window_updates))
+    except ConnectionFault as fault:
+        log.append((fault.code, fault.why))
+    else:
+        log.append(state_of_h2(made))
+    made.lose("over")
+    return log
+
+
+def state_of_h2(made: ClientConnection) -> object:
+    for stream in made.streams.values():
+        if stream.bypassed:
+            made._adopt(stream)
+    h2 = made._h2
+    streams = {
+        number: (
+            dict(vars(one.state_machine)),
+            one.inbound_flow_control_window,
+            one.outbound_flow_control_window,
+        )
+        for number, one in h2.streams.items()
+    }
+    inbound = h2.inbound_flow_control_window - getattr(made, "_bypassed", 0)
+    return streams, inbound, h2.outbound_flow_control_window
+
+
+def edge_cases() -> Iterator[list[tuple]]:
+    """Yield scripts that random steps seldom reach."""
+    too_much = raw(1, 4, 1, block(HEAD)) + raw(0, 0, 1, bytes(STREAM_WINDOW // 64)) * 65
+    yield [("receive", settings()), ("open", None, 0), ("receive", too_much)]
+    yield [
+        ("receive", settings()),
+        ("open", None, 0),
+        ("send", 1, 70_000, False),
+        ("send", 1, 0, True),
+        ("take",),
+    ]
+
+    def response(stream: int, trailers: bytes = b"\xbe") -> bytes:  # the table's newest entry
+        return (
+            raw(1, 4, stream, block(HEAD))
+            + raw(0, 0, stream, message(b"x"))
+            + raw(1, 5, stream, trailers)
+        )
+
+    # After these responses the fast path has a pattern, which the next ones nearly match.
+    encode, early = hpack.Encoder().encode, block(OTHER_BLOCKS[2])
+    alike = response(1, encode(OK)) + b"".join(map(response, (3, 5, 7)))
+    nearly = [response(9, encode(OTHER_BLOCKS[4])) + response(11)]
+    nearly += [response(9, early) + response(11, early), raw(1, 4, 9, block(HEAD)) + response(9)]
+    for at in range(len(response(9))):
+        changed = bytearray(response(9))
+        changed[at] ^= 2
+        nearly.append(bytes(changed))
+    for rest in nearly:
+        yield [("receive", settings()), *[("open", 10, 0)] * 6, ("receive", alike + rest)]
+
+
+def scripts(seeds: int) -> Iterator[list[tuple]]:
+    yield from edge_cases()
+    for seed in range(seeds):
+        yield list(Script(seed).steps())
+
+
+@pytest.mark.parametrize("seeds", [20, pytest.param(SEEDS, marks=pytest.mark.slow)])
+def test_the_fast_path_agrees_with_h2_alone(seeds: int):
+    for number, steps in enumerate(scripts(seeds)):
+        assert outcome(FastClientConnection, steps) == outcome(ClientConnection, steps), number
+
+
+@pytest.mark.parametrize("kind", [ClientConnection, FastClientConnection])
+def test_h2_sees_the_frames_of_ordinary_calls_only_without_the_fast_path(kind, monkeypatch):
+    seen = []
+    for name in ("receive_data", "send_headers", "send_data"):
+        method = getattr(H2Client, name)
+        monkeypatch.setattr(H2Client, name, lambda *a, m=method: seen.append(m.__name__) or m(*a))
+    steps = [("receive", settings()), ("open", 10, 0), ("open", None, 0), ("send", 3, 10, True)]
+    for stream in (1, 3):
+        frames = [window_update(0, 10), ping(), raw(1, 4, stream, block(HEAD))]
+        frames += [raw(0, 0, stream, message(b"answer")), raw(1, 5, stream, block(OK))]
+        steps.append(("receive", b"".join(frames)))
+    assert (1, b"answer", "None", None) in outcome(kind, steps)
+    others = ["send_headers", "send_data"] * 2 + ["receive_data"] * 10
+    assert seen[1:] == (others if kind is ClientConnection else [])
+
+
+FAST, PATTERN = FastClientConnection, client_fast_path.ResponsePattern
+BUGS = [
+    (FAST._send_request, "size > MAX_FRAME_BYTES", "False"),
+    (FAST._send_request, "count <= self._initial_window", "True"),
+    (FAST._send_request, "count <= h2.outbound_flow_control_window", "True"),
+    (FAST._send_request, "h2.highest_outbound_stream_id = stream_id", ""),
+    (FAST.send, "count > stream.window", "False"),
+    (FAST.send, "stream.size", "False"),
+    (FAST._adopt, "stream.charge(stream.bypassed)", "stream.charge(0)"),
+    (FAST._adopt, "stream.ends = True", ""),
+    (FAST._frame, "not self._h2.is_in_header_block", "True"),
+    (FAST._read_usual, "first >= _TOO_LONG", "False"),
+    (FAST._read_usual, "stream_id or flags", "stream_id"),
+    (FAST._read_usual, "stream_id or flags", "flags"),
+    (FAST._read_usual, "self._bypassed += ", ""),
+    (FAST._read_control, "self._controls.spend()", ""),
+    (FAST._read_part, "not flags", "True"),
+    (FAST._read_part, "if informational or", "if"),
+    (FAST._read_part, "self._decoder.put_back(block)", ""),
+    (FAST._read_part, "self._end_stream", "self._forget"),
+    (FAST._read_responses, "pattern.table_changes == self._decoder.changes", "True"),
+    (FAST._read_whole, "flags or owner != stream_id", "flags"),
+    (FAST._read_whole, "flags != _LAST_HEADERS", "False"),
+    (FAST._read_whole, " or head[1] or trailers[1]", ""),
+    (PATTERN.deliver, "(a, b, c, d, e) != fixed", "(a, b, c, d) != fixed[:4]"),
+    (PATTERN.deliver, "stream_id == second == third", "stream_id == second"),
+    (PATTERN.deliver, "stream.bypassed and ", ""),
+    (H2Endpoint.take_data, " and machine.headers_received", ""),
+    (H2Endpoint.take_data, "count > window.current_window_size", "False"),
+    (H2Endpoint.take_window, "0 < increment", "0 <= increment"),
+    (H2Client.take_headers, "return is_first", "return True"),
+]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("method", "right", "wrong"), BUGS)
+def test_the_comparison_finds_a_planted_bug(method, right: str, wrong: str, monkeypatch):
+    source, names = inspect.getsource(method), dict(method.__globals__)
+    assert source.count(right) == 1
+    exec(f"class Planted:\n{source.replace(right, wrong)}", names)
+    monkeypatch.setattr(method, "__code__", getattr(names["Planted"], method.__name__).__code__)
+    assert any(outcome(FAST, steps) != outcome(ClientConnection, steps) for steps in scripts(SEEDS))
