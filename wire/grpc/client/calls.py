@@ -250,16 +250,20 @@ class ClientStreamingCall(ClientStream[ResponseHeaders]):
             await self._wait()
         else:
             await trio.lowlevel.checkpoint()
-        if self._messages:
-            message, taken = self._messages.popleft()
-            if not self._messages:  # let the rest of an incomplete message come
-                taken += self._pending
-                self._pending = 0
-            self._connection.give_back(self, taken)
-            return message
-        if self._error is not None:
+        if not self._messages and self._error is not None:
             raise self._error
-        return None
+        return self.receive_nowait()
+
+    def receive_nowait(self) -> bytes | None:
+        """Return the next message that has arrived already; None if there is none."""
+        if not self._messages:
+            return None
+        message, taken = self._messages.popleft()
+        if not self._messages:  # let the rest of an incomplete message come
+            taken += self._pending
+            self._pending = 0
+        self._connection.give_back(self, taken)
+        return message
 
     async def _wait(self) -> None:
         if self._receiver is not None:
