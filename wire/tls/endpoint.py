@@ -68,8 +68,10 @@ class Endpoint:
         warn: Callable[[Sequence[Deprecation]], None],
         *,
         is_server: bool,
+        is_anonymous: bool = False,
     ) -> None:
         """Raises TLSError."""
+        self._is_anonymous = is_anonymous
         self._settings, self._warn, self._is_server = settings, warn, is_server
         self._validates_chain = (
             settings.requires_client_certificate if is_server else not settings.skip_verify
@@ -124,6 +126,8 @@ class Endpoint:
                 raise TLSError("tls: private key does not match public key") from error
             names = f"{cert_file.name} with {key_file.name}"
             raise TLSError(f"tls: cannot use {names}: {error}") from error
+        if self._is_anonymous:
+            _require_no_common_name(key_pair, cert_file.name)
         self._warn(_own_deprecations(key_pair))
         return key_pair
 
@@ -191,6 +195,17 @@ class Endpoint:
                 raise PeerRefused(f"transport: certificate serial {certificate.serial:x} revoked")
         if self._revoked.error:  # as in etcd: the unreadable list may name any certificate
             raise PeerRefused(self._revoked.error)
+
+
+def _require_no_common_name(key_pair: KeyPair, file_name: str) -> None:
+    """Raises TLSError, whose message begins like etcd's."""
+    try:
+        name = parse_certificate(key_pair.chain[0]).subject_name.common_name
+    except Malformed as error:
+        raise TLSError(f"x509: malformed certificate in {file_name}: {error}") from error
+    if name:
+        risk = "every client without a token would act as that user"
+        raise TLSError(f"cert has non empty Common Name ({name}): {file_name}; {risk}")
 
 
 def _own_deprecations(key_pair: KeyPair) -> list[Deprecation]:

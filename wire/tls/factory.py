@@ -92,10 +92,16 @@ class ClientTLS:
     """TLS of outgoing connections."""
 
     def __init__(
-        self, settings: TLSSettings, log: Log, deprecations: DeprecationLog | None = None
+        self,
+        settings: TLSSettings,
+        log: Log,
+        deprecations: DeprecationLog | None = None,
+        *,
+        is_anonymous: bool = False,
     ) -> None:
-        """Raises TLSError."""
+        """With `is_anonymous`, our certificate must have no common name.  Raises TLSError."""
         check_versions(settings)
+        self._is_anonymous = is_anonymous
         self.settings = settings
         self._log, self._deprecations = log, deprecations or DeprecationLog(log)
         if any(settings.files) or settings.cipher_suites:  # else nothing can be wrong
@@ -113,7 +119,13 @@ class ClientTLS:
     def _endpoint(self) -> Endpoint:
         from trioetcd.wire.tls.endpoint import Endpoint
 
-        return Endpoint(self.settings, self._log, self._deprecations.warn, is_server=False)
+        return Endpoint(
+            self.settings,
+            self._log,
+            self._deprecations.warn,
+            is_server=False,
+            is_anonymous=self._is_anonymous,
+        )
 
 
 # -- The address of a peer
