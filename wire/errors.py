@@ -491,11 +491,15 @@ BY_TEXT["auth: revision in header is old"] = AuthOldRevision  # the text in 3.5.
 def from_status(status: Status, text: str) -> EtcdError:
     """Return the error that a server has sent.
 
-    It is looked up by its text, because releases differ in the status of some errors.
+    It is looked up by its text, because releases differ in the status of some errors.  If the
+    server has sent another status or text than the class has, the error's `__cause__` has those.
     """
     known = BY_TEXT.get(text)
     if known is not None:
-        return known()
+        error = known()
+        if (status, text) != (known.status, known.text):
+            error.__cause__ = Refused(status, text)
+        return error
     if text.startswith(QuotaExceeded.START):
         return QuotaExceeded(text)
     return (Unanswered if status in _UNANSWERED else Refused)(status, text)
