@@ -20,7 +20,8 @@ sys.path.insert(0, str(ROOT))
 from trioetcd.cli import pflag  # noqa: E402
 from trioetcd.cli.ctl import command as ctl  # noqa: E402
 from trioetcd.cli.ctl.flags import GLOBAL  # noqa: E402
-from trioetcd.cli.gateway.main import FLAGS as GATEWAY_FLAGS  # noqa: E402
+from trioetcd.cli.proxies.gateway import FLAGS as GATEWAY_FLAGS  # noqa: E402
+from trioetcd.cli.proxies.grpc_proxy_flags import FLAGS as PROXY_FLAGS  # noqa: E402
 from trioetcd.cli.util import command as util  # noqa: E402
 from trioetcd.server.config import feature_gates  # noqa: E402
 from trioetcd.server.config.checks import NO_EFFECT, REFUSED  # noqa: E402
@@ -201,6 +202,8 @@ def commands_page() -> str:
     parts.append(table(head, iter(rows)))
     parts.append("\n## `trioetcd gateway start`\n\n")
     parts.append(table(("flag", "default", "what it does"), flag_rows(GATEWAY_FLAGS)))
+    parts.append("\n## `trioetcd grpc-proxy start`\n\n")
+    parts.append(table(("flag", "default", "what it does"), flag_rows(PROXY_FLAGS)))
     return "".join(parts)
 
 

@@ -46,6 +46,8 @@ def imported_from(package: str, *folders: str) -> dict[str, list[str]]:
         ("trioetcd/server/api", ("trioetcd/server/node", "trioetcd/server/config")),
         ("trioetcd/server/peer", ("trioetcd/server/node",)),
         ("trioetcd/server", ("trioetcd/cli", "trioetcd/testing")),
+        ("trioetcd/server", ("trioetcd/grpc_proxy",)),
+        ("trioetcd/grpc_proxy", ("trioetcd/cli", "trioetcd/testing")),
         ("trioetcd/cli", ("trioetcd/testing",)),
     ],
 )

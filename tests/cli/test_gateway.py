@@ -17,13 +17,15 @@ from tests.free_port import free_port
 from tests.interop.etcd_process import program
 from tests.interop.processes import running
 from tests.wire.ca_files import Authority
-from trioetcd.cli.gateway import main as command
-from trioetcd.cli.gateway.proxy import Proxy, Remote
 from trioetcd.cli.main import main
 from trioetcd.cli.pflag import parse_flags
+from trioetcd.cli.proxies import gateway as command
+from trioetcd.cli.proxies import startup
+from trioetcd.cli.proxies.tcp_proxy import Proxy, Remote
 from trioetcd.wire.net.dns import ServiceTarget
 from trioetcd.wire.net.network import Address, NetworkError, RealNetwork
 from trioetcd.wire.support.log import NullLog
+from trioetcd.wire.tls.settings import TLSSettings
 
 RETRY = 60.0
 
@@ -114,9 +116,10 @@ async def test_discovered_members_need_a_certificate_for_the_domain(tmp_path, mo
 
     async def members(flag: str) -> list[Remote]:
         parsed = parse_flags(command.FLAGS, ["--discovery-srv=etcd.test", flag])
-        return await command.find_members(parsed, RealNetwork(), NullLog())
+        tls = TLSSettings(trusted_ca_file=parsed.text("trusted-ca-file"))
+        return await startup.find_members(parsed, RealNetwork(), NullLog(), tls)
 
-    monkeypatch.setattr(command, "discover", discover)
+    monkeypatch.setattr(startup, "discover", discover)
     trusted = Remote(Address("127.0.0.1", port, secure=True), 7, 9)
     assert await members(f"--trusted-ca-file={authority.ca_file}") == [trusted]
     assert len(await members("--insecure-discovery")) == 3

@@ -61,6 +61,7 @@ def clean_environment(**extra: str) -> dict[str, str]:
 class Server:
     """A member that can be started, stopped, killed, and started again on its data."""
 
+    ready_line = READY
     ready_seconds = READY_SECONDS  # more where it first gets a large snapshot
 
     def __init__(
@@ -157,7 +158,7 @@ class Server:
         if not settled.wait(self.ready_seconds):
             self.kill()
             raise self.failed("is not ready")
-        if not any(READY in line for line in self.log):
+        if not any(self.ready_line in line for line in self.log):
             self.kill()
             raise self.failed("ended")
 
@@ -176,7 +177,7 @@ class Server:
         with process.stderr:
             for line in process.stderr:
                 self.log.append(line.decode("utf-8", "replace").rstrip("\n"))
-                if READY in self.log[-1]:
+                if self.ready_line in self.log[-1]:
                     settled.set()
         settled.set()
 
@@ -190,10 +191,10 @@ class Server:
         with process.stderr:
             for line in islice(process.stderr, after_lines):
                 self.log.append(line.decode("utf-8", "replace").rstrip("\n"))
-                if READY in self.log[-1]:
+                if self.ready_line in self.log[-1]:
                     break
             self.kill()
-        return READY not in self.log[-1]
+        return self.ready_line not in self.log[-1]
 
     def kill(self) -> None:
         """SIGKILL: nothing is flushed.  No error if it has ended."""

@@ -1,4 +1,4 @@
-"""`trioetcd COMMAND`: runs serve, gateway, ctl or util.
+"""`trioetcd COMMAND`: runs serve, gateway, grpc-proxy, ctl or util.
 
 Under the names `etcd`, `etcdctl` and `etcdutl` the program acts like those programs.
 Only the program that is asked for is imported, so the others do not delay its start.
@@ -25,14 +25,16 @@ from trioetcd.cli.standard_streams import (
 USAGE = """Usage: trioetcd COMMAND [flags]
 
 Commands:
-  serve      start a member; accepts etcd's flags (see `trioetcd serve --help`)
-  gateway    forward TCP connections to the members of a cluster, like `etcd gateway`
-  ctl        query or change a cluster: etcdctl's commands and flags
-  util       work on files: snapshots, data directories, logs, certificates
-  version    show the version
-  help       show this help
+  serve       start a member; accepts etcd's flags (see `trioetcd serve --help`)
+  gateway     forward TCP connections to the members of a cluster, like `etcd gateway`
+  grpc-proxy  forward calls to a cluster and share watches, like `etcd grpc-proxy`
+  ctl         query or change a cluster: etcdctl's commands and flags
+  util        work on files: snapshots, data directories, logs, certificates
+  version     show the version
+  help        show this help
 """
-PROGRAMS = ("serve", "gateway", "ctl", "util")
+PROXIES = ("gateway", "grpc-proxy")
+PROGRAMS = ("serve", *PROXIES, "ctl", "util")
 COMMANDS = (*PROGRAMS, "version", "help")
 MISUSED = FAILED = 1  # exit status, as in cobra
 
@@ -73,8 +75,8 @@ def _show_as(command: Sequence[str]) -> None:
 
 def _run(arguments: Sequence[str], name: str) -> int:
     name = name.partition("-")[0]  # installers keep releases side by side: etcdctl-3.6.0
-    if name == "etcd" and list(arguments[:1]) == ["gateway"]:
-        return _start("gateway", arguments[1:], "etcd gateway")
+    if name == "etcd" and arguments and arguments[0] in PROXIES:
+        return _start(arguments[0], arguments[1:], f"etcd {arguments[0]}")
     if name in ETCD_NAMES:
         return _start(ETCD_NAMES[name], arguments, name)
     match list(arguments):
@@ -103,8 +105,10 @@ def _start(command: str, arguments: Sequence[str], program: str) -> int:
 
         set_compiler(NO_DECAY)
         return serve(arguments, program)
+    function = command.replace("-", "_")
+    module = f"proxies.{function}" if command in PROXIES else f"{command}.main"
     with loading():
-        run = getattr(import_module(f"trioetcd.cli.{command}.main"), command)
+        run = getattr(import_module(f"trioetcd.cli.{module}"), function)
     return int(run(arguments, program))
 
 

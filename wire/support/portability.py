@@ -79,6 +79,14 @@ def descriptor_limit() -> int | None:
         return None if limit == resource.RLIM_INFINITY else limit
 
 
+def raise_descriptor_limit() -> None:
+    """Raise the soft limit to the hard one, as Go programs do, if the system allows that."""
+    if sys.platform != "win32":
+        _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        with suppress(ValueError, OSError):  # macOS refuses an infinite limit
+            resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+
+
 def address_space_limit() -> int | None:
     """How many bytes the process may map; None if there is no limit."""
     if sys.platform == "win32":

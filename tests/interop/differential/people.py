@@ -44,12 +44,14 @@ FREE_CALLS = 20  # while authentication is off
 class People:
     """Invariant: `tokens` of a caller are of one login, one a server; passwords are known."""
 
-    def __init__(self, addresses: dict[str, str], seed: int) -> None:
+    def __init__(self, addresses: dict[str, str], seed: int, proxy: str = "") -> None:
+        """With the address of a `proxy`, our gRPC calls go through it; it has no JSON API."""
+        for_grpc = addresses | {OURS: proxy or addresses[OURS]}
         self.report = Report(seed)
         self.refusals: Counter[str] = Counter()
         self._rng = Random(seed)
         self._requests = Requests(self._rng)
-        self._clients = {kind: Client(address) for kind, address in addresses.items()}
+        self._clients = {kind: Client(address) for kind, address in for_grpc.items()}
         self._gateways = {kind: Gateway(address) for kind, address in addresses.items()}
         self._is_old = BACKPORTED in addresses
         self._judge = Judge(History(), self.report.follows_newer, self._is_old)

@@ -45,6 +45,7 @@ from tests.interop.differential.traffic import (
 from tests.interop.differential.watches import SETTLE_KEY, WatchStream
 from tests.interop.differential.world import LARGEST, World
 from tests.interop.processes import GO, running
+from tests.interop.proxy_process import running_proxy
 from trioetcd.actors.cluster.versions import is_below
 from trioetcd.server.api.pipeline.request_parser import (
     Malformed,
@@ -102,15 +103,25 @@ def servers(
         yield addresses
 
 
+@contextmanager
+def proxy_of(directory: Path, addresses: dict[str, str]) -> Iterator[str]:
+    """Run a proxy that leaves size limits and the member list to trioetcd; yield its address."""
+    flags = "--advertise-client-url=", f"--max-send-bytes={1 << 30}"
+    with running_proxy(directory / "proxy", f"--endpoints={addresses[OURS]}", *flags) as proxy:
+        yield proxy.address
+
+
 class Differential:
     """One run: a seed, connections to every server, and what is known of them."""
 
-    def __init__(self, addresses: dict[str, str], seed: int) -> None:
+    def __init__(self, addresses: dict[str, str], seed: int, proxy: str = "") -> None:
+        """With the address of a `proxy`, our gRPC calls go through it; it has no JSON API."""
+        for_grpc = addresses | {OURS: proxy or addresses[OURS]}
         self.report = Report(seed)
         self.rng = Random(seed)
         self.world = World()
         self.history = History()
-        self.clients = {kind: Client(address) for kind, address in addresses.items()}
+        self.clients = {kind: Client(address) for kind, address in for_grpc.items()}
         self.gateways = {kind: Gateway(address) for kind, address in addresses.items()}
         self.traffic = Traffic(self.rng, self.world)
         self.invalid = Invalid(self.rng, self.world, self.traffic)

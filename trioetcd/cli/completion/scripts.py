@@ -14,8 +14,9 @@ from trioetcd.cli.completion.templates import BASH, FISH, POWERSHELL, ZSH
 from trioetcd.cli.ctl.command import CATALOG as CTL
 from trioetcd.cli.ctl.flags import GLOBAL, LAYOUTS
 from trioetcd.cli.formatting import FORMATS
-from trioetcd.cli.gateway.main import FLAGS as GATEWAY_FLAGS
 from trioetcd.cli.pflag import Flag
+from trioetcd.cli.proxies.gateway import FLAGS as GATEWAY_FLAGS
+from trioetcd.cli.proxies.grpc_proxy_flags import FLAGS as PROXY_FLAGS
 from trioetcd.cli.util.command import CATALOG as UTIL
 from trioetcd.cli.util.main import GLOBAL as UTIL_GLOBAL
 from trioetcd.server.config.flags import FLAGS as SERVE_FLAGS
@@ -24,6 +25,7 @@ SHELLS = ("bash", "zsh", "fish", "powershell")
 PROGRAMS = {
     "serve": "Starts a member",
     "gateway": "Forwards connections to members",
+    "grpc-proxy": "Forwards calls to members, and shares watches",
     "ctl": "Queries a cluster, or changes it",
     "util": "Works on files, without a server",
     "version": "Shows the version",
@@ -56,6 +58,8 @@ def places() -> Iterator[Place]:
     yield Place("serve", {}, serve)
     yield Place("gateway", {"start": "Starts the gateway"}, GATEWAY_FLAGS)
     yield Place("gateway start", {}, GATEWAY_FLAGS)
+    yield Place("grpc-proxy", {"start": "Starts the gRPC proxy"}, PROXY_FLAGS)
+    yield Place("grpc-proxy start", {}, PROXY_FLAGS)
     yield from _ctl_places()
     yield from _util_places()
 

@@ -13,7 +13,7 @@ import trio
 
 from trioetcd.cli.ctl.session import TIMED_OUT, Access, Session
 from trioetcd.cli.errors import CommandFailed
-from trioetcd.wire.net.network import BadURL, Network, look_up, parse_url, reason
+from trioetcd.wire.net.network import Address, BadURL, Network, look_up, parse_url, reason
 from trioetcd.wire.net.proxy import with_proxy_note
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.fan_out import ask_all
@@ -143,11 +143,18 @@ async def _get(
     network: Network, access: Access, endpoint: str, target: str, headers: Headers
 ) -> Page:
     address = parse_url(access.url(endpoint))
+    tls = ClientTLS(access.tls, NullLog()) if address.secure else None
+    return await get_page(network, address, tls, target, headers)
+
+
+async def get_page(
+    network: Network, address: Address, tls: ClientTLS | None, target: str, headers: Headers
+) -> Page:
+    """GET a path on a new connection, without a time limit."""
     stream = await network.connect(address)
-    if address.secure:
-        settings = access.tls
-        name = settings.server_name or address.host or "localhost"
-        engine = ClientTLS(settings, NullLog()).engine(name, alpn="http/1.1")
+    if tls is not None:
+        name = tls.settings.server_name or address.host or "localhost"
+        engine = tls.engine(name, alpn="http/1.1")
         secure = TLSStream(stream, engine)
         async with secure:
             await secure.do_handshake()

@@ -1,23 +1,21 @@
-"""`trioetcd gateway start`: finds the members, listens, and forwards until a signal.
+"""What the gateway and the gRPC proxy do at startup: read the flags, and find the members.
 
-Source: etcd server/etcdmain/gateway.go, util.go (discoverEndpoints).
+Source: etcd server/etcdmain/util.go (discoverEndpoints).
 """
 
 from __future__ import annotations
 
-import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 import trio
 
 from trioetcd.cli.ctl.endpoints import discover
 from trioetcd.cli.ctl.session import endpoint_url
 from trioetcd.cli.errors import CommandFailed, Exit
-from trioetcd.cli.gateway.proxy import CONNECT_SECONDS, Proxy, Remote
-from trioetcd.cli.log_output import LineLog
-from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, Parsed, parse_flags, usage
-from trioetcd.cli.serve.process import notify_systemd
+from trioetcd.cli.pflag import BadFlags, Flags, HelpAsked, Parsed, parse_flags, usage
+from trioetcd.cli.proxies.tcp_proxy import CONNECT_SECONDS, Remote
+from trioetcd.cli.serve.process import ProcessClock
 from trioetcd.cli.standard_streams import say
 from trioetcd.wire.net.network import (
     WILDCARDS,
@@ -25,7 +23,6 @@ from trioetcd.wire.net.network import (
     BadURL,
     Network,
     NetworkError,
-    RealNetwork,
     look_up,
     lookup_addresses,
     parse_url,
@@ -35,28 +32,19 @@ from trioetcd.wire.tls.errors import handshake_words
 from trioetcd.wire.tls.factory import ClientTLS, TLSError, TLSSettings
 from trioetcd.wire.tls.stream import TLSStream
 
-FLAGS = {
-    "listen-addr": Flag("127.0.0.1:23790", "address at which clients connect"),
-    "endpoints": Flag(("127.0.0.1:2379",), "client addresses of the members, separated by commas"),
-    "discovery-srv": Flag("", "domain whose SRV records name the members"),
-    "discovery-srv-name": Flag("", "suffix of the service name in those records"),
-    "insecure-discovery": Flag(False, "use discovered members without validating certificates"),
-    "trusted-ca-file": Flag(
-        "", "CA that must have signed the certificates of discovered members, for the domain"
-    ),
-    "retry-delay": Flag(60.0, "how long to avoid a member after a connection to it has failed"),
-}
 _LOOPBACK = ["127.0.0.1", "::1", *WILDCARDS]
 
 
-def gateway(arguments: Sequence[str], program: str) -> int:
-    """Run the gateway and return its exit status."""
-    text = f"Usage:\n  {program} start [flags]\n\nFlags:\n{usage(FLAGS)}"
+def run_start(
+    flags: Flags, start: Callable[[Parsed], Awaitable[None]], arguments: Sequence[str], program: str
+) -> int:
+    """Run a program whose only command is `start`, and return its exit status."""
+    text = f"Usage:\n  {program} start [flags]\n\nFlags:\n{usage(flags)}"
     try:
-        parsed = parse_flags(FLAGS, arguments)
+        parsed = parse_flags(flags, arguments)
         if parsed.all_arguments != ["start"]:
             raise BadFlags(f'"{program}" has one command, start, which accepts no arguments')
-        trio.run(_until_signal, parsed)
+        trio.run(start, parsed, clock=ProcessClock())
     except HelpAsked:
         say(text)
     except BadFlags as error:
@@ -68,25 +56,12 @@ def gateway(arguments: Sequence[str], program: str) -> int:
     return Exit.OK
 
 
-async def _until_signal(parsed: Parsed) -> None:
-    log, network = LineLog([sys.stderr]), RealNetwork()
-    remotes = await find_members(parsed, network, log)
-    address = _address(parsed.text("listen-addr"))
-    await _refuse_loop(address, remotes)
-    listeners = await network.listen(address)
-    proxy = Proxy(remotes, parsed.seconds("retry-delay"), network, log)
-    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
-        async with trio.open_nursery() as nursery:
-            await nursery.start(trio.serve_listeners, proxy.serve, listeners)
-            endpoints = [str(remote.address) for remote in remotes]
-            log.info("ready to proxy client requests", endpoints=endpoints)
-            notify_systemd("READY=1")
-            await anext(signals)
-            nursery.cancel_scope.cancel()
-
-
-async def find_members(parsed: Parsed, network: Network, log: Log) -> list[Remote]:
+async def find_members(
+    parsed: Parsed, network: Network, log: Log, tls: TLSSettings, *, secure: bool = False
+) -> list[Remote]:
     """The members that DNS names and that pass validation, or else those of --endpoints.
+
+    `tls` is for the validation.  With `secure`, an endpoint without a scheme uses TLS.
 
     Raises:
         CommandFailed, BadURL, TLSError: a flag is wrong, or there is no member.
@@ -95,7 +70,6 @@ async def find_members(parsed: Parsed, network: Network, log: Log) -> list[Remot
     if domain := parsed.text("discovery-srv"):
         found = await discover(domain, parsed.text("discovery-srv-name"))
         log.info("discovered cluster from SRV", srv_server=domain, endpoints=list(found))
-        tls = TLSSettings(trusted_ca_file=parsed.text("trusted-ca-file"), server_name=domain)
         for url, target in found.items():
             address = parse_url(url)
             if parsed.is_on("insecure-discovery") or not (
@@ -104,7 +78,8 @@ async def find_members(parsed: Parsed, network: Network, log: Log) -> list[Remot
                 remotes.append(Remote(address, target.priority, target.weight))
             else:
                 log.warning("failed to validate discovered endpoints", endpoint=url, error=failure)
-    remotes = remotes or [Remote(_address(word)) for word in parsed.words("endpoints") if word]
+    given = filter(None, parsed.words("endpoints"))
+    remotes = remotes or [Remote(address_of(word, secure=secure)) for word in given]
     if not remotes:
         raise CommandFailed("no endpoints found")
     return remotes
@@ -126,13 +101,13 @@ async def _validation_error(address: Address, tls: ClientTLS, domain: str, netwo
     return ""
 
 
-def _address(text: str) -> Address:
-    """Parse `host:port` or a URL, whose scheme has no effect.  Raises BadURL."""
-    return parse_url(endpoint_url(text, secure=False))
+def address_of(text: str, *, secure: bool = False) -> Address:
+    """Parse `host:port` or a URL.  Raises BadURL."""
+    return parse_url(endpoint_url(text, secure=secure))
 
 
-async def _refuse_loop(listening: Address, remotes: Sequence[Remote]) -> None:
-    """Raises CommandFailed if the gateway would forward connections to itself."""
+async def refuse_loop(listening: Address, remotes: Sequence[Remote], name: str) -> None:
+    """Raises CommandFailed if the program of this name would forward to itself."""
     for address in (one.address for one in remotes if one.address.port == listening.port):
         if address.path or listening.path:
             is_loop = address.path == listening.path
@@ -144,5 +119,5 @@ async def _refuse_loop(listening: Address, remotes: Sequence[Remote]) -> None:
             is_loop = not found.isdisjoint(own)
         if is_loop:
             raise CommandFailed(
-                f"endpoint {address} should not resolve to the gateway listen addr ({listening})"
+                f"endpoint {address} should not resolve to the {name} listen addr ({listening})"
             )

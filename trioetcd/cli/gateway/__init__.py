@@ -1,1 +1,0 @@
-"""`trioetcd gateway`: a TCP proxy that gives clients one stable address for a cluster."""

@@ -1,0 +1,1 @@
+"""The commands that run in front of a cluster: `gateway` and `grpc-proxy`."""

@@ -1,0 +1,129 @@
+"""Regroups a member's watch responses, and filters and encodes them for many watchers.  Pure."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterable, Sequence
+
+from trioetcd.actors.watch.encoding import cut, frame, frames
+from trioetcd.actors.watch.hub import FRAGMENT_BYTES
+from trioetcd.actors.watch.watcher import NO_DELETIONS, NO_PUTS, WITH_PREVIOUS
+from trioetcd.wire.pb import etcdserverpb as pb
+from trioetcd.wire.pb import mvccpb
+from trioetcd.wire.pb.varint import encode_length
+
+RESPONSE_BYTES = 4 << 20  # a longer response is split, but only between revisions
+COPIED_BYTES = 4096  # of events that are copied for each watch id; longer ones are shared
+
+Frames = Sequence[tuple[bytes, Sequence[bytes]]]  # the arguments of each `send_framed`
+
+
+def header_field(header: pb.ResponseHeader, revision: int) -> bytes:
+    """Field 1 of a response: a member's header, with this revision."""
+    response = pb.WatchResponse(header=header)
+    response.header.revision = revision
+    return response.SerializeToString()
+
+
+class Batch:
+    """The events of one response, encoded once for all watchers that want the same."""
+
+    def __init__(self, response: pb.WatchResponse) -> None:
+        self._response = response
+        self.first = response.events[0].kv.mod_revision
+        self.last = response.events[-1].kv.mod_revision
+        self._selections: dict[tuple[int, int], Selection] = {}
+
+    def select(self, options: int, start: int) -> Selection:
+        """The events for a watcher with these options that needs the revisions from `start` on."""
+        key = options, start if start > self.first else 0
+        if key not in self._selections:
+            events = [one for one in self._response.events if _is_wanted(one, *key)]
+            header = self._response.header
+            is_current = events and header.revision == self.last
+            revision = events[-1].kv.mod_revision if is_current else header.revision
+            encoded = [_encode(event, options) for event in events]
+            self._selections[key] = Selection(header_field(header, revision), encoded)
+        return self._selections[key]
+
+
+class Selection:
+    """The encoded events of a batch that pass a filter."""
+
+    def __init__(self, head: bytes, events: list[bytes]) -> None:
+        self.events = events
+        self.body = b"".join(events)
+        self._head = head
+        self._fragments: dict[int, list[list[bytes]]] = {}  # by the length of the id field
+
+    def frames(self, id_field: bytes, fragment: bool) -> Frames:
+        if len(self.body) < COPIED_BYTES:
+            return ((frame(self._head, id_field, self.body), ()),)
+        if not fragment:
+            return frames(self._head, id_field, [[self.body]])
+        if len(id_field) not in self._fragments:
+            parts = cut(self.events, len(self._head) + len(id_field), FRAGMENT_BYTES)
+            self._fragments[len(id_field)] = [[b"".join(part)] for part in parts]
+        return frames(self._head, id_field, self._fragments[len(id_field)])
+
+
+def _is_wanted(event: mvccpb.Event, options: int, start: int) -> bool:
+    excluded_by = NO_DELETIONS if event.type == mvccpb.Event.DELETE else NO_PUTS
+    return not options & excluded_by and event.kv.mod_revision >= start
+
+
+def _encode(event: mvccpb.Event, options: int) -> bytes:
+    if not options & WITH_PREVIOUS:
+        event = mvccpb.Event(type=event.type, kv=event.kv)
+    data = event.SerializeToString()
+    return b"\x5a%b%b" % (encode_length(len(data)), data)  # field 11, events
+
+
+class Reassembler:
+    """Joins the slices of long messages (see `SlicingReader`) into responses of whole revisions."""
+
+    def __init__(self) -> None:
+        self._held = pb.WatchResponse()
+        self._bytes = 0
+
+    def add(self, message: bytes) -> pb.WatchResponse | None:
+        """Return the response that this message or slice completes.  Raises DecodeError."""
+        response = self._held
+        response.fragment = False
+        response.MergeFromString(message)
+        self._bytes += len(message)
+        if not response.fragment:
+            self._held, self._bytes = pb.WatchResponse(), 0
+            return response
+        if self._bytes < RESPONSE_BYTES:
+            return None
+        events = response.events
+        whole = bisect_left(events, events[-1].kv.mod_revision, key=lambda one: one.kv.mod_revision)
+        if not whole:
+            return None
+        self._held = pb.WatchResponse(
+            header=response.header, watch_id=response.watch_id, events=events[whole:]
+        )
+        self._bytes = 0
+        del events[whole:]
+        return response
+
+
+def merged(responses: Iterable[pb.WatchResponse]) -> list[pb.WatchResponse]:
+    """Join each watch's consecutive responses with new events, so that clients get fewer messages.
+
+    Go's etcd sends a response for each revision, and many are waiting when the proxy is busy.
+    """
+    result = []
+    growing: dict[int, pb.WatchResponse] = {}  # by watch id
+    for response in responses:
+        events = response.events
+        if not events or response.header.revision != events[-1].kv.mod_revision:
+            growing.clear()
+            result.append(response)
+        elif response.watch_id in growing:
+            growing[response.watch_id].MergeFrom(response)
+        else:
+            growing[response.watch_id] = response
+            result.append(response)
+    return result

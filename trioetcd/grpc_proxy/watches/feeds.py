@@ -1,0 +1,103 @@
+"""Keeps a watch on the cluster open for each feed, with the credentials of one of its clients.
+
+A member checks permissions when it creates a watch, which a direct client has to do again after a
+failover.  So before a feed resumes, the credentials of all its clients are checked again.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+import trio
+
+from trioetcd.grpc_proxy.upstream import RETRY_SECONDS, Upstream, is_transient
+from trioetcd.grpc_proxy.watches.link import Link, Watch
+from trioetcd.grpc_proxy.watches.permission import check
+from trioetcd.grpc_proxy.watches.sharing import Client, Feed, Sharing
+from trioetcd.wire.errors import EtcdError, Refused, Status
+from trioetcd.wire.http2.headers import Headers
+from trioetcd.wire.support.fan_out import ask_all
+
+MAX_CHECKS = 128  # of credentials at one time, after a failover
+
+_LinkKey = tuple[Headers, Client | None]  # the credentials, and the owner
+
+
+class Feeds:
+    """The `Cluster` of `sharing`, with a task for each feed and each link."""
+
+    def __init__(self, upstream: Upstream, namespace: bytes, nursery: trio.Nursery) -> None:
+        self.sharing = Sharing(self)
+        self.watches: dict[Feed, Watch] = {}  # the latest one of each feed
+        self._upstream = upstream
+        self._namespace = namespace
+        self._nursery = nursery
+        self._scopes: dict[Feed, trio.CancelScope] = {}
+        self._links: dict[_LinkKey, Link] = {}  # the newest for each key
+        self._checks = trio.Semaphore(MAX_CHECKS)
+
+    def follow(self, feed: Feed) -> None:
+        self._scopes[feed] = trio.CancelScope()
+        self._nursery.start_soon(self._keep_open, feed, self._scopes[feed])
+
+    def drop(self, feed: Feed) -> None:
+        self._scopes.pop(feed).cancel()
+        if watch := self.watches.pop(feed, None):
+            watch.link.remove(watch)
+
+    def request_progress(self, client: Client) -> None:
+        for watcher in client.watchers.values():
+            if watcher.source in self.watches:
+                self.watches[watcher.source].link.request_progress()
+
+    async def _keep_open(self, feed: Feed, scope: trio.CancelScope) -> None:
+        with scope:
+            while True:
+                if feed.owner:
+                    await feed.owner.sink.wait_for_room()
+                await trio.lowlevel.checkpoint_if_cancelled()  # the feed may have been dropped
+                await self._watch(feed)
+                await trio.sleep(RETRY_SECONDS)
+                distinct = dict.fromkeys(client.credentials for client in feed.clients)
+                if len(distinct) > 1:  # else the new watch is the check
+                    await ask_all(distinct, partial(self._check_again, feed))
+
+    async def _watch(self, feed: Feed) -> None:
+        """Create a watch for the feed, and wait until that watch ends."""
+        credentials, request = feed.clients[-1].credentials, self.sharing.request(feed)
+        key = credentials, feed.owner
+        if key not in self._links or not self._links[key].accepts(request):
+            self._links[key] = Link(self._upstream, self.sharing, self._namespace, *key)
+            self._nursery.start_soon(self._run_link, key, self._links[key])
+        watch = self.watches[feed] = self._links[key].add(feed, request)
+        await watch.ended.wait()
+        if watch.refusal:
+            self._expel(feed, credentials, _not_resumed(watch.refusal))
+        elif (error := watch.link.error) and not is_transient(error):
+            self._expel(feed, credentials, error)
+
+    async def _run_link(self, key: _LinkKey, link: Link) -> None:
+        await link.run()
+        if self._links.get(key) is link:
+            del self._links[key]
+
+    async def _check_again(self, feed: Feed, credentials: Headers) -> None:
+        try:
+            async with self._checks:
+                refusal = (await check(self._upstream, credentials, feed.range)).refusal
+        except EtcdError as error:
+            refusal = str(error)
+        if refusal:
+            self._expel(feed, credentials, _not_resumed(refusal))
+
+    def _expel(self, feed: Feed, credentials: Headers, error: EtcdError) -> None:
+        """End the streams of the feed's clients that have these credentials."""
+        for client in feed.clients:
+            if client.credentials == credentials:
+                self.sharing.close(client)
+                client.sink.end(error)
+
+
+def _not_resumed(reason: str) -> EtcdError:
+    """Clients treat this as the loss of a member, and watch again with a valid token."""
+    return Refused(Status.UNAVAILABLE, f"grpc-proxy: cannot resume a watch: {reason}")
