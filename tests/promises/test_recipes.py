@@ -8,6 +8,7 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from queue import SimpleQueue
 
 import pytest
 
@@ -123,6 +124,27 @@ def test_three_releases_drain_one_backlog_together(etcd, old, v050, kind):
     rest = v050(f"drain({theirs})")  # what the shutdown has handed back
     assert sorted(map(int, done + shares[0] + shares[1] + rest)) == list(range(120))
     assert all(share == sorted(share, key=int) for share in shares)
+
+
+@both_kinds
+@pytest.mark.parametrize("ordered", [False, True])
+def test_a_worker_finishes_what_older_releases_have_stored(etcd, old, v050, kind, ordered):
+    theirs = f"client.{kind}('jobs', retry_delay=0)"
+    v050(f"[{theirs}.put(value) for value in ('dead', 'failed', 'crashed', 'of 0.5')]")
+    old(f"client.{kind}('jobs').put('of 0.4')")
+    assert v050(f"attempt(client.{kind}('jobs', max_attempts=1), fails=True)") == ["dead", 1]
+    assert v050(f"attempt({theirs}, fails=True)") == ["failed", 1]
+    etcd.client.revoke_lease(v050(f"(held := {theirs}.take()).__enter__().lease.id"))
+
+    with blocking.open_client(etcd.url) as client:
+        ours, done = getattr(client, kind)("jobs", retry_delay=0, ordered=ordered), SimpleQueue()
+        [letter] = ours.dead_letters()
+        assert letter.error.startswith("KeyError")
+        assert ours.requeue(letter)
+        ours.run_worker(lambda job: done.put((job.text, job.attempt)), grace=60)
+        attempts = dict(done.get(timeout=60) for _ in range(5))
+    assert attempts == {"of 0.4": 1, "of 0.5": 1, "dead": 1, "failed": 2, "crashed": 2}
+    assert etcd.client.count("jobs/") == 0
 
 
 @both_kinds
