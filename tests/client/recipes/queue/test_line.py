@@ -11,6 +11,7 @@ from tests.client.conftest import cut_off, restored_store
 from tests.client.recipes.queue.conftest import drain, finish
 from trioetcd import MaybeApplied, op, open_node
 from trioetcd.client import NoAnswer
+from trioetcd.client.kv import KV
 from trioetcd.client.recipes.queue_store.line import LINE_TTL, Ticket
 from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.wire.errors import Status
@@ -82,6 +83,41 @@ async def test_the_cost_of_an_item_does_not_depend_on_the_workers(
         return await total(workers, 20)
 
     assert await cost(16) < 1.3 * await cost(2)
+
+
+@pytest.fixture
+def slow_transactions(monkeypatch):
+    send = KV.txn
+
+    async def delayed(*arguments, **named):
+        await trio.sleep(0.2)
+        return await send(*arguments, **named)
+
+    monkeypatch.setattr(KV, "txn", delayed)
+
+
+@all_ways
+async def test_the_line_of_a_backlog_lasts_until_a_worker_dies(
+    autojump_clock, slow_transactions, way
+):
+    """On an overloaded server, forming a new line takes about as long as its lease lasts."""
+
+    async def work(node):
+        async with node.client() as client:
+            await consume(client.queue("jobs"), way, [])
+
+    async with open_node() as node, node.client() as client, background_tasks() as nursery:
+        for number in range(600):
+            await client.put(f"jobs/~seq-{number:03}", "")
+        for _ in range(4):
+            nursery.start_soon(work, node)
+        await trio.sleep(2 * LINE_TTL)
+        tickets = await client.watch(prefix="__claims/jobs/~ticket-", deletes=False).once()
+        await trio.sleep(2 * LINE_TTL)
+        await client.put("__claims/jobs/~ticket-dead", 1, lease=tickets.events[0].kv.lease_id)
+        await trio.sleep(LINE_TTL + 1)
+        assert await client.get("__claims/jobs/~ticket-dead") is None
+        assert await client.queue("jobs").length()
 
 
 @all_ways

@@ -122,8 +122,12 @@ class Consumer:
         """Return up to `wanted` items to claim.  If there are none, the caller should `wait`."""
         if self._awaits_space:
             return []
-        if items := await self._items_seen_ahead(wanted):
-            return items
+        items = await self._items_seen_ahead(wanted) or await self._find(wanted, counts_attempts)
+        if items:
+            await self._ticket.renew_if_advancing(self._view)
+        return items
+
+    async def _find(self, wanted: int, counts_attempts: bool) -> list[Item]:
         failures = self._failures(self._deadline)
         lines_up = self._ticket.may_exist or trio.current_time() < self._memory.contended_until
         while True:
@@ -137,7 +141,9 @@ class Consumer:
                 await failures.settle_dead(dead[0], view)
                 continue
             lines_up = lines_up or (not items and trio.current_time() < self._deadline)
-            if not lines_up or self._is_frugal or self._ticket.is_current(wanted):
+            # Only a ticket that waits depends on the first worker's lease.
+            has_place = self._ticket.asks_for(wanted) if items else self._ticket.is_current(wanted)
+            if has_place or not lines_up or self._is_frugal:
                 return items
             try:
                 await self._ticket.find_lease()
@@ -178,7 +184,7 @@ class Consumer:
         has_view, self._has_next_view = self._has_next_view, False
         if not has_view or self._view.failures or self._memory.unrecorded:
             return None
-        if self._ticket.may_exist and not self._ticket.is_current(wanted):
+        if self._ticket.may_exist and not self._ticket.asks_for(wanted):
             return None
         return await self._assigned_items(wanted) if len(self.outcomes) <= CLAIM_BATCH else None
 

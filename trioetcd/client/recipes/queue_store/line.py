@@ -3,7 +3,8 @@
 Each waiting worker has a ticket, which says how many items it wants.  The first worker watches the
 queue, and each of the others watches the ticket before its own.  All tickets share one short lease,
 which only the first worker renews.  If that worker is dead or frozen, all tickets expire together,
-and the live workers form a new line.
+and the live workers form a new line.  During a backlog no worker waits, so the lease is renewed by
+any worker that sees the line advance.
 
 The line only saves work.  A claim is safe whatever the line says.
 """
@@ -60,9 +61,12 @@ class Ticket:
     def note_removal(self) -> None:
         self._stored, self._ahead, self.may_exist = None, [], False
 
+    def asks_for(self, wanted: int) -> bool:
+        return self._stored is not None and int(self._stored.value) == wanted
+
     def is_current(self, wanted: int) -> bool:
         """Whether the ticket exists, asks for so many items, and has the first ticket's lease."""
-        if self._stored is None or int(self._stored.value) != wanted:
+        if self._stored is None or not self.asks_for(wanted):
             return False
         return not self._ahead or self._ahead[0].lease_id == self._stored.lease_id
 
@@ -93,8 +97,23 @@ class Ticket:
 
     def move_to_end(self) -> list[Operation]:
         """The operations that ask for as many items again, behind all other workers."""
-        stored = self._stored
-        return [put(self._key, stored.value, lease_id=stored.lease_id)] if stored else []
+        if (stored := self._stored) is None:
+            return []
+        return [put(self._key, stored.value, lease_id=self._memory.line_lease or stored.lease_id)]
+
+    async def renew_if_advancing(self, view: View) -> None:
+        """Renew the lease if all tickets are recent, which a dead worker's ticket soon is not."""
+        if not self._ahead:
+            return
+        memory, now = self._memory, trio.current_time()
+        # The first ticket changes all the time, so workers would never agree on its lease.
+        memory.line_lease = min(ticket.lease_id for ticket in view.line)
+        revision, checked_at = memory.line_checked
+        has_advanced, is_recent = view.line[0].mod_revision > revision, now < checked_at + LINE_TTL
+        if has_advanced or not is_recent:
+            memory.line_checked = view.revision, now
+        if has_advanced and is_recent and now >= memory.line_renewed_at + RENEW_SECONDS:
+            await self._renew(memory.line_lease)
 
     async def wait(self, revision: int, next_due: float) -> None:
         """Wait until something has happened after this revision that may give this worker items."""
@@ -125,10 +144,13 @@ class Ticket:
             await trio.sleep_forever()
         while True:
             await trio.sleep_until(self._memory.line_renewed_at + RENEW_SECONDS)
-            sent_at = trio.current_time()
-            with trio.move_on_after(LINE_TTL), suppress(*TRY_AGAIN):
-                await self._client.keep_alive_once(self._stored.lease_id)
-            self._memory.line_renewed_at = sent_at
+            await self._renew(self._stored.lease_id)
+
+    async def _renew(self, lease_id: int) -> None:
+        sent_at = trio.current_time()
+        with trio.move_on_after(LINE_TTL), suppress(*TRY_AGAIN):
+            await self._client.keep_alive_once(lease_id)
+        self._memory.line_renewed_at = sent_at
 
 
 async def _sleep_until(wall_time: float) -> None:

@@ -33,6 +33,7 @@ class QueueMemory:
     contended_until: float = -inf  # Trio time until which workers join the line before they claim
     line_lease: int = 0  # 0 if unknown
     line_renewed_at: float = -inf  # Trio time
+    line_checked: tuple[int, float] = (0, -inf)  # a revision, and its Trio time
     # The oldest of the items whose keys say nothing about their age.
     oldest: dict[bytes, KeyValue] = field(default_factory=dict)
     # Failures for whose records the store had no space.
