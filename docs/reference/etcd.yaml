@@ -70,6 +70,7 @@
 
 # Auth
 #auth-token: simple  # Type of authentication tokens: 'simple' or 'jwt,…'.
+#root-password-file: ''  # File with the password of root; a new cluster then begins with authentication enabled. ETCD_ROOT_PASSWORD may hold the password instead.
 #bcrypt-cost: 10  # Cost of hashing passwords.
 #auth-token-ttl: 300  # Seconds after its last use at which a simple token expires.
 

@@ -28,7 +28,7 @@ def lines(out: io.StringIO) -> list[dict[str, Any]]:
 
 def test_the_command_line_is_logged_before_its_warnings():
     out = io.StringIO()
-    config = configured("--name=a", ETCD_WAL_DIR="w", ETCD_ROOT_PASSWORD="p")
+    config = configured("--name=a", ETCD_WAL_DIR="w", ETCD_USER_PASSWORD="p")
     log_command_line(config, LineLog([out]), ["--name=a"])
     assert [(line["level"], line["msg"]) for line in lines(out)] == [
         ("info", "Running: "),

@@ -163,7 +163,7 @@ def test_an_experimental_flag_may_be_a_gate():
 
 def test_the_environment_fills_in_what_the_command_line_leaves_out():
     given = read_environment(
-        {"ETCD_NAME": "env", "ETCD_DATA_DIR": "", "ETCD_ROOT_PASSWORD": "x", "PATH": "/bin"},
+        {"ETCD_NAME": "env", "ETCD_DATA_DIR": "", "ETCD_USER_PASSWORD": "x", "PATH": "/bin"},
         Given(),
     )
     assert given.values == {"name": "env"}
@@ -171,7 +171,7 @@ def test_the_environment_fills_in_what_the_command_line_leaves_out():
     assert used.message == "recognized and used environment variable"
     assert used.fields == {"variable_name": "ETCD_NAME", "variable_value": "env"}
     assert unknown.message == "unrecognized environment variable"
-    assert unknown.fields == {"environment_variable": "ETCD_ROOT_PASSWORD"}
+    assert unknown.fields == {"environment_variable": "ETCD_USER_PASSWORD"}
     assert unknown.is_warning
     assert not used.is_warning
 

@@ -170,12 +170,12 @@ def test_a_variable_of_an_old_name_conflicts_with_a_flag_of_the_new_one():
 
 
 def test_variables_of_other_programs_are_named_but_their_values_are_not():
-    given = read_environment({"ETCD_ROOT_PASSWORD": "secret", "ETCDCTL_USER": "u"}, Given())
+    given = read_environment({"ETCD_USER_PASSWORD": "secret", "ETCDCTL_USER": "u"}, Given())
     assert given.values == {}
     assert [(r.message, r.fields, r.is_warning) for r in given.remarks] == [
         (
             "unrecognized environment variable",
-            {"environment_variable": "ETCD_ROOT_PASSWORD"},
+            {"environment_variable": "ETCD_USER_PASSWORD"},
             True,
         )
     ]

@@ -269,6 +269,12 @@ SECURITY = section(
 AUTH = section(
     "Auth",
     text("auth-token", "simple", "Type of authentication tokens: 'simple' or 'jwt,…'."),
+    text(
+        "root-password-file",
+        "",
+        "File with the password of root; a new cluster then begins with authentication enabled. "
+        "ETCD_ROOT_PASSWORD may hold the password instead.",
+    ),
     count("bcrypt-cost", 10, "Cost of hashing passwords."),
     count("auth-token-ttl", 300, "Seconds after its last use at which a simple token expires."),
 )

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from os import PathLike
 from pathlib import Path
 
-from trioetcd.actors.auth.passwords import DEFAULT_COST
+from trioetcd.actors.auth.passwords import DEFAULT_COST, MAX_BYTES
 from trioetcd.actors.auth.simple_tokens import DEFAULT_TTL
 from trioetcd.actors.auth.tokens import JWTSettings
 from trioetcd.actors.mvcc.checks import DEFAULT_MAX_TXN_OPS
@@ -165,6 +165,9 @@ class NodeSettings:
     # The time between progress notifications, for watches that request them.
     watch_progress_interval: float = 600.0
 
+    # A new cluster creates the user `root` with this password, and enables authentication before it
+    # serves clients.  Give it to all initial members.  An existing cluster is not changed.
+    root_password: str = field(default="", repr=False)
     # The kind of token that a login returns.
     tokens: TokenSettings = field(default_factory=SimpleTokenSettings)
     bcrypt_cost: int = DEFAULT_COST  # The cost factor of password hashes.
@@ -210,6 +213,7 @@ class NodeSettings:
             raise ValueError("a `replica` does not vote: it cannot be a founder, or use `replace`")
         if self.replica and not (self.join or self.founders):
             raise ValueError("a `replica` needs `join` or `founders`, to find its cluster")
+        check_root_password(self.root_password)
 
     @property
     def request_timeout(self) -> float:
@@ -231,6 +235,14 @@ class NodeSettings:
     def bootstrap_cluster(self) -> dict[str, tuple[str, ...]]:
         """The first members: `founders`, `initial_cluster`, or this member alone."""
         return dict(self.founders) or self.initial_cluster or {self.name: self.peer_urls}
+
+
+def check_root_password(password: str) -> None:
+    """Raise ValueError for a password that clients could not send, or that bcrypt would cut off."""
+    if any(character == "\0" or "\ud800" <= character <= "\udfff" for character in password):
+        raise ValueError("the root password is not text in UTF-8")
+    if len(password.encode()) > MAX_BYTES:
+        raise ValueError(f"the root password is longer than the limit of {MAX_BYTES} bytes")
 
 
 def _urls(setting: str, urls: Iterable[str]) -> tuple[str, ...]:

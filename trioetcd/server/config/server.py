@@ -12,6 +12,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
+from trioetcd.actors.auth.store import ROOT
 from trioetcd.actors.cluster.initial_cluster import parse_initial_cluster
 from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.actors.snapshot.actor import Retention
@@ -27,6 +28,7 @@ from trioetcd.server.config.node_settings import (
     certs_in,
     require_tls_urls,
 )
+from trioetcd.server.config.root_password import FILE_FLAG, find_root_password
 from trioetcd.server.config.sources import (
     ConfigError,
     Given,
@@ -113,6 +115,7 @@ class ClusterSettings:
 class AuthSettings:
     token: str  # `simple`, or `jwt,key=value…`
     token_ttl: float  # of simple ones, in seconds
+    root_password_file: str = ""  # already read, into `NodeSettings.root_password`
 
 
 @dataclass(frozen=True)
@@ -147,12 +150,15 @@ def load(
     if path:
         given = _from_file(path, read_contents)
         given.remarks += _overridden(path, values, environment)
+        # Ignoring this setting like the others would leave a new cluster open.
+        if password_file := values.get(FILE_FLAG) or environment.get(variable(FILE_FLAG)):
+            given.values[FILE_FLAG] = given.get(FILE_FLAG) or password_file
     else:
         given = read_environment(environment, command_line)
     checks.check_supported(given)
     checks.check_v2_deprecation(given, command_line)
     given.remarks += checks.deprecation_remarks(given) + checks.without_effect(given)
-    return build(given)
+    return build(given, find_root_password(given, environment, read_contents))
 
 
 def _from_file(path: str, read_contents: Callable[[str], str | bytes]) -> Given:
@@ -169,10 +175,10 @@ def _overridden(
     path: str, values: Mapping[str, Any], environment: Mapping[str, str]
 ) -> list[Remark]:
     """A warning that names the flags and variables that a configuration file overrides."""
-    names = {variable(name): f"--{name}" for name in BY_NAME}
-    ignored = [f"--{name}" for name in values]
+    flags = BY_NAME.keys() - {"config-file", FILE_FLAG}
+    names = set(map(variable, flags))
+    ignored = [f"--{name}" for name in values if name in flags]
     ignored += [name for name, text in sorted(environment.items()) if text and name in names]
-    ignored = [name for name in ignored if name not in ("--config-file", variable("config-file"))]
     if not ignored:
         return []
     message = (
@@ -182,7 +188,7 @@ def _overridden(
     return [Remark(message, {"path": path, "ignored": ignored})]
 
 
-def build(given: Given) -> ServerConfig:
+def build(given: Given, root_password: str = "") -> ServerConfig:
     """Raises ConfigError, with etcd's messages."""
     _expand_certs_dir(given)
     checks.check(given)
@@ -190,7 +196,7 @@ def build(given: Given) -> ServerConfig:
     chosen = feature_gates.all_gates(checks.named_gates(given))
     remarks = [*given.remarks, *checks.remarks(given, chosen)]
     return ServerConfig(
-        node=_node(given, chosen),
+        node=_node(given, chosen, root_password),
         listen=_listen(given),
         http=HTTPSettings(
             given.get("enable-grpc-gateway"),
@@ -200,7 +206,9 @@ def build(given: Given) -> ServerConfig:
             given.get("enable-pprof"),
         ),
         cluster=_cluster(given),
-        auth=AuthSettings(given.get("auth-token"), float(given.get("auth-token-ttl"))),
+        auth=AuthSettings(
+            given.get("auth-token"), float(given.get("auth-token-ttl")), given.get(FILE_FLAG)
+        ),
         log=log_settings(given),
         gates=chosen,
         remarks=tuple(remarks),
@@ -248,11 +256,12 @@ def _check_backup(given: Given) -> None:
         given.remarks.append(Remark(message, {}))
 
 
-def _node(given: Given, chosen: Mapping[str, bool]) -> NodeSettings:
+def _node(given: Given, chosen: Mapping[str, bool], root_password: str) -> NodeSettings:
     name = given.get("name")
     wal_dir = given.get("wal-dir")
     if given.get("replica") and name in _founders(given):
         raise ConfigError("a --replica does not vote: its --name must not be among --founders")
+    join_user, join_password = _join_login(given, root_password)
     return NodeSettings(
         name=name,
         data_dir=Path(given.get("data-dir") or f"{name}.etcd"),
@@ -285,6 +294,7 @@ def _node(given: Given, chosen: Mapping[str, bool]) -> NodeSettings:
         max_request_bytes=given.get("max-request-bytes"),
         max_txn_ops=given.get("max-txn-ops"),
         max_learners=given.get("max-learners"),
+        root_password=root_password,
         bcrypt_cost=given.get("bcrypt-cost"),
         client_cert_auth=given.get("client-cert-auth"),
         lease_checkpoints=chosen["LeaseCheckpoint"],
@@ -314,14 +324,22 @@ def _node(given: Given, chosen: Mapping[str, bool]) -> NodeSettings:
         joinable=True,  # a server always listens at its peer URLs
         replace=given.get("replace"),
         replica=given.get("replica"),
-        join_user=given.get("join-user"),
-        join_password=given.get("join-password"),
+        join_user=join_user,
+        join_password=join_password,
         join_tls=_join_tls(given),
         force_new_cluster=given.get("force-new-cluster"),
         strict_reconfig_check=given.get("strict-reconfig-check"),
         hasten_first_election=given.get("initial-election-tick-advance"),
         watch_progress_interval=given.get("watch-progress-notify-interval"),
     )
+
+
+def _join_login(given: Given, root_password: str) -> tuple[str, str]:
+    """The user and the password for `--join`; by default root, if the member has its password."""
+    user, password = given.get("join-user"), given.get("join-password")
+    if root_password and given.get("join") and user in ("", ROOT) and not password:
+        return ROOT, root_password
+    return user, password
 
 
 def _join_tls(given: Given) -> TLSSettings | None:

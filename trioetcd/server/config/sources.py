@@ -1,7 +1,7 @@
 """Reads flags from the command line and from ETCD_* variables; `file.py` reads a file.
 
-A configuration file, when named, is the only source.  Without one, a setting may be given as a flag
-or as a variable, not both.
+A configuration file, when named, is the only source of everything but the root password.  Without
+one, a setting may be given as a flag or as a variable, not both.
 Source: Go's package flag; etcd server/etcdmain/config.go, pkg/flags.
 """
 
@@ -16,7 +16,8 @@ from trioetcd.server.config.flag import FORMS, Flag, parse_urls, variable
 from trioetcd.server.config.flags import BY_NAME
 from trioetcd.wire.go import BadValue, parse_bool
 
-NOT_FLAGS = frozenset({"ETCD_UNSUPPORTED_ARCH", "ETCD_VERSION", "ETCD_CONFIG_FILE"})
+ROOT_PASSWORD = "ETCD_ROOT_PASSWORD"
+NOT_FLAGS = frozenset({"ETCD_UNSUPPORTED_ARCH", "ETCD_VERSION", "ETCD_CONFIG_FILE", ROOT_PASSWORD})
 
 
 class UsageError(Exception):

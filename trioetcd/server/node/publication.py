@@ -18,6 +18,7 @@ from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.duties.cluster_version import attributes, may_hold_3_4
+from trioetcd.server.node.root_user import RootSetup
 from trioetcd.server.peer.links import Links
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.log import Log
@@ -38,6 +39,7 @@ class Publisher:
     links: Links
     reads: Reads
     proposals: Proposals
+    root_setup: RootSetup
     log: Log
 
     async def publish(self) -> None:
@@ -62,12 +64,14 @@ class Publisher:
         self.log.info(
             "published local member to cluster through raft", **fields, cluster_id=cluster_id
         )
+        await self.root_setup.warn_if_unused()
 
     async def _propose(self) -> None:
         settings, own = self.settings, self.raft.status.node_id
         await self.wait_for_leader()
         if self.membership.members.keys() != {own}:
             await self.reads.current()  # the cluster's version decides the entry's form
+        await self.root_setup.secure_new_cluster()  # once a member has published, it is not new
         v2 = may_hold_3_4(self.membership, self.links)
         urls = settings.client_urls or (() if self.membership.is_replica(own) else NOWHERE)
         await self.proposals.propose(*attributes(own, settings.name, urls, v2=v2))

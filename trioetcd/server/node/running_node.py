@@ -31,6 +31,7 @@ from trioetcd.server.node.ports import (
     Transport,
 )
 from trioetcd.server.node.publication import Publisher
+from trioetcd.server.node.root_user import RootSetup
 from trioetcd.server.node.services import Services
 from trioetcd.server.node.tree import build_tree
 from trioetcd.server.peer.links import FAREWELL_TIMEOUTS
@@ -84,6 +85,7 @@ class Node:
             parts.links,
             parts.reads,
             parts.proposals,
+            RootSetup(parts),
             log,
         )
         self.has_entered = trio.Event()  # set at the end of its startup

@@ -65,6 +65,7 @@ class Pages:
 
 
 MONITORING = ("/metrics", "/health", "/livez", "/readyz")  # and the paths below them
+AWAITS_AUTH = "the new cluster has not enabled authentication yet"
 
 
 class ClientPages(Pages):
@@ -142,7 +143,7 @@ class ClientPages(Pages):
         except EtcdError as refusal:
             self._log.warning("serving /health false; Range fails", error=str(refusal))
             return f"RANGE ERROR:{refusal}"
-        return ""
+        return AWAITS_AUTH if self._gate.awaits_auth else ""
 
     async def actors(self, request: HTTPRequest) -> HTTPResponse:
         """The live tree of actors, as JSON, or as text if the client accepts only that."""
@@ -269,7 +270,7 @@ class Probes:
             await self._reads.current()
         except EtcdError as refusal:
             return str(refusal)
-        return ""
+        return AWAITS_AUTH if self._gate.awaits_auth else ""
 
     async def _non_learner(self) -> str:
         await trio.lowlevel.checkpoint()

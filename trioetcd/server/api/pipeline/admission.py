@@ -79,6 +79,7 @@ class CallFilter:
         self._damages: dict[type[MemberDamaged], str] = {}
         self.is_removed = False  # also if only another member has said so
         self.is_aside = False  # it applies no entries, for lack of disk space
+        self.awaits_auth = False  # its cluster may be new, and has yet to enable authentication
         self.damage_changed = trio.Event()  # set and replaced when `damage` or `is_aside` changes
         self._suspect_damage = suspect_damage
         self._status = status
@@ -93,7 +94,7 @@ class CallFilter:
         """Whether all calls may pass: there is a leader, and this member serves and is healthy."""
         me = self._membership.members.get(self._status.node_id)
         serves = me is not None and me.serves_clients and not self.is_removed
-        return self._status.leader != 0 and serves and not self.is_refusing
+        return self._status.leader != 0 and serves and not (self.is_refusing or self.awaits_auth)
 
     @property
     def is_refusing(self) -> bool:
@@ -139,6 +140,8 @@ class CallFilter:
         """
         if self.damage:
             raise self.refusal
+        if self.awaits_auth:
+            raise MemberDiskFull if self.is_aside else NoLeader
         me = self._membership.members.get(self._status.node_id)
         if self.is_removed or (me is None and self._membership.is_removed(self._status.node_id)):
             raise NoLeader

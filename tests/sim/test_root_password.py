@@ -1,0 +1,245 @@
+"""A cluster with a root password serves no anonymous client, and an existing one is not changed."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+from functools import partial
+
+import pytest
+import trio
+
+from tests.sim.checks.violations import Violation
+from tests.sim.cluster import Cluster, at_once, run_cluster, simple_settings, until
+from tests.sim.damage.test_healing import damage
+from tests.sim.member import FaultyMember
+from tests.sim.test_join import joining, kill, outcome
+from tests.sim.test_startup import allow_two_histories, restore_member, snapshot_of
+from trioetcd.server.node.components import Components
+from trioetcd.server.node.root_user import OTHER_PASSWORD, STAYS_OPEN, RootSetup
+from trioetcd.testing.trace import Trace
+from trioetcd.wire.errors import AuthFailed, EtcdError, MemberDamaged, UserEmpty
+
+pytestmark = pytest.mark.slow
+
+PASSWORD = "s3cret"
+SEEDS = range(18)
+Starting = dict[str, Components]
+
+
+class AnonymousCall(Violation):
+    """A client without credentials was served."""
+
+
+@pytest.fixture
+def starting(monkeypatch) -> Starting:
+    """The parts of each member by name, which the simulator shows only once the member serves.
+
+    Each step of the setup also takes some time, so that a crash can follow any of them.
+    """
+    found, create, propose = {}, RootSetup.__init__, RootSetup._propose
+
+    async def propose_slowly(*arguments) -> None:
+        await propose(*arguments)
+        await trio.sleep(0.001)
+
+    def record(setup: RootSetup, parts: Components) -> None:
+        found[parts.settings.name] = parts
+        create(setup, parts)
+
+    monkeypatch.setattr(RootSetup, "__init__", record)
+    monkeypatch.setattr(RootSetup, "_propose", propose_slowly)
+    return found
+
+
+def run(play: Callable[[Cluster], Awaitable[None]], *passwords: str, seed: int = 1) -> str:
+    """Boot a member for each password, and return their logs.  Odd seeds use `founders`."""
+    members = [
+        replace(usual, bcrypt_cost=4, data_dir="data", root_password=password)
+        for usual, password in zip(simple_settings(len(passwords)), passwords, strict=True)
+    ]
+    if seed % 2:
+        members = [replace(m, founders=m.initial_cluster, initial_cluster={}) for m in members]
+    lines: list[str] = []
+    run_cluster(seed, play, lambda rng: members, Trace(lines.append))
+    assert not any(PASSWORD in line for line in lines)
+    return "\n".join(lines)
+
+
+@asynccontextmanager
+async def anonymous_clients(cluster: Cluster) -> AsyncIterator[None]:
+    """Call each member from the opening of its port until it is secured.  Raises AnonymousCall."""
+
+    async def call(member: FaultyMember, method: str, **fields: object) -> None:
+        while True:
+            await at_once(lambda: member.node)
+            async with cluster.connect(member) as connection:
+                with trio.move_on_after(1), suppress(EtcdError):
+                    await connection.call(method, **fields)
+                    raise AnonymousCall(f"{member.name} has served {method}")
+            await trio.sleep(0.2)
+            await at_once(lambda: not (member.node and member.node.parts.auth.enabled))
+
+    async with trio.open_nursery() as nursery:
+        for member in cluster.members:
+            nursery.start_soon(partial(call, member, "KV/Put", key=b"a"))
+            nursery.start_soon(partial(call, member, "KV/Range", key=b"a", serializable=True))
+        yield
+        await cluster.until_serving(60)
+        await trio.sleep(0.3)
+        nursery.cancel_scope.cancel()
+
+
+async def accepts(cluster: Cluster, member: FaultyMember, password: str) -> bool:
+    async with cluster.connect(member) as connection:
+        with pytest.raises(UserEmpty):
+            await connection.call("KV/Put", key=b"a")
+        try:
+            await connection.log_in("root", password)
+        except AuthFailed:
+            return False
+        assert (await connection.call("Auth/RoleList")).roles == ["root"]
+        return True
+
+
+async def until_step(starting: Starting, step: int) -> None:
+    """Return as soon as a member has applied so many of the setup's four entries."""
+    await at_once(lambda: any(p.auth.revision + p.auth.enabled > step for p in starting.values()))
+
+
+def crash_during_the_setup(starting: Starting, seed: int) -> None:
+    async def play(cluster: Cluster) -> None:
+        rng = cluster.rng
+        async with anonymous_clients(cluster):
+            for step in sorted(rng.sample(range(5), 2)):
+                await until_step(starting, step)
+                await trio.sleep(rng.choice([0, 0, rng.uniform(0, 0.005)]))
+                victims = rng.sample(cluster.members, rng.randint(1, len(cluster.members)))
+                for member in victims:
+                    rng.choice([member.kill, member.lose_power])()
+                for member in victims:
+                    await member.ended()
+                    await trio.sleep(rng.choice([0, 1.5]))
+                    member.boot()
+        for member in cluster.members:
+            assert await accepts(cluster, member, PASSWORD)
+
+    starting.clear()
+    log = run(play, *[PASSWORD] * (3 if seed % 3 else 1), seed=seed)
+    assert STAYS_OPEN not in log
+    assert OTHER_PASSWORD not in log
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_no_anonymous_call_is_served_wherever_members_crash(starting, seed):
+    crash_during_the_setup(starting, seed)
+
+
+def test_the_crashes_notice_a_planted_bug_that_abandons_a_begun_setup(starting, monkeypatch):
+    is_due = RootSetup._is_due
+    monkeypatch.setattr(RootSetup, "_is_due", lambda self: is_due(self) and not self._auth.users)
+    with pytest.raises(ExceptionGroup) as failure:  # noqa: PT012 - any seed may notice it
+        for seed in SEEDS[::3]:  # a single member, where only a crash can show the bug
+            crash_during_the_setup(starting, seed)
+    assert failure.group_contains(AnonymousCall)
+
+
+def test_a_member_that_has_opened_its_ports_to_report_damage_still_refuses(starting):
+    async def play(cluster: Cluster) -> None:
+        first, *others = cluster.members
+        async with anonymous_clients(cluster):
+            for member in others:
+                await kill(member)
+            await until(lambda: first.name in starting)
+            await trio.sleep(1)
+            starting[first.name].gate.set_damage("damaged", MemberDamaged)
+            await until(lambda: first.node)
+            first.node.parts.gate.set_damage("", MemberDamaged)
+            await trio.sleep(1)
+            for member in others:
+                member.boot()
+            await first.node.has_entered.wait()
+        assert await accepts(cluster, first, PASSWORD)
+
+    run(play, *[PASSWORD] * 3, seed=2)
+
+
+def test_one_of_different_passwords_wins_and_the_other_members_warn():
+    async def play(cluster: Cluster) -> None:
+        async with anonymous_clients(cluster):
+            pass
+        assert sum([await accepts(cluster, cluster.members[0], one) for one in "abc"]) == 1
+
+    assert run(play, *"abc").count(OTHER_PASSWORD) == 2
+
+
+def test_members_without_a_password_finish_a_begun_setup(starting):
+    async def play(cluster: Cluster) -> None:
+        async with anonymous_clients(cluster):
+            await until_step(starting, 1)
+            await restart_with(cluster, "")
+        assert await accepts(cluster, cluster.members[0], PASSWORD)
+
+    run(play, *[PASSWORD] * 3)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_with_a_password_on_one_member_the_cluster_is_secured_or_that_member_warns(seed):
+    enabled = []
+
+    async def play(cluster: Cluster) -> None:
+        await cluster.until_serving(20)
+        enabled.append(cluster.members[0].node.parts.auth.enabled)
+
+    has_warned = STAYS_OPEN in run(play, PASSWORD, "", "", seed=seed)
+    assert enabled == [not has_warned]
+
+
+async def restart_with(cluster: Cluster, password: str) -> None:
+    for member in cluster.members:
+        if member.is_up:
+            member.lose_power()
+    for member in cluster.members:
+        await member.ended()
+        member.settings = replace(member.settings, root_password=password)
+        member.boot()
+    await cluster.until_serving(30)
+
+
+@pytest.mark.parametrize("members", [1, 3])
+@pytest.mark.parametrize("past", ["empty", "disabled", "restored"])
+def test_an_existing_cluster_stays_open_and_warns(past, members):
+    async def play(cluster: Cluster) -> None:
+        await cluster.until_serving(20)
+        if past == "disabled":
+            async with cluster.connect(cluster.members[0]) as connection:
+                await connection.log_in("root", PASSWORD)
+                await connection.call("Auth/AuthDisable")
+        elif past == "restored":
+            snapshot = await snapshot_of(cluster)
+            allow_two_histories(cluster)
+            for member in cluster.members:
+                await restore_member(member, snapshot)
+        await restart_with(cluster, PASSWORD)
+        async with cluster.connect(cluster.members[0]) as connection:
+            users = (await connection.call("Auth/UserList")).users
+        assert users == (["root"] if past == "disabled" else [])
+
+    log = run(play, *[PASSWORD if past == "disabled" else ""] * members, seed=2)
+    assert log.count(STAYS_OPEN) == members
+
+
+def test_members_without_data_do_not_take_an_empty_cluster_for_a_new_one():
+    async def play(cluster: Cluster) -> None:
+        await cluster.until_serving(20)
+        lost = cluster.members[2]
+        await damage(lost, "volume")
+        lost.settings = replace(lost.settings, root_password=PASSWORD)
+        login = {"join_user": "root", "join_password": PASSWORD}
+        for member in (lost, cluster.add(joining("new", root_password=PASSWORD, **login))):
+            assert await outcome(member) == ""
+            await member.node.has_entered.wait()
+            assert not member.node.parts.auth.users
+
+    assert run(play, "", "", "").count(STAYS_OPEN) == 2

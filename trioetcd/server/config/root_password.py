@@ -1,0 +1,57 @@
+"""Finds the root password of a new cluster, in a file or in the environment.
+
+The password has no flag, which would show it in the process list, and no message contains it.
+"""
+
+from __future__ import annotations
+
+import codecs
+from collections.abc import Callable, Mapping
+
+from trioetcd.server.config.flag import variable
+from trioetcd.server.config.node_settings import check_root_password
+from trioetcd.server.config.sources import ROOT_PASSWORD, ConfigError, Given, Remark
+
+FILE_FLAG = "root-password-file"
+
+
+def find_root_password(
+    given: Given, environment: Mapping[str, str], read_contents: Callable[[str], str | bytes]
+) -> str:
+    """Return the password, or "" if there is none.  Raises ConfigError."""
+    password, path = environment.get(ROOT_PASSWORD, ""), given.get(FILE_FLAG)
+    try:
+        if path:
+            from_file = _only_line(read_contents(path))
+            if password and password != from_file:
+                raise ValueError(f"{ROOT_PASSWORD} has another password; give only one")
+            password = from_file
+        check_root_password(password)
+    except OSError as error:
+        why = (error.strerror or str(error)).lower()
+        raise ConfigError(f"--{FILE_FLAG}: open {path}: {why}") from error
+    except ValueError as error:
+        source = f"--{FILE_FLAG} {path}" if path else ROOT_PASSWORD
+        raise ConfigError(f"{source}: {error}") from None
+    is_named = given.is_set(FILE_FLAG) or environment.keys() & {ROOT_PASSWORD, variable(FILE_FLAG)}
+    if is_named and not password:
+        given.remarks.append(Remark("the root password is empty, and enables no authentication"))
+    elif password != password.strip():
+        given.remarks.append(Remark("the root password begins or ends with white space"))
+    return password
+
+
+def _only_line(contents: str | bytes) -> str:
+    """The text without the byte order mark and the line breaks that editors and shells add."""
+    if isinstance(contents, bytes):
+        is_wide = contents.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+        try:
+            contents = contents.decode("utf-16" if is_wide else "utf-8-sig")
+        except UnicodeError:
+            raise ValueError("the file is not text; save it as UTF-8") from None
+    line = contents.strip("\r\n")
+    if not line.strip():
+        raise ValueError("the file is empty")
+    if "\n" in line or "\r" in line:
+        raise ValueError("the file has several lines; it must contain only the password")
+    return line

@@ -1,0 +1,99 @@
+"""Creates the user root in a new cluster, and enables authentication before clients are served.
+
+A member publishes itself before it serves, so a cluster in which no member has published has never
+had a client.  A member with a root password publishes only after the setup.  After a crash the
+cluster is therefore still new, and any member continues where the setup has stopped.
+
+The setup consists of the ordinary entries of `user add`, `role add`, `user grant-role` and
+`auth enable`.  Members may propose them concurrently: a repeated entry changes nothing, and since
+the entries have no user, they are refused once authentication is enabled.
+"""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from contextlib import suppress
+
+from google.protobuf.message import Message
+
+from trioetcd.actors.auth.passwords import SALT_BYTES, effective_cost, hash_password, matches_hash
+from trioetcd.actors.auth.store import ROOT
+from trioetcd.actors.mvcc.rows import FIRST_REVISION
+from trioetcd.server.node.components import Components
+from trioetcd.server.node.duties.cluster_version import may_hold_3_4
+from trioetcd.wire.errors import RoleAlreadyExists, UserAlreadyExists, UserEmpty
+from trioetcd.wire.pb import etcdserverpb
+
+# The auth revision begins at 1, and the user, the role and the grant each increase it.  It is
+# higher after `auth disable`, and after a restore.
+LAST_SETUP_REVISION = 4
+ENABLED = "authentication is enabled in this new cluster, with the user root"
+STAYS_OPEN = (
+    "authentication is not enabled, so any client can read and write all keys: the root password "
+    "applies only to a new cluster whose initial members all have it"
+)
+HOW_TO_ENABLE = "run `trioetcd ctl user add root`, and then `trioetcd ctl auth enable`"
+OTHER_PASSWORD = "the user root has another password than this member's settings, and keeps it"
+
+
+class RootSetup:
+    """One member's part in the setup."""
+
+    def __init__(self, parts: Components) -> None:
+        self._parts = parts
+        self._auth = parts.auth
+        self._password = parts.settings.root_password
+        # A member that is damaged or low on disk space opens its ports before it has published.
+        parts.gate.awaits_auth = self._is_due()
+
+    async def secure_new_cluster(self) -> None:
+        """Enable authentication if the cluster is new.  After an EtcdError, call this again."""
+        if self._is_due():
+            await self._parts.reads.current()  # a member that is behind sees any cluster as new
+        if self._is_due():
+            await self._set_up()
+        self._parts.gate.awaits_auth = False
+
+    async def warn_if_unused(self) -> None:
+        """Warn if this member has a root password that does not protect its cluster."""
+        if not self._password:
+            return
+        log, worker = self._parts.log_to, self._parts.seams.password_worker
+        if not self._auth.enabled:
+            log.warning(STAYS_OPEN, remedy=HOW_TO_ENABLE)
+        elif not await worker.run(matches_hash, self._password, self._auth.users[ROOT].password):
+            log.warning(OTHER_PASSWORD, remedy="`trioetcd ctl user passwd root` changes it")
+
+    def _is_due(self) -> bool:
+        """A member without a password only finishes a setup that another member has begun."""
+        has_served = any(member.has_published for member in self._parts.membership.all)
+        is_new = not has_served and self._parts.store.revision == FIRST_REVISION
+        return is_new and self._is_unfinished() and bool(self._password or ROOT in self._auth.users)
+
+    def _is_unfinished(self) -> bool:
+        return not self._auth.enabled and self._auth.revision <= LAST_SETUP_REVISION
+
+    async def _set_up(self) -> None:
+        if ROOT not in self._auth.users:
+            await self._propose("auth_user_add", await self._new_user())
+        await self._propose("auth_role_add", etcdserverpb.AuthRoleAddRequest(name=ROOT))
+        grant = etcdserverpb.AuthUserGrantRoleRequest(user=ROOT, role=ROOT)
+        await self._propose("auth_user_grant_role", grant)
+        await self._propose("auth_enable", etcdserverpb.AuthEnableRequest())
+        if self._auth.enabled:
+            self._parts.log_to.info(ENABLED)
+
+    async def _propose(self, kind: str, request: Message) -> None:
+        """Take one step, which another member may have taken first."""
+        if self._is_unfinished():
+            with suppress(UserAlreadyExists, RoleAlreadyExists, UserEmpty):
+                await self._parts.proposals.propose(kind, request.SerializeToString())
+
+    async def _new_user(self) -> etcdserverpb.AuthUserAddRequest:
+        parts, seams = self._parts, self._parts.seams
+        cost, salt = effective_cost(parts.settings.bcrypt_cost), seams.secrets.randbytes(SALT_BYTES)
+        hashed = await seams.password_worker.run(hash_password, self._password, cost, salt)
+        user = etcdserverpb.AuthUserAddRequest(name=ROOT, hashedPassword=b64encode(hashed).decode())
+        if may_hold_3_4(parts.membership, parts.links):  # it ignores the hash; see `AuthService`
+            user.password = self._password
+        return user
