@@ -5,7 +5,12 @@ So the container starts as root, gives the data directory to an ordinary user, a
 user.  If the member needs something that only root can use, it stays root and logs the reason.
 """
 
+# ruff: noqa: E402 - the container may be stopped during the imports
 from __future__ import annotations
+
+from trioetcd.wire.support.process_one import exit_on_signals, hold_signals
+
+exit_on_signals()
 
 import os
 import re
@@ -64,6 +69,8 @@ def main(arguments: list[str]) -> int:
             os.setgroups([group for group in os.getgroups() if group != 0])
             os.setgid(user.gid)
             os.setuid(user.uid)
+    if member_flags(command) is not None:  # other programs would never unblock the signals
+        hold_signals()
     try:
         os.execvp(command[0], command)
     except OSError as error:

@@ -7,7 +7,11 @@ import _signal  # type: ignore[import-not-found]
 if _signal.getsignal(_signal.SIGINT) is _signal.default_int_handler:
     _signal.signal(_signal.SIGINT, _signal.SIG_DFL)
 
-from trioetcd.cli.main import main
+from trioetcd.wire.support.process_one import exit_on_signals
+
+exit_on_signals()
+
+from trioetcd.cli.main import main  # noqa: E402
 
 if __name__ == "__main__":
     raise SystemExit(main())

@@ -14,7 +14,6 @@ from contextlib import closing
 from functools import partial
 from importlib import import_module
 from pathlib import Path
-from types import FrameType
 
 import trio
 
@@ -46,6 +45,7 @@ from trioetcd.server.storage.data_directory import DataDirectory
 from trioetcd.wire.net.dns import SystemNameService, resolve_blocking
 from trioetcd.wire.net.network import RealNetwork
 from trioetcd.wire.support import portability
+from trioetcd.wire.support.process_one import exit_at_once
 
 FATAL, MISUSED = 1, 2  # exit statuses
 SIGNALS = (signal.SIGTERM, signal.SIGINT)
@@ -212,11 +212,7 @@ def _exit_on_next_signal() -> None:
     """Let a second signal kill the process at once, which the WAL survives."""
     is_init = os.getpid() == 1  # the kernel applies no default action to PID 1
     for number in SIGNALS:
-        signal.signal(number, _exit_at_once if is_init else signal.SIG_DFL)
-
-
-def _exit_at_once(number: int, frame: FrameType | None) -> None:
-    os._exit(128 + number)
+        signal.signal(number, exit_at_once if is_init else signal.SIG_DFL)
 
 
 def die_by(number: signal.Signals) -> int:

@@ -5,6 +5,9 @@ from __future__ import annotations
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from typing import Any
+
+from trioetcd.wire.support.process_one import exit_at_once
 
 
 class _Interrupted(BaseException):
@@ -14,11 +17,11 @@ class _Interrupted(BaseException):
 @contextmanager
 def unwinding_on_signals() -> Iterator[None]:
     """A signal that would end the process first unwinds the block, which must not await."""
-    taken: list[int] = []
+    taken: dict[int, Any] = {}  # the earlier handler of each signal
 
     def restore() -> None:
-        for number in taken:
-            signal.signal(number, signal.SIG_DFL)
+        for number, handler in taken.items():
+            signal.signal(number, handler)
 
     def interrupt(number: int, frame: object) -> None:
         restore()  # a second signal ends the process at once
@@ -27,9 +30,8 @@ def unwinding_on_signals() -> Iterator[None]:
     try:
         with suppress(ValueError):  # only the main thread can handle signals
             for number in (signal.SIGINT, signal.SIGTERM):
-                if signal.getsignal(number) is signal.SIG_DFL:
-                    signal.signal(number, interrupt)
-                    taken.append(number)
+                if signal.getsignal(number) in (signal.SIG_DFL, exit_at_once):
+                    taken[number] = signal.signal(number, interrupt)
         yield
     except _Interrupted as interrupted:
         if taken:  # otherwise an enclosing block has yet to unwind
