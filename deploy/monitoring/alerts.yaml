@@ -11,14 +11,17 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           remedy: "look at its log, and start it; if its data are lost, replace the member"
 
-      # Dead members export nothing, and service discovery may drop their targets.
+      # Dead members export nothing, and service discovery may drop their targets.  Replicas and
+      # other learners do not vote; a dead one is recognized by the last value that it has exported.
       - alert: EtcdMajorityDown
-        expr: avg(up{job="etcd"}) <= 0.5 or absent(up{job="etcd"})
+        expr: |
+          avg(up{job="etcd"} unless on (instance) last_over_time(etcd_server_is_learner{job="etcd"}[7d]) == 1) <= 0.5
+          or absent(up{job="etcd"} unless on (instance) last_over_time(etcd_server_is_learner{job="etcd"}[7d]) == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "at least half of the members do not answer"
-          remedy: "look at their logs, and start members until more than half of them run"
+          summary: "at least half of the voters do not answer"
+          remedy: "look at their logs, and start voters until more than half of them run"
 
       - alert: EtcdCorruptAlarm
         expr: max(etcd_debugging_server_alarms{job="etcd", alarm_type="CORRUPT"}) > 0
@@ -84,13 +87,14 @@ groups:
 
       # Then not even the alarm can be raised.
       - alert: EtcdNoMajorityWrites
-        expr: >-
-          sum(up{job="etcd"}) - (sum(trioetcd_disk_aside{job="etcd"}) > 0)
-            <= count(up{job="etcd"}) / 2
+        expr: |
+          sum(up{job="etcd"} unless on (instance) last_over_time(etcd_server_is_learner{job="etcd"}[7d]) == 1)
+            - (sum(trioetcd_disk_aside{job="etcd"} unless on (instance) etcd_server_is_learner{job="etcd"} == 1) > 0)
+            <= count(up{job="etcd"} unless on (instance) last_over_time(etcd_server_is_learner{job="etcd"}[7d]) == 1) / 2
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "too many members are down or out of disk space; not even deletions work"
+          summary: "too many voters are down or out of disk space; not even deletions work"
           remedy: "start the members that are down, or enlarge the full disks; trioetcd ctl doctor names them"
 
       - alert: EtcdDiskNotMeasured
@@ -108,6 +112,23 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot load {{ $labels.files }}, and would not start again"
           remedy: "do not restart it; its log has the cause; copy a certificate together with its key"
+
+      # cert-manager renews its default certificates 30 days before they expire.
+      - alert: EtcdCertificateExpiresSoon
+        expr: trioetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time() < 28 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.file }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          remedy: "renew the certificate, or replace the CA; members load new files without a restart"
+
+      - alert: EtcdCertificateExpiring
+        expr: trioetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time() < 3 * 86400
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.file }} of {{ $labels.instance }} has expired, or expires within three days"
+          remedy: "renew the certificate, or replace the CA; after the expiry, new connections fail"
 
       - alert: EtcdNoLeader
         expr: etcd_server_has_leader{job="etcd"} == 0
@@ -145,10 +166,12 @@ groups:
           summary: "commits of {{ $labels.instance }} take {{ $value }} s"
           remedy: "give the member a faster disk"
 
+      # The database of a replica does not count towards the quota.
       - alert: EtcdDatabaseNearlyFull
         expr: |
           etcd_mvcc_db_total_size_in_bytes{job="etcd"}
             / (etcd_server_quota_backend_bytes{job="etcd"} > 0) > 0.8
+          unless on (instance) etcd_server_is_learner{job="etcd"} == 1
         for: 10m
         labels: {severity: critical}
         annotations:

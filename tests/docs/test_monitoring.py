@@ -46,6 +46,7 @@ async def test_every_metric_is_there(autojump_clock, monkeypatch, tmp_path):
     backup = open_archive(str(tmp_path), None), InlineWorker()
     monkeypatch.setattr("tests.server.peer.cluster.Seams", partial(Seams, backup=backup))
     monkeypatch.setattr(Transport, "reload_failures", lambda _: {"ca.pem"})
+    monkeypatch.setattr(Transport, "expiries", lambda _: {"ca.pem": 1.0})
     space = Space(1 << 40, 1 << 40, 0)
     monkeypatch.setattr(DiskSpace, "usage", lambda _: Usage(space, space, 0, 0, 0, 0))
     async with three_members() as cluster:
@@ -77,6 +78,20 @@ def up(*values: int) -> dict[str, str]:
         for number, value in enumerate(values, 1)
         for name, text in series("up", f"{value}+0", instance=f"m{number}").items()
     }
+
+
+def replicas(*values: int) -> dict[str, str]:
+    """Like `up`, for replicas.  The dead ones have answered only the first scrape."""
+    found = {}
+    for number, value in enumerate(values, 1):
+        name = f"r{number}"
+        found |= series("up", f"1 {value}+0", instance=name)
+        found |= series("etcd_server_is_learner", "1+0" if value else "1 stale _", instance=name)
+    return found
+
+
+def expiry(days: int) -> dict[str, str]:
+    return series("trioetcd_tls_certificate_expiry_timestamp_seconds", f"{days * 86400}+0")
 
 
 def durations(name: str, seconds: float) -> dict[str, str]:
@@ -136,6 +151,9 @@ OUTAGES = [
     ({}, 2, {"EtcdMajorityDown": "critical"}),
     (up(1, 1, 0), 2, {}),
     (up(1, 1, 0), 6, {"EtcdMemberDown": "warning"}),
+    (up(1, 1, 1) | replicas(0, 0, 0), 70, {"EtcdMemberDown": "warning"}),
+    (up(1, 0, 0) | replicas(1, 1, 1), 2, {"EtcdMajorityDown": "critical"}),
+    (replicas(1), 2, {"EtcdMajorityDown": "critical"}),
     (HEALTHY, 70, {}),
 ]
 FREE_90_MB = series("trioetcd_disk_free_bytes", "90000000+0", 'directory="data"')
@@ -150,6 +168,25 @@ FAULTS = [
         up(1, 1, 0) | ASIDE,
         2,
         {"EtcdMemberDiskFull": "critical", "EtcdNoMajorityWrites": "critical"},
+    ),
+    (up(1, 1, 1) | replicas(0, 0) | ASIDE, 3, {"EtcdMemberDiskFull": "critical"}),
+    (
+        up(1, 1, 0) | replicas(1, 1, 1) | ASIDE,
+        2,
+        {"EtcdMemberDiskFull": "critical", "EtcdNoMajorityWrites": "critical"},
+    ),
+    (
+        replicas(1) | series("trioetcd_disk_aside", "1+0", instance="r1"),
+        2,
+        {"EtcdMemberDiskFull": "critical"},
+    ),
+    (database(9e8, 9e8) | series("etcd_server_is_learner", "1+0"), 11, {}),
+    (expiry(30), 6, {}),
+    (expiry(20), 6, {"EtcdCertificateExpiresSoon": "warning"}),
+    (
+        expiry(0),
+        6,
+        {"EtcdCertificateExpiresSoon": "warning", "EtcdCertificateExpiring": "critical"},
     ),
     (series("trioetcd_disk_check_failed", "1+0"), 6, {"EtcdDiskNotMeasured": "warning"}),
     (series("trioetcd_tls_reload_failed", "1+0"), 6, {"EtcdCertificateReloadFailed": "critical"}),

@@ -72,6 +72,9 @@ class Roots:
     def named(self, subject: bytes) -> Sequence[Certificate]:
         return self._by_subject.get(subject, ())
 
+    def all(self) -> list[Certificate]:
+        return [one for certificates in self._by_subject.values() for one in certificates]
+
     def one_per_name(self) -> list[Certificate]:
         return [certificates[0] for certificates in self._by_subject.values()]
 

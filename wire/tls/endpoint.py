@@ -108,6 +108,22 @@ class Endpoint:
             source.refresh()
         return [source.names for source in sources if source.error]
 
+    def expiries(self) -> Iterator[tuple[str, datetime.datetime]]:
+        """Reload what has changed, and yield when the certificate file and the CA file expire.
+
+        A chain expires with any of its certificates.  A CA file expires with the issuer of that
+        chain, or else with its last CA: an expired CA next to its successor does no harm.
+        """
+        chain: list[Certificate] = []
+        if self._key_pair is not None:
+            with suppress(Malformed):  # peers will reject it and say why
+                chain = [parse_certificate(der) for der in self._key_pair.refresh().chain]
+                yield self._key_pair.names[0], min(one.not_after for one in chain)
+        if self._roots is not None:
+            roots = self._roots.refresh()
+            issuers = [ca for one in chain for ca in roots.named(one.issuer)]
+            yield self._roots.names[0], max(ca.not_after for ca in issuers or roots.all())
+
     # -- The context
 
     def _refresh(self) -> tuple[KeyPair | None, Roots | None]:

@@ -8,7 +8,7 @@ Source: etcd client/pkg/transport listener.go (TLSInfo) and listener_tls.go (che
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
@@ -21,6 +21,8 @@ from trioetcd.wire.tls.errors import PeerRefused, TLSError
 from trioetcd.wire.tls.settings import TLSSettings, check_allowed, check_versions
 
 if TYPE_CHECKING:
+    from datetime import datetime
+
     from trioetcd.wire.certificates.verification import Deprecation
     from trioetcd.wire.tls.endpoint import Endpoint
     from trioetcd.wire.tls.engine import TLSEngine
@@ -72,6 +74,10 @@ class ServerTLS:
         """See `Endpoint.reload_failures`."""
         return self._endpoint.reload_failures()
 
+    def expiries(self) -> Iterable[tuple[str, datetime]]:
+        """See `Endpoint.expiries`."""
+        return self._endpoint.expiries()
+
     async def check(self, engine: TLSEngine, address: str) -> OwnerNames:
         """Return the client's names after the handshake; `address` is its `HOST:PORT`.
 
@@ -114,6 +120,10 @@ class ClientTLS:
     def reload_failures(self) -> list[Sequence[str]]:
         """See `Endpoint.reload_failures`."""
         return self._endpoint.reload_failures() if any(self.settings.files) else []
+
+    def expiries(self) -> Iterable[tuple[str, datetime]]:
+        """See `Endpoint.expiries`."""
+        return self._endpoint.expiries() if any(self.settings.files) else ()
 
     @cached_property
     def _endpoint(self) -> Endpoint:

@@ -27,11 +27,13 @@ class MetricsPage:
         services: Services,
         health: Health,
         reload_failures: Callable[[], set[str]],
+        expiries: Callable[[], dict[str, float]],
     ) -> None:
         self._parts = parts
         self._services = services
         self._health = health
         self._reload_failures = reload_failures
+        self._expiries = expiries
         self._scrapes = 0
 
     async def __call__(self, request: HTTPRequest) -> HTTPResponse:
@@ -93,6 +95,13 @@ class MetricsPage:
         for files in sorted(self._reload_failures()):
             failed.add(1, files=files)
         yield failed
+        expiry = gauge(
+            "trioetcd_tls_certificate_expiry_timestamp_seconds",
+            "When a certificate or a CA that is in use expires, in Unix seconds.",
+        )
+        for file, unix_seconds in sorted(self._expiries().items()):
+            expiry.add(unix_seconds, file=file)
+        yield expiry
 
     def _scraping(self) -> Iterator[Family]:
         yield gauge("promhttp_metric_handler_requests_in_flight", "Scrapes in progress.", 1)

@@ -125,6 +125,11 @@ class Transport:
         """The TLS files that a restart would fail to load; a key pair is `CERTIFICATE,KEY`."""
         return {",".join(names) for tls in self._tls for names in tls.reload_failures()}
 
+    def expiries(self) -> dict[str, float]:
+        """When each certificate file in use expires, in Unix seconds."""
+        found = [(name, at.timestamp()) for tls in self._tls for name, at in tls.expiries()]
+        return dict(sorted(found, reverse=True))  # of a shared file, the earliest time stays
+
     def _start(self, name: str, group: PortGroup, run: Callable[..., Awaitable[None]]) -> bool:
         """Add the group as a child; False if the member has stopped."""
         if self._has_started and self._node.state not in (ActorState.STARTING, ActorState.RUNNING):

@@ -336,7 +336,7 @@ def _add_lazy_endpoints(
     def metrics() -> Page:
         from trioetcd.server.metrics.page import MetricsPage
 
-        return MetricsPage(parts, services, pages, transport.reload_failures)
+        return MetricsPage(parts, services, pages, transport.reload_failures, transport.expiries)
 
     def revisions() -> Page:
         from trioetcd.server.api.pages.debug import RevisionsPage
