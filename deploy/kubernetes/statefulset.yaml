@@ -66,13 +66,16 @@ spec:
             - name: POD
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
           command:
             - etcd
             - --name=$(POD)
             - --data-dir=/var/lib/etcd/data
             - --founders=etcd-0=http://etcd-0.etcd:2380,etcd-1=http://etcd-1.etcd:2380,etcd-2=http://etcd-2.etcd:2380
             - --initial-advertise-peer-urls=http://$(POD).etcd:2380
-            - --advertise-client-urls=http://$(POD).etcd:2379
+            - --advertise-client-urls=http://$(POD).etcd.$(NAMESPACE).svc:2379
             - --listen-peer-urls=http://0.0.0.0:2380
             - --listen-client-urls=http://0.0.0.0:2379
             - --listen-metrics-urls=http://0.0.0.0:2381

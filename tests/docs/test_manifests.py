@@ -58,8 +58,9 @@ class Kubelet:
 
         text = "\n".join(container["command"][1:])
         for variable in container.get("env", ()):
-            assert variable["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
-            text = text.replace(f"$({variable['name']})", pod)
+            fields = {"metadata.name": pod, "metadata.namespace": "default"}
+            value = fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
+            text = text.replace(f"$({variable['name']})", value)
         text = re.sub(r"(?<=//)([\w.-]+):(\d+)", local, text)
         for mount in container["volumeMounts"]:
             text = text.replace(f"={mount['mountPath']}", f"={self.home / pod / mount['name']}")
