@@ -10,8 +10,11 @@ unset PYTHONDONTWRITEBYTECODE
 # Each program that the slow tests need, and the Debian package that has it.
 PROGRAMS=(etcd:etcd-server etcdctl:etcd-client h2load:nghttp2-client chromium:chromium
     openssl:openssl curl:curl git:git ip:iproute2 systemd-analyze:systemd
-    mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs pgrep:procps
+    mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs pgrep:procps buildah:buildah
     make:build-essential) # the last one compiles LMDB for PyPy
+# The same for programs that Debian lacks, with their packages in conda-forge.
+FROM_CONDA_FORGE=(minio:minio-server helm:kubernetes-helm=4 kube-apiserver:kubernetes-server=1.34
+    actionlint:actionlint)
 ON_PYPY=(tests/cli/serve/test_whole_life.py tests/testing/test_nodes.py tests/client/test_kv.py
     tests/server/{test_collector,node/test_embedded_node}.py tests/server/api/pipeline/test_gogo_decoding.py
     tests/actors/backend/test_{actor,cursors,slow_snapshots}.py tests/actors/mvcc/test_store.py
@@ -34,6 +37,8 @@ install_system_packages() {
     for entry in "${PROGRAMS[@]}"; do
         PATH=/usr/bin:/usr/sbin:/bin:/sbin command -v "${entry%:*}" >/dev/null || packages+=("${entry#*:}")
     done
+    # The stand-in for the image's base has Debian's Python.
+    /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || packages+=(python3-venv)
     [ ${#packages[@]} -gt 0 ] || return 0
     echo "== The slow tests need these system packages: ${packages[*]}"
     if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
@@ -51,11 +56,18 @@ unpack_promtool() {
             cp "$work/prometheus/usr/bin/promtool" .venv/bin/; }
 }
 
-# A real S3 server for the tests of the backup. Debian has no package of it.
-install_minio() {
-    PATH=.venv/bin:$PATH command -v minio >/dev/null ||
-        { micromamba create -q -y -p "$work/minio" -c conda-forge minio-server &&
-            cp "$work/minio/bin/minio" .venv/bin/; }
+# Each of these programs is a single file, which needs none of its package's dependencies.
+install_from_conda_forge() {
+    local entry files=() packages=()
+    for entry in "${FROM_CONDA_FORGE[@]}"; do
+        PATH=.venv/bin:$PATH command -v "${entry%:*}" >/dev/null && continue
+        files+=("$work/conda/bin/${entry%:*}")
+        packages+=("${entry#*:}")
+    done
+    [ ${#packages[@]} -gt 0 ] || return 0
+    echo "== The slow tests need these packages from conda-forge: ${packages[*]}"
+    micromamba create -q -y --no-deps -p "$work/conda" -c conda-forge "${packages[@]}" &&
+        cp "${files[@]}" .venv/bin/
 }
 
 # Runs pytest in the environment $1.
@@ -115,7 +127,7 @@ other_environments() {
 
 install_system_packages
 unpack_promtool || skip "promtool, which is not in PATH and could not be taken from Debian's packages."
-install_minio || skip "minio, which is not in PATH and could not be installed with micromamba."
+install_from_conda_forge || skip "those packages, which could not be installed with micromamba."
 # Some tests run members as a user who may not write bytecode.
 .venv/bin/python -m compileall -q trioetcd actors wire
 

@@ -1,0 +1,272 @@
+# Alert rules for Prometheus.  The job of the members is called `etcd`.
+# Limits are those of etcd's own rules (contrib/mixin) where it has the same alert.
+groups:
+  - name: etcd
+    rules:
+      - alert: EtcdMemberDown
+        expr: up{job="etcd"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer"
+          remedy: "look at its log, and start it; if its data are lost, replace the member"
+
+      # Dead members export nothing, and service discovery may drop their targets.  Replicas and
+      # other learners do not vote; a dead one is recognized by the last value that it has exported.
+      - alert: EtcdMajorityDown
+        expr: |
+          avg(up{job="etcd"} unless on (instance) last_over_time(etcd_server_is_learner{job="etcd"}[7d]) == 1) <= 0.5
+          or absent(up{job="etcd"} unless on (instance) last_over_time(etcd_server_is_learner{job="etcd"}[7d]) == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "at least half of the voters do not answer"
+          remedy: "look at their logs, and start voters until more than half of them run"
+
+      - alert: EtcdCorruptAlarm
+        expr: max(etcd_debugging_server_alarms{job="etcd", alarm_type="CORRUPT"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "members hold different data, and the cluster refuses requests"
+          remedy: "keep the data of all members; trioetcd ctl doctor compares them"
+
+      - alert: EtcdDatabaseDamaged
+        expr: trioetcd_database_damaged{job="etcd"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has a damaged database, and has not received a copy from a peer yet"
+          remedy: "its log says why no member sends one; keep its data directory"
+
+      # No increase(): a repair at startup is over before the first scrape.
+      - alert: EtcdDatabaseRepaired
+        expr: trioetcd_database_repairs_total{job="etcd"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has repaired a damaged database since it started"
+          remedy: "check its disk and its memory, then restart it"
+
+      - alert: EtcdLogIncomplete
+        expr: trioetcd_log_incomplete{job="etcd"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has lost log entries, and has not recovered them from a leader yet"
+          remedy: "start all other members; its /health says for which it waits"
+
+      - alert: EtcdTwoHistories
+        expr: max(trioetcd_foreign_member{job="etcd"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "members were bootstrapped or restored separately, and reject each other"
+          remedy: "keep the data of all members; trioetcd ctl doctor shows their origins"
+
+      - alert: EtcdNoSpaceAlarm
+        expr: max(etcd_debugging_server_alarms{job="etcd", alarm_type="NOSPACE", server_id!="d15c"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "a database has reached its quota, and writes are refused until NOSPACE is disarmed"
+          remedy: "trioetcd ctl doctor says whether old revisions or live keys fill it"
+
+      - alert: EtcdDisksFull
+        expr: max(etcd_debugging_server_alarms{job="etcd", alarm_type="NOSPACE", server_id="d15c"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "too few members have disk space to form a quorum, and writes are refused"
+          remedy: "free space on the disks or enlarge them; the alarm then ends by itself"
+
+      - alert: EtcdMemberDiskFull
+        expr: trioetcd_disk_aside{job="etcd"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has stopped writing and serving, for lack of disk space"
+          remedy: "free space on its disk or enlarge it; it then catches up by itself"
+
+      # Then not even the alarm can be raised.
+      - alert: EtcdNoMajorityWrites
+        expr: |
+          sum(up{job="etcd"} unless on (instance) last_over_time(etcd_server_is_learner{job="etcd"}[7d]) == 1)
+            - (sum(trioetcd_disk_aside{job="etcd"} unless on (instance) etcd_server_is_learner{job="etcd"} == 1) > 0)
+            <= count(up{job="etcd"} unless on (instance) last_over_time(etcd_server_is_learner{job="etcd"}[7d]) == 1) / 2
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "too many voters are down or out of disk space; not even deletions work"
+          remedy: "start the members that are down, or enlarge the full disks; trioetcd ctl doctor names them"
+
+      - alert: EtcdDiskNotMeasured
+        expr: trioetcd_disk_check_failed{job="etcd"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot measure its free disk space"
+          remedy: "its log has the error; check that its data directory is mounted"
+
+      - alert: EtcdCertificateReloadFailed
+        expr: trioetcd_tls_reload_failed{job="etcd"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load {{ $labels.files }}, and would not start again"
+          remedy: "do not restart it; its log has the cause; copy a certificate together with its key"
+
+      # cert-manager renews its default certificates 30 days before they expire.
+      - alert: EtcdCertificateExpiresSoon
+        expr: trioetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time() < 28 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.file }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          remedy: "renew the certificate, or replace the CA; members load new files without a restart"
+
+      - alert: EtcdCertificateExpiring
+        expr: trioetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time() < 3 * 86400
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.file }} of {{ $labels.instance }} has expired, or expires within three days"
+          remedy: "renew the certificate, or replace the CA; after the expiry, new connections fail"
+
+      - alert: EtcdNoLeader
+        expr: etcd_server_has_leader{job="etcd"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} knows of no leader, and writes wait"
+          remedy: "start members until more than half of them run and reach each other"
+
+      - alert: EtcdManyLeaderChanges
+        expr: increase(etcd_server_leader_changes_seen_total{job="etcd"}[15m]) >= 4
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has seen {{ $value }} changes of leader in 15 minutes"
+          remedy: "look at disks and network; raise the election timeout if they cannot be better"
+
+      - alert: EtcdSlowLog
+        expr: |
+          histogram_quantile(0.99, sum by (instance, le) (
+            rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd"}[5m]))) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "the log of {{ $labels.instance }} takes {{ $value }} s to sync"
+          remedy: "give the member a faster disk, or its log a disk of its own"
+
+      - alert: EtcdSlowDatabase
+        expr: |
+          histogram_quantile(0.99, sum by (instance, le) (
+            rate(etcd_disk_backend_commit_duration_seconds_bucket{job="etcd"}[5m]))) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "commits of {{ $labels.instance }} take {{ $value }} s"
+          remedy: "give the member a faster disk"
+
+      # The database of a replica does not count towards the quota.
+      - alert: EtcdDatabaseNearlyFull
+        expr: |
+          etcd_mvcc_db_total_size_in_bytes{job="etcd"}
+            / (etcd_server_quota_backend_bytes{job="etcd"} > 0) > 0.8
+          unless on (instance) etcd_server_is_learner{job="etcd"} == 1
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its quota"
+          remedy: "trioetcd ctl doctor says whether old revisions or live keys fill it"
+
+      - alert: EtcdDiskNearlyFull
+        expr: |
+          trioetcd_disk_room_bytes{job="etcd"}
+            < clamp_max(trioetcd_disk_size_bytes{job="etcd"} / 10, 2 ^ 30)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "the {{ $labels.directory }} disk of {{ $labels.instance }} has room for {{ $value | humanize1024 }}B of writes"
+          remedy: "free space on that disk or enlarge it; trioetcd ctl doctor"
+
+      - alert: EtcdNoSpaceToDefragment
+        expr: |
+          trioetcd_disk_free_bytes{job="etcd", directory="data"} - 2 ^ 23
+            < ignoring (directory) etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd"}
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no disk space for a defragmentation or a snapshot from the leader"
+          remedy: "free space on its disk or enlarge it, until a second copy of the database fits"
+
+      - alert: EtcdDiskFillingUp
+        expr: predict_linear(trioetcd_disk_room_bytes{job="etcd"}[1h], 4 * 3600) < 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "at this rate the {{ $labels.directory }} disk of {{ $labels.instance }} stops writes within four hours"
+          remedy: "find what fills it; trioetcd ctl doctor"
+
+      - alert: EtcdDatabaseMostlyFree
+        expr: |
+          etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd"}
+            / etcd_mvcc_db_total_size_in_bytes{job="etcd"} < 0.5
+          and etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd"} > 100e6
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: "less than half of the database file of {{ $labels.instance }} is in use"
+          remedy: "trioetcd ctl defrag"
+
+      - alert: EtcdBackupStopped
+        expr: |
+          max(trioetcd_backup_lag_seconds{job="etcd"})
+            > 60 + (max(trioetcd_backup_interval_seconds{job="etcd"}) or vector(0))
+          or (count(trioetcd_backup_info{job="etcd"})
+            unless count(trioetcd_backup_lag_seconds{job="etcd"}))
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "the continuous backup is more than a minute behind, or no leader writes it"
+          remedy: "trioetcd ctl doctor"
+
+      - alert: EtcdBackupFailing
+        expr: increase(trioetcd_backup_failures_total{job="etcd"}[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing to reach the backup's destination or to remove old files"
+          remedy: "trioetcd ctl doctor"
+
+      - alert: EtcdSlowNetwork
+        expr: |
+          histogram_quantile(0.99, sum by (instance, To, le) (
+            rate(etcd_network_peer_round_trip_time_seconds_bucket{job="etcd"}[5m]))) > 0.15
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "a round trip from {{ $labels.instance }} to member {{ $labels.To }} takes {{ $value }} s"
+          remedy: "look at the network, or raise heartbeat interval and election timeout on all members"
+
+      - alert: EtcdFailedProposals
+        expr: rate(etcd_server_proposals_failed_total{job="etcd"}[15m]) * 900 > 5
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has failed {{ $value }} writes in 15 minutes"
+          remedy: "trioetcd ctl doctor"
+
+      - alert: EtcdLongSteps
+        expr: sum by (instance) (rate(trioetcd_long_steps_total{job="etcd"}[5m])) > 1
+        for: 15m
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} often blocks all its clients for more than 20 ms"
+          remedy: "trioetcd ctl doctor says which work does it"
+
+      - alert: EtcdMoveUnfinished
+        expr: trioetcd_cluster_etcd_members{job="etcd"} > 0
+        for: 3d
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $value }} members of the cluster still run Go's etcd"
+          remedy: "finish the move, or go back"

@@ -1,0 +1,88 @@
+{{- /* Renders nothing.  Refuses values that contradict each other, or would harm the existing cluster. */}}
+{{- $name := include "trioetcd.name" . }}
+{{- $namespace := .Release.Namespace }}
+{{- $client := .Values.tls.client }}
+{{- $restore := .Values.restore }}
+
+{{- range $names, $hasBoth := dict
+  "auth.rootPassword or auth.existingSecret" (and .Values.auth.rootPassword .Values.auth.existingSecret)
+  "tls.peer.existingSecret or tls.peer.issuerRef" (and .Values.tls.peer.existingSecret .Values.tls.peer.issuerRef)
+  "tls.client.existingSecret or tls.client.issuerRef" (and $client.existingSecret $client.issuerRef)
+  "backup.bucket or backup.existingClaim" (and .Values.backup.bucket .Values.backup.existingClaim)
+  "restore.bucket or restore.existingClaim" (and $restore.bucket $restore.existingClaim)
+  "restore.at or restore.revision" (and $restore.at $restore.revision)
+}}
+{{- if $hasBoth }}
+{{- fail (printf "Set %s, but not both." $names) }}
+{{- end }}
+{{- end }}
+{{- if and (not $client.enabled) (or $client.existingSecret $client.issuerRef $client.requireCertificate) }}
+{{- fail "The values under tls.client need tls.client.enabled=true." }}
+{{- end }}
+{{- if and .Values.metrics.prometheusRule.enabled (not .Values.metrics.podMonitor.enabled) }}
+{{- fail "The alert rules need metrics.podMonitor.enabled=true." }}
+{{- end }}
+
+{{- /* `helm template` finds no resources, and so skips most of the remaining checks. */}}
+{{- $running := dict }}
+{{- range (lookup "apps/v1" "StatefulSet" $namespace "").items }}
+{{- if deepEqual .spec.selector.matchLabels (include "trioetcd.selector" $ | fromYaml) }}
+{{- $running = . }}
+{{- $domain := dig "annotations" "trioetcd/cluster-domain" "" .metadata }}
+{{- if or (ne .metadata.name $name) (ne $domain $.Values.clusterDomain) }}
+{{- fail (printf "The members' addresses cannot change: keep fullnameOverride=%s and clusterDomain=%s, or restore a backup into a new release." .metadata.name $domain) }}
+{{- end }}
+{{- else if and (eq (dig "labels" "app.kubernetes.io/name" "" .metadata) "etcd") (eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name) }}
+{{- fail (printf "This release runs the StatefulSet %s from another chart, whose data an upgrade would leave behind. Restore a snapshot into a new release; see docs/operate/bitnami.md." .metadata.name) }}
+{{- end }}
+{{- end }}
+
+{{- /* A member may exist if it has a pod or a volume.  The schema allows nine members. */}}
+{{- $claims := list }}
+{{- $surplus := list }}
+{{- $isUnconfirmed := false }}
+{{- range $number := until 9 }}
+{{- $pod := printf "%s-%d" $name $number }}
+{{- $isRemoved := has $pod $.Values.removedMembers }}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" $namespace (print "data-" $pod) }}
+{{- if $claim }}
+{{- $claims = append $claims $claim.metadata.name }}
+{{- end }}
+{{- if lt $number (int $.Values.replicaCount) }}
+{{- if $isRemoved }}
+{{- fail (printf "replicaCount includes %s, which is in removedMembers. To add that member again, delete the claim data-%s if it still exists, and take the name off the list (--set 'removedMembers={}')." $pod $pod) }}
+{{- end }}
+{{- else if or $claim (lt $number (dig "spec" "replicas" 0 $running | int)) }}
+{{- $surplus = prepend $surplus $pod }}
+{{- $isUnconfirmed = or $isUnconfirmed (not $isRemoved) }}
+{{- end }}
+{{- end }}
+
+{{- $job := lookup "batch/v1" "Job" $namespace (print $name "-restore") }}
+{{- $startOver := printf "run `helm -n %s uninstall %s` if the release exists, delete the claims data-%s-N with their data, and install it with restore.enabled=true." $namespace .Release.Name $name }}
+{{- if and $restore.enabled (or $running $claims) (not $job) }}
+{{- fail (print "A restore does not overwrite a cluster. Restore into a new release, or " $startOver) }}
+{{- end }}
+{{- if and $job (not $restore.enabled) (not $job.status.succeeded) }}
+{{- fail (printf "The Job %s-restore has not succeeded, so the members would start without data. Wait for it. If it has failed, read its log, %s" $name $startOver) }}
+{{- end }}
+{{- if and (not (or $restore.enabled $running $claims)) (values $restore | compact) }}
+{{- fail "The values under restore need restore.enabled=true. Without it, the members would start without data." }}
+{{- end }}
+
+{{- if $isUnconfirmed }}
+{{- fail (include "trioetcd.removalSteps" (list . $surplus)) }}
+{{- end }}
+
+{{- define "trioetcd.removalSteps" }}
+{{- $ := first . }}
+{{- $surplus := last . }}
+Lowering replicaCount only stops pods, whose members would still count towards the quorum.
+1. While the cluster runs with all its pods, remove these members, one after the other:
+{{- range $surplus }}
+     {{ include "trioetcd.etcdctl" $ }} member remove {{ . }}
+{{- end }}
+2. Repeat this command with --set 'removedMembers={ {{- join "," $surplus -}} }'
+3. Delete their volumes:
+     kubectl -n {{ $.Release.Namespace }} delete pvc {{- range $surplus }} data-{{ . }}{{ end }}
+{{- end }}

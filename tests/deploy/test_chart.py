@@ -1,0 +1,105 @@
+"""What the chart renders without a cluster, and which values it refuses."""
+
+from __future__ import annotations
+
+import tomllib
+
+import pytest
+import yaml
+
+from tests.architecture.source import ROOT
+from tests.deploy.api_server import CHART
+from tests.deploy.commands import Failed, run
+from tests.prerequisites import require_program
+from trioetcd.server.config.server import load
+
+
+def render(*values: str) -> dict[str, dict]:
+    """The resources, by kind and name."""
+    flags = [f"--set={value}" for value in values]
+    text = run(require_program("helm"), "template", "etcd", CHART, "--namespace=shop", *flags)
+    return {f"{one['kind']}/{one['metadata']['name']}": one for one in yaml.safe_load_all(text)}
+
+
+def container_of(resource: dict) -> dict:
+    return resource["spec"]["template"]["spec"]["containers"][0]
+
+
+def test_the_chart_has_the_version_and_the_alert_rules_of_the_project():
+    chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    assert chart["version"] == chart["appVersion"] == project["version"]
+    rules = (ROOT / "deploy/monitoring/alerts.yaml").read_text()
+    assert (CHART / "files/alerts.yaml").read_text() == rules, "copy the rules into the chart"
+
+
+@pytest.mark.slow
+def test_the_defaults_limit_disruptions_and_reclaim_space():
+    run(require_program("helm"), "lint", "--strict", CHART)
+    found = render()
+    pod = found["StatefulSet/etcd"]["spec"]["template"]
+    members = {"matchLabels": pod["metadata"]["labels"]}
+    assert found["PodDisruptionBudget/etcd"]["spec"] == {"maxUnavailable": 1, "selector": members}
+    [[spread]] = pod["spec"]["affinity"]["podAntiAffinity"].values()
+    assert spread["podAffinityTerm"]["labelSelector"] == members
+    assert found["Service/etcd"]["spec"]["selector"] == pod["metadata"]["labels"]
+    assert "--auto-reclaim" in container_of(found["StatefulSet/etcd"])["command"]
+
+
+@pytest.mark.slow
+def test_with_cert_manager_and_an_existing_password_nothing_is_generated():
+    values = "auth.existingSecret=a,tls.client.enabled=true"
+    issuers = "tls.peer.issuerRef.name=a,tls.client.issuerRef.name=b"
+    found = render(values, issuers)
+    assert found == render(values, issuers)
+    volumes = found["StatefulSet/etcd"]["spec"]["template"]["spec"]["volumes"]
+    for port in ("peer", "client"):
+        spec = found[f"Certificate/etcd-{port}"]["spec"]
+        assert {"name": f"{port}-tls", "secret": {"secretName": spec["secretName"]}} in volumes
+        assert "*.etcd-headless.shop.svc.cluster.local" in spec["dnsNames"]
+
+
+@pytest.mark.slow
+def test_the_rules_select_the_job_of_the_monitor(tmp_path):
+    found = render("metrics.podMonitor.enabled=true,metrics.prometheusRule.enabled=true")
+    [endpoint] = found["PodMonitor/etcd"]["spec"]["podMetricsEndpoints"]
+    rules, job = found["PrometheusRule/etcd"]["spec"], endpoint["relabelings"][0]["replacement"]
+    for rule in rules["groups"][0]["rules"]:
+        assert rule["expr"].count("job=") == rule["expr"].count(f'job="{job}"') > 0
+        assert rule["labels"]["job"] == job
+    (tmp_path / "rules.yaml").write_text(yaml.safe_dump(rules))
+    run(require_program("promtool"), "check", "rules", tmp_path / "rules.yaml")
+
+
+@pytest.mark.slow
+def test_a_bucket_is_the_destination_of_the_members_and_the_source_of_a_restore():
+    values = "backup.bucket=s3://bucket/a,backup.credentialsSecret=aws,auth.enabled=false"
+    member = container_of(render(values)["StatefulSet/etcd"])
+    flags = [flag.replace("$(POD)", "etcd-0") for flag in member["command"][1:]]
+    assert load(flags, {}, str).node.backup_to == "s3://bucket/a"
+    found = render(values, "restore.enabled=true,restore.revision=3000000000001")
+    job = container_of(found["Job/etcd-restore"])
+    assert job["command"][3:5] == ["s3://bucket/a", "--revision=3000000000001"]
+    assert member["envFrom"] == job["envFrom"] == [{"secretRef": {"name": "aws"}}]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("values", "reason"),
+    [
+        ("replicas=5", "schema"),
+        ("replicaCount=0", "schema"),
+        ("auth.rbac.create=true", "schema"),
+        ("backup.bucket=/tmp", "schema"),
+        (f"auth.rootPassword={'é' * 37}", "72 bytes"),
+        ("auth.rootPassword=a,auth.existingSecret=b", "not both"),
+        ("tls.client.existingSecret=a", "tls.client.enabled"),
+        ("metrics.prometheusRule.enabled=true", "podMonitor"),
+        ("restore.bucket=s3://a", "need restore.enabled"),
+        ("restore.enabled=true,auth.enabled=false", "needs a source"),
+        ("restore.enabled=true,restore.bucket=s3://a", "keeps its users"),
+    ],
+)
+def test_wrong_values_are_refused(values, reason):
+    with pytest.raises(Failed, match=reason):
+        render(values)

@@ -1,0 +1,304 @@
+"""The image is built, Helm installs the chart on a real API server, and its pods run in the image.
+
+The tests share one file, so that one worker builds the image and starts the API server.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+from contextlib import ExitStack
+from itertools import count
+from pathlib import Path
+
+import pytest
+import yaml
+from cryptography import x509
+
+from tests.deploy.api_server import CHART, Release, api_server
+from tests.deploy.commands import Failed, background, run
+from tests.deploy.containers import Container, Runtime
+from tests.deploy.image import build_image
+from tests.deploy.kubelet import Kubelet
+from tests.interop.etcd_process import program
+from tests.interop.processes import running
+from tests.prerequisites import missing
+from tests.wire.ca_files import Authority
+
+pytestmark = [pytest.mark.realtime, pytest.mark.timeout(900)]
+
+NAMESPACES = (f"test{number}" for number in count())
+GENERATED = ["etcd-root", "etcd-peer-ca", "etcd-peer-tls", "etcd-client-ca", "etcd-client-tls"]
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    with api_server(tmp_path_factory.mktemp("api")) as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def image(tmp_path_factory):
+    if os.geteuid() != 0:
+        missing("root")
+    home = tmp_path_factory.mktemp("image")
+    yield build_image(home)
+    shutil.rmtree(home)
+
+
+@pytest.fixture
+def release(server) -> Release:
+    return Release(server, next(NAMESPACES))
+
+
+@pytest.fixture
+def runtime(image, tmp_path):
+    with ExitStack() as stack:
+        yield Runtime(image, tmp_path, stack)
+
+
+class Client:
+    """Go's etcdctl, on a host that resolves only full names, like a pod in another namespace."""
+
+    def __init__(self, kubelet: Kubelet, scheme: str, *flags: str) -> None:
+        self._kubelet, self._scheme, self._flags = kubelet, scheme, flags
+
+    def command(self, number: int, *words: str) -> list[object]:
+        endpoint = f"--endpoints={self._scheme}://{self._kubelet.host(number)}:2379"
+        patient = ("--dial-timeout=60s", "--command-timeout=60s")
+        return [program("3.5", "etcdctl"), endpoint, *patient, *self._flags, *words]
+
+    def __call__(self, number: int, *words: str) -> str:
+        return run(*self._kubelet.runtime.client(*self.command(number, *words)))
+
+    def voters(self) -> dict[str, int]:
+        members = json.loads(self(0, "member", "list", "-w=json"))["members"]
+        return {one["name"]: one["ID"] for one in members if not one.get("isLearner")}
+
+
+def test_the_image_runs_a_secured_member_as_an_ordinary_user(image, runtime, tmp_path):
+    (tmp_path / "volume").mkdir()
+    variables = {"ETCD_ROOT_PASSWORD": "s3cret", "ETCD_DATA_DIR": "/bitnami/etcd/trioetcd"}
+    mounts = [(tmp_path / "volume", "/bitnami/etcd", False)]
+    runtime.start(Container("etcd", image.config["Entrypoint"], variables, mounts))
+    runtime.until("a healthy member", lambda: runtime.get("http://etcd:2379/health"))
+    put = ["etcdctl", "--command-timeout=60s", "put", "a", "1"]
+    with pytest.raises(Failed, match="user name is empty"):
+        run(*runtime.command_line(Container("etcd", put)))
+    assert run(*runtime.command_line(Container("etcd", [*put, "--user=root:s3cret"]))) == "OK\n"
+    assert run("ps", "-o", "uid=,args=", runtime.process_id("etcd")).split() == ["10001", "etcd"]
+    runtime.stop("etcd")
+    assert "s3cret" not in (tmp_path / "etcd.log").read_text()
+
+
+def test_the_life_of_a_release(release, runtime):
+    kubelet = Kubelet(release, runtime)
+    release.set()
+    password = release.secret("etcd-root")["password"]
+    login = f"--user=root:{password}"
+    root = Client(kubelet, "http", login)
+    start_under_anonymous_writes(kubelet)
+    assert json.loads(root(0, "put", "a", "kept", "-w=json"))["header"]["revision"] == 2
+    advertised = re.findall(r"http://\S+:2379", root(0, "member", "list"))
+    assert ["true" in runtime.get(f"{url}/health") for url in advertised] == [True] * 3
+    renew_the_peer_certificate(kubelet)
+    enable_the_backup_in_a_rolling_restart(kubelet, root)
+    lose_a_volume(kubelet, root)
+    scale_up_and_down(kubelet, root, login)
+    restore_an_earlier_revision(kubelet, root)
+    lose_a_volume(kubelet, root)
+    assert not any(password in log.read_text() for log in runtime.home.glob("*.log"))
+
+
+def start_under_anonymous_writes(kubelet: Kubelet) -> None:
+    """Each member gets writes in a loop, with gRPC and with JSON, from before its first start."""
+    runtime, outputs = kubelet.runtime, []
+    loop = ("unshare", "--pid", "--kill-child", "sh", "-c", 'while sleep 0.2; do "$@"; done', "sh")
+    with ExitStack() as writers:
+        for number in range(3):
+            runtime.connect(host := kubelet.host(number))
+            as_json = ["curl", "-s", f"http://{host}:2379/v3/kv/put", "-d", '{"key": "YQ=="}']
+            for put in (Client(kubelet, "http").command(number, "put", "a", ""), as_json):
+                outputs.append(runtime.home / f"writer{len(outputs)}")
+                file = writers.enter_context(outputs[-1].open("w"))
+                writers.enter_context(
+                    background(*runtime.client(*loop, *put), stdout=file, stderr=file)
+                )
+        kubelet.start(0)
+        runtime.until("a live pod", lambda: kubelet.probe(0, "liveness"))
+        with pytest.raises(Failed, match="503"):
+            kubelet.probe(0, "readiness")
+        kubelet.start(1, 2)
+        kubelet.until_ready(0, 1, 2)
+        runtime.until(
+            "refusals", lambda: all("name is empty" in one.read_text() for one in outputs)
+        )
+    assert not any(re.search("OK|revision", one.read_text()) for one in outputs)
+
+
+def renew_the_peer_certificate(kubelet: Kubelet) -> None:
+    release = kubelet.release
+    old = release.secret("etcd-peer-tls")
+    release.api("secrets/etcd-peer-tls", "DELETE")
+    release.set()
+    new = release.secret("etcd-peer-tls")
+    assert [name for name in new if new[name] == old[name]] == ["ca.crt"]
+    kubelet.update_secrets()
+    metrics = kubelet.runtime.get(f"http://{kubelet.host(0)}:2381/metrics")
+    [shown] = re.findall(r'expiry_timestamp_seconds{file="/etc/etcd/peer/tls.crt"} (.*)', metrics)
+    expiry = x509.load_pem_x509_certificate(new["tls.crt"].encode()).not_valid_after_utc
+    assert float(shown) == expiry.timestamp()
+
+
+def enable_the_backup_in_a_rolling_restart(kubelet: Kubelet, root: Client) -> None:
+    kubelet.release.create_secret("key", {"key": os.urandom(32).hex()})
+    kubelet.release.set("backup.existingClaim=backups", "backup.keySecret=key")
+    for number in (2, 1, 0):
+        kubelet.runtime.stop(kubelet.host(number))
+        root((number + 1) % 3, "put", "b", "during the restart")
+        kubelet.start(number)
+        kubelet.until_ready(number)
+
+
+def lose_a_volume(kubelet: Kubelet, root: Client) -> None:
+    root(0, "put", "b", "before the loss")
+    before = root.voters(), root(0, "get", "--prefix", "")
+    kubelet.delete_with_volume(0)
+    kubelet.start(0)
+    kubelet.until_ready(0)
+    assert (root.voters(), root(0, "get", "--prefix", "")) == before
+
+
+def scale_up_and_down(kubelet: Kubelet, root: Client, login: str) -> None:
+    release, before = kubelet.release, root.voters()
+    template = release.api("statefulsets/etcd")["spec"]["template"]
+    release.set("replicaCount=5")
+    assert release.api("statefulsets/etcd")["spec"]["template"] == template  # so no pod restarts
+    kubelet.start(3, 4)
+    kubelet.until_ready(3, 4)
+    assert len(root.voters()) == 5
+    with pytest.raises(Failed, match="delete pvc data-etcd-4 data-etcd-3") as refusal:
+        release.set("replicaCount=3")
+    for name in re.findall(r"member remove (\S+)", str(refusal.value)):
+        remove = ("etcdctl", login, "--command-timeout=60s", "member", "remove", name)
+        kubelet.runtime.until("a removal", lambda remove=remove: kubelet.exec(0, *remove))
+    release.set("replicaCount=3", *re.findall(r"--set '(.*)'", str(refusal.value)))
+    for number in (4, 3):
+        kubelet.delete_with_volume(number)
+    assert root.voters() == before
+
+
+def restore_an_earlier_revision(kubelet: Kubelet, root: Client) -> None:
+    release = kubelet.release
+    revision = json.loads(root(0, "del", "a", "-w=json"))["header"]["revision"]
+    listing = ("etcdutl", "backup", "list", "/backup/archive")
+    kubelet.runtime.until("the backup", lambda: f" to {revision}," in kubelet.exec(0, *listing))
+    with pytest.raises(Failed, match="does not overwrite"):
+        release.set("restore.enabled=true")
+    release.helm("uninstall", "etcd")
+    for number in range(3):
+        kubelet.delete_with_volume(number)
+    release.set(
+        "backup.existingClaim=backups,backup.keySecret=key",
+        f"restore.enabled=true,restore.revision={revision - 1}",
+    )
+    with pytest.raises(Failed, match="has not succeeded"):
+        release.set("restore.enabled=false")
+    kubelet.run_job("etcd-restore")
+    release.set("restore.enabled=false")
+    kubelet.start(2, 1, 0)
+    kubelet.until_ready(0, 1, 2)
+    assert (len(root.voters()), root(2, "get", "a")) == (3, "a\nkept\n")
+
+
+def test_a_snapshot_of_etcd_becomes_one_member_with_tls_which_grows_to_three(release, runtime):
+    kubelet, login, home = Kubelet(release, runtime), "--user=root:old", runtime.home
+    snapshot = kubelet.volume_of("snapshots") / "etcd.db"
+    with running("etcd-3.5.1", home / "etcd") as old:
+        for command in ("put a kept", "user add root:old", "auth enable"):
+            old.etcdctl(*command.split())
+        old.etcdctl(login, "snapshot", "save", str(snapshot))
+    snapshot.chmod(0o644)
+    authority = Authority(home)
+    pair = authority.issue("peer", common_name="peer", hosts=tuple(map(kubelet.host, range(3))))
+    files = {"tls.crt": pair.cert_file, "tls.key": pair.key_file, "ca.crt": authority.ca_file}
+    release.create_secret("peer", {name: Path(file).read_text() for name, file in files.items()})
+    release.create_secret("old", {"etcd-root-password": "old\n"})
+    release.set(
+        "replicaCount=1,auth.existingSecret=old,auth.existingSecretKey=etcd-root-password",
+        "tls.peer.existingSecret=peer,tls.client.enabled=true,tls.client.requireCertificate=true",
+        "restore.enabled=true,restore.existingClaim=snapshots,restore.snapshot=etcd.db",
+    )
+    kubelet.run_job("etcd-restore")
+    release.set("restore.enabled=false")
+    kubelet.start(0)
+    kubelet.until_ready(0)
+    release.set("replicaCount=3")
+    kubelet.start(1, 2)
+    kubelet.until_ready(1, 2)
+    kubelet.restart(0)
+    assert kubelet.exec(2, "etcdctl", login, "--command-timeout=60s", "get", "a") == "a\nkept\n"
+    for name, text in release.secret("etcd-client-tls").items():
+        (home / name).write_text(text)
+    tls = (f"--cacert={home}/ca.crt", f"--cert={home}/tls.crt", f"--key={home}/tls.key")
+    assert len(Client(kubelet, "https", login, *tls).voters()) == 3
+
+    def call_peer_port(cert_file: str, key_file: str) -> str:
+        flags = ("--cacert", authority.ca_file, "--cert", cert_file, "--key", key_file)
+        return run(*runtime.client("curl", "-f", *flags, f"https://{kubelet.host(0)}:2380/members"))
+
+    assert "etcd-2" in call_peer_port(pair.cert_file, pair.key_file)
+    other = authority.issue("other", common_name="other")
+    with pytest.raises(Failed):
+        call_peer_port(other.cert_file, other.key_file)
+
+
+def test_generated_secrets_survive_upgrades_a_reinstallation_and_helm_template(release):
+    release.set("tls.client.enabled=true")
+    before = list(map(release.secret, GENERATED))
+    release.set("networkPolicy.enabled=true,spreadOverNodes=required,backup.bucket=s3://a/b")
+    release.helm("uninstall", "etcd")
+    release.set("tls.client.enabled=true")
+    rendered = release.helm("template", "etcd", CHART, "--show-only=templates/root-password.yaml")
+    with pytest.raises(Failed, match="immutable"):
+        release.api("secrets/etcd-root", "PATCH", yaml.safe_load(rendered))
+    assert list(map(release.secret, GENERATED)) == before
+
+
+def test_changes_that_would_harm_the_cluster_are_refused(release):
+    release.set("tls.peer.existingSecret=peer")
+    release.claim("data-etcd-2")
+    for value, reason in {
+        "replicaCount=1,removedMembers={etcd-2}": "member remove etcd-1",
+        "auth.rootPassword=other": "user passwd root",
+        "tls.peer.existingSecret=": "would not trust",
+        "clusterDomain=other": "addresses cannot change",
+        "fullnameOverride=other": "addresses cannot change",
+    }.items():
+        with pytest.raises(Failed, match=reason):
+            release.set(value)
+    release.api("secrets/etcd-root", "DELETE")
+    with pytest.raises(Failed, match="generated password would not work"):
+        release.set()
+    release.helm("uninstall", "etcd")
+    with pytest.raises(Failed, match="member remove etcd-2"):
+        release.set("replicaCount=2")
+    release.set("replicaCount=2,removedMembers={etcd-2}")
+    with pytest.raises(Failed, match=re.escape("removedMembers={}")):
+        release.set("replicaCount=3")
+    release.set("replicaCount=3,removedMembers={}")
+
+
+def test_a_release_of_another_etcd_chart_is_not_upgraded(release):
+    labels = {"app.kubernetes.io/name": "etcd"}
+    pod = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "a", "image": "a"}]}}
+    owner = {"meta.helm.sh/release-name": "etcd"}
+    old = {
+        "metadata": {"name": "old", "labels": labels, "annotations": owner},
+        "spec": {"selector": {"matchLabels": labels}, "template": pod},
+    }
+    release.api("statefulsets", "POST", old)
+    with pytest.raises(Failed, match="from another chart"):
+        release.set()
