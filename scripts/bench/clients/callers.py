@@ -15,7 +15,7 @@ import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext, suppress
 
 KEY, WATCHED, VALUE = b"bench/key", b"bench/watched", b"v" * 100
 GET, PUT, EVENT = "get", "put", "watch event"  # the last: a put, and the wait for its event
@@ -108,15 +108,26 @@ def embedded_client(_: str) -> None:
     trio.run(main)
 
 
+async def serve_asyncio(opened: AbstractAsyncContextManager) -> None:
+    async with opened as client:
+        await client.put(KEY, VALUE)
+        for turn in turns():
+            async with _watch_for(turn, client) as events:
+                await _take_in_asyncio(turn, client, events)
+
+
 def asyncio_client(address: str) -> None:
     import trioetcd.aio
 
+    asyncio.run(serve_asyncio(trioetcd.aio.open_client(address)))
+
+
+def asyncio_node_client(_: str) -> None:
+    import trioetcd.aio
+
     async def main() -> None:
-        async with trioetcd.aio.open_client(address) as client:
-            await client.put(KEY, VALUE)
-            for turn in turns():
-                async with _watch_for(turn, client) as events:
-                    await _take_in_asyncio(turn, client, events)
+        async with trioetcd.aio.open_node() as node:
+            await serve_asyncio(node.client())
 
     asyncio.run(main())
 
@@ -152,7 +163,18 @@ def _take_blocking(turn: Turn, get: Callable, put: Callable, events: Iterator | 
 def blocking_client(address: str) -> None:
     import trioetcd.blocking
 
-    with trioetcd.blocking.open_client(address) as client:
+    serve_blocking(trioetcd.blocking.open_client(address))
+
+
+def blocking_node_client(_: str) -> None:
+    import trioetcd.blocking
+
+    with trioetcd.blocking.open_node() as node:
+        serve_blocking(node.client())
+
+
+def serve_blocking(opened: AbstractContextManager) -> None:
+    with opened as client:
         client.put(KEY, VALUE)
         for turn in turns():
             with _watch_for(turn, client) as events:
@@ -203,6 +225,8 @@ CALLERS: dict[str, Callable[[str], None]] = {
     "blocking": blocking_client,
     "asyncio": asyncio_client,
     "node.client()": embedded_client,
+    "aio node": asyncio_node_client,
+    "blocking node": blocking_node_client,
     "grpcio": grpcio_client,
     "aetcd": aetcd_client,
 }

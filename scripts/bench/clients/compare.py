@@ -6,7 +6,8 @@
 
 All clients call one Go server on loopback: the latest in TRIOETCD_EXTRA_ETCD, or else the installed
 3.5.1.  It runs without fsync, which would hide the clients' share of a put.  `node.client()` calls
-a member in its own process, with its data in memory.  Values have 100 bytes.
+a member in its own process, with its data in memory.  So do "aio node" and "blocking node", whose
+members run on another thread.  Values have 100 bytes.
 
 The clients take short turns, because a machine is fast at one moment and slow at the next.  Times
 are medians of the turns, and a ratio is the median of the rounds' ratios: above 1, ours is faster.
@@ -55,6 +56,9 @@ def rows(operations: list[str]) -> list[Row]:
         if operation != callers.EVENT:
             found += [Row(operation, client, "aetcd", TASKS) for client in ("Trio", "asyncio")]
         found.append(Row(operation, "node.client()", "Trio"))
+        if operation == callers.GET:
+            found.append(Row(operation, "blocking node", "blocking"))
+            found += [Row(operation, "aio node", "asyncio", tasks) for tasks in (1, TASKS)]
     return found
 
 
