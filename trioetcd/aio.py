@@ -37,6 +37,8 @@ from trioetcd.client import client as trio_client
 from trioetcd.client.background.work import BackgroundJob
 from trioetcd.client.bridge import proxies
 from trioetcd.client.bridge.asyncio_jobs import AsyncioCaller
+from trioetcd.client.bridge.asyncio_reads import with_direct_path
+from trioetcd.client.bridge.direct_reads import DIRECT_READS
 from trioetcd.client.bridge.guest import Answer, in_loop, in_trio
 from trioetcd.client.bridge.interrupts import Undisturbed
 from trioetcd.client.bridge.proxies import (
@@ -358,7 +360,7 @@ def _method(function: Callable[..., Any]) -> Callable[..., Any]:
             call = partial(function, proxy._target, *map(for_trio, arguments), **named)
             return in_asyncio(await run(call))
 
-        return awaited
+        return with_direct_path(function, awaited) if function in DIRECT_READS else awaited
 
     @wraps(function)
     def called(proxy: Proxy, *arguments: Any, **named: Any) -> Any:

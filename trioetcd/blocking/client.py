@@ -26,9 +26,11 @@ import trio
 import trioetcd.client
 from trioetcd.blocking.handles import CallbackWatch, Lock
 from trioetcd.blocking.jobs import JobCall, ThreadCaller
+from trioetcd.blocking.reads import with_direct_path
 from trioetcd.client import client as trio_client
 from trioetcd.client.background.work import BackgroundJob
 from trioetcd.client.bridge import limits, proxies
+from trioetcd.client.bridge.direct_reads import DIRECT_READS
 from trioetcd.client.bridge.proxies import (
     HeldBlock,
     Mapped,
@@ -633,6 +635,8 @@ class Opened(Proxy):
 def _client_method(function: Callable[..., Any]) -> Callable[..., Any]:
     """Like `method`.  A result that holds nothing in the store also works in a forked child."""
     make = method(function)
+    if function in DIRECT_READS:
+        return with_direct_path(function, make)
 
     @wraps(make)
     def make_for_any_process(client: Opened, *arguments: Any, **named: Any) -> Reopened:

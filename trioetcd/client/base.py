@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import trio
 
 from trioetcd.client.background.work import BackgroundJobs
@@ -12,6 +14,9 @@ from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.client.values import Data, range_of
 from trioetcd.client.watch import Watch, WatchRange, WatchResponses
 
+if TYPE_CHECKING:
+    from trioetcd.wire.grpc.local.threads import ThreadConnection
+
 
 class BaseClient(KV, Leases, Calls):
     """`nursery` holds the tasks that run in the background, such as keep-alives."""
@@ -20,6 +25,7 @@ class BaseClient(KV, Leases, Calls):
         KV.__init__(self, endpoints)
         Leases.__init__(self, endpoints, nursery)
         self._jobs = BackgroundJobs(nursery, endpoints.lifetime)
+        self._direct: ThreadConnection | None = None  # see bridge/direct_reads.py
 
     def watch(
         self,

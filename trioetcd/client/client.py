@@ -128,6 +128,7 @@ class Client(BaseClient):
         view._locks.held, view._lease_pool = self._locks.held, self._lease_pool
         view._shared_stream, view._lease_ends = self._shared_stream, self._lease_ends
         view._jobs, view._queue_memories = self._jobs, self._queue_memories
+        view._direct = self._direct
         return view
 
     async def _close(self) -> None:

@@ -18,6 +18,7 @@ from trioetcd.client.errors import LeaseLost
 from trioetcd.embedding.member_thread import MemberThread, log_stop
 from trioetcd.embedding.socket_pairs import SocketPairs
 from trioetcd.wire.errors import NoAnswer
+from trioetcd.wire.grpc.local.threads import ThreadConnection
 from trioetcd.wire.support.tasks import background_tasks, split
 
 if TYPE_CHECKING:
@@ -48,14 +49,19 @@ class ThreadedNode:
             await self.wait_stopped()
             client._endpoints.close()
 
+        async def keep_direct_reads() -> None:
+            with suppress(RuntimeError):  # the thread has stopped
+                await self.thread.call(partial(self._serve_direct_reads, direct))
+
         self.thread.require_running()
-        options = with_process(OPTIONS)
+        options, direct = with_process(OPTIONS), ThreadConnection(self.thread.portal.loop.token)
         async with (
             open_client(
                 URL, user=user, password=password, network=self._network, options=options
             ) as client,
-            background_tasks(close_with_member),
+            background_tasks(close_with_member, keep_direct_reads),
         ):
+            client._direct = direct
             yield client
 
     async def wait_stopped(self) -> None:
@@ -109,6 +115,13 @@ class ThreadedNode:
             if node is not None and not self.has_left:
                 log_stop(node.parts.settings.name, error)
             raise
+
+    async def _serve_direct_reads(self, direct: ThreadConnection) -> None:
+        """Serve a client's fast path until cancelled; see `client/bridge/direct_reads.py`."""
+        from trioetcd.server.node.embedded_node import serve_locally
+
+        async with serve_locally(self.node) as connection:
+            await direct.run(connection)
 
     async def _note_removal(self, node: Node) -> None:
         """A removed member fails calls for a moment before it stops."""

@@ -35,6 +35,7 @@ from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError
 
 if TYPE_CHECKING:
     from trioetcd.client.client import Client
+    from trioetcd.wire.grpc.local.connection import LocalConnection
 
 INSIDE = "http://node:2379"  # names the member for a client in this program; nothing listens there
 # Warnings of a server that an orderly start, stop or departure causes, and that must not reach
@@ -218,9 +219,8 @@ async def open_node_client(
 ) -> AsyncIterator[Client]:
     """Open a client of a node in this program, without a socket.  It closes with the node."""
     # Servers without clients need not load them.
-    from trioetcd.client.client import OPTIONS, open_channel_client, with_process
+    from trioetcd.client.client import open_channel_client
     from trioetcd.wire.grpc.local.channel import LocalChannel
-    from trioetcd.wire.grpc.local.connection import LocalConnection
 
     async def close_with_node() -> None:
         await node.transport.stopped.wait()
@@ -228,15 +228,24 @@ async def open_node_client(
 
     if not is_in_trio():
         raise RuntimeError("this client needs Trio: in an asyncio program, use trioetcd.aio")
-    user_agent = with_process(OPTIONS).user_agent
-    connection = LocalConnection(node.services.registry, _limits(node), user_agent, node.log)
-    channel = LocalChannel(parse_url(INSIDE), connection)
     async with (
-        node.transport.serving("client-port", [connection]),
-        open_channel_client(channel, user, password) as client,
+        serve_locally(node) as connection,
+        open_channel_client(LocalChannel(parse_url(INSIDE), connection), user, password) as client,
         background_tasks(close_with_node),
     ):
         yield client
+
+
+@asynccontextmanager
+async def serve_locally(node: RunningNode) -> AsyncIterator[LocalConnection]:
+    """Serve one connection of a client in this program while the block runs."""
+    from trioetcd.client.client import OPTIONS, with_process
+    from trioetcd.wire.grpc.local.connection import LocalConnection
+
+    user_agent = with_process(OPTIONS).user_agent
+    connection = LocalConnection(node.services.registry, _limits(node), user_agent, node.log)
+    async with node.transport.serving("client-port", [connection]):
+        yield connection
 
 
 def _limits(node: RunningNode) -> Limits:

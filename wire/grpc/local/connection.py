@@ -10,7 +10,7 @@ Handlers that are coroutines run in the server's tasks, so a cancelled call retu
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import lru_cache
 from math import inf
 
@@ -49,6 +49,7 @@ class _Call(UnaryCall):
 
     result: bytes | EtcdError | None = None
     task: trio.lowlevel.Task | None = None  # while it waits for the result
+    deliver: Callable[[bytes | EtcdError], object] | None = None  # for a caller without a task
 
     def abort(self, _: object) -> Abort:
         self.task = None
@@ -135,7 +136,7 @@ class LocalConnection:
         try:
             await cancel_shielded_checkpoint()  # other tasks add their calls to the batch
             if self._ready:
-                self._submit()
+                self.submit()
             if call.result is None:
                 call.task = current_task()
                 await wait_task_rescheduled(call.abort)
@@ -150,6 +151,20 @@ class LocalConnection:
             raise result
         finally:
             del result  # its traceback refers to this frame
+
+    def add(
+        self,
+        path: str,
+        request: bytes,
+        metadata: Headers,
+        deliver: Callable[[bytes | EtcdError], object],
+    ) -> UnaryCall:
+        """Like `call` of a unary method, with a callback.  The caller has to `submit` the batch."""
+        call = self._open(self._head(path, metadata), request, None)
+        call.deliver = deliver
+        if call.result is not None:  # it was refused
+            deliver(call.result)
+        return call
 
     def stream(self, path: str, metadata: Headers) -> ClientStreamingCall:
         """Begin a streaming call; the connection must be accepting."""
@@ -192,7 +207,7 @@ class LocalConnection:
             head.batch.add(call, self._ready)
         return call
 
-    def _submit(self) -> None:
+    def submit(self) -> None:
         """Hand the calls of the last pass to their handlers."""
         ready, self._ready = self._ready, []
         most = self._limits.calls_in_batch
@@ -237,7 +252,11 @@ class LocalConnection:
 
     def _deliver(self, call: UnaryCall, result: bytes | EtcdError) -> None:
         own = self._calls.pop(call)
-        own.result = result
+        if own.deliver is None:
+            own.result = result
+        else:
+            own.deliver(result)
+            own.deliver = None  # an idle actor may still refer to the call
         if own.task is not None:
             trio.lowlevel.reschedule(own.task)
         if not self.is_accepting:
