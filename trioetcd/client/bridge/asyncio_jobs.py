@@ -33,7 +33,7 @@ class AsyncioCaller(JobCaller):
         """Tie the work to the running loop, which the client may outlive, as a fixture's does."""
         self._work = work
         self._loop_end = self._end_with_loop()
-        _run_at_once(self._loop_end.asend(None))
+        _run_at_once(anext(self._loop_end))
         host_trio()
 
     async def _end_with_loop(self) -> AsyncGenerator[None, None]:
