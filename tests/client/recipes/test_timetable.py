@@ -131,6 +131,7 @@ def test_an_interval_accepts_timedeltas():
         ({"cron": ""}, "five fields"),
         ({"cron": "MAILTO=root 0 3 * * *"}, "variables"),
         ({"cron": "0 25-2 * * *"}, "Bad hour"),
+        ({"cron": "0 9, 17 * * *"}, "no space next to its commas"),
         ({"cron": "@reboot"}, "program starts"),
         ({"cron": "@often"}, "@hourly"),
         ({"cron": "@every 5"}, "must be a duration"),

@@ -58,6 +58,8 @@ def six_fields(expression: str) -> list[str]:
     words = (_of_nickname(expression) if expression.startswith("@") else expression).split()
     if words and "=" in words[0]:
         raise ValueError("the only variables that it may begin with are CRON_TZ and TZ")
+    if any(word != word.strip(",") for word in words[:5]):
+        raise ValueError("a list must have no space next to its commas, as in 9,17")
     if not 5 <= len(words) <= 7 or any(map(_is_command, words[5:])):
         raise ValueError(
             "expected five fields (minute, hour, day, month, weekday), or six with the second "
