@@ -59,7 +59,7 @@ from trioetcd.wire.pb import etcdserverpb
 
 PUT, DELETE, TXN = tag_of("put"), tag_of("delete_range"), tag_of("txn")
 PUT_PATH, RANGE_PATH = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
-KNOWN_RANGES, KNOWN_RANGE_BYTES = 1024, 1024  # parsed requests that are kept, and the longest one
+KNOWN_REQUESTS, KNOWN_REQUEST_BYTES = 1024, 1024  # parsed ones that are kept, and the longest one
 
 _ONE_ROW = b"\x18\x01"  # RangeRequest.limit (field 3) = 1
 
@@ -101,6 +101,7 @@ class KVService:
         self._auth = permissions.auth
         self._max_txn_ops = max_txn_ops
         self._known_ranges: dict[bytes, tuple[Handler, bool]] = {}  # see `_parse_range`
+        self._known_txns: dict[bytes, tuple[FlatTxn, TxnFacts]] = {}
         self._range_stream = RangeStream(store, reads, headers.write, permissions, chunk_bytes)
 
     def register(self, registry: Registry) -> None:
@@ -154,9 +155,15 @@ class KVService:
     # -- Transactions
 
     def _txn(self, call: UnaryCall, batch: Batch) -> None:
+        is_short = len(call.payload) <= KNOWN_REQUEST_BYTES
+        if is_short and (known := self._known_txns.get(call.payload)):
+            self._accept_txn(*known, call, batch)
+            return
         flat = decode_txn(call.payload)
         facts = flat and check_flat_txn(flat, self._max_txn_ops)
         if flat and facts:
+            if 0 < len(facts.intervals) <= 2:  # a lock's, which a session sends again and again
+                _remember(self._known_txns, call.payload, (flat, facts))
             self._accept_txn(flat, facts, call, batch)
             return
         request = parse(_TxnRequest, call)
@@ -246,11 +253,8 @@ class KVService:
         ):
             # One key needs no cursor: limits and sorting change nothing.
             return partial(self._answer_key, request.key, request.revision), request.serializable
-        answer = partial(self._timed, RANGE, self._answer_range, RangePlan(request))
-        if len(call.payload) <= KNOWN_RANGE_BYTES:
-            if len(self._known_ranges) >= KNOWN_RANGES:
-                self._known_ranges.clear()
-            self._known_ranges[call.payload] = answer, request.serializable
+        answer: Handler = partial(self._timed, RANGE, self._answer_range, RangePlan(request))
+        _remember(self._known_ranges, call.payload, (answer, request.serializable))
         return answer, request.serializable
 
     def _answer_key(self, key: bytes, revision: int, call: UnaryCall, batch: Batch) -> None:
@@ -353,6 +357,13 @@ class KVService:
         if request.physical:
             await self._reads.apply_actor.wait_compacted(request.revision)
         return self._header(revision) + body
+
+
+def _remember(known: dict[bytes, R], payload: bytes, parsed: R) -> None:
+    if len(payload) <= KNOWN_REQUEST_BYTES:
+        if len(known) >= KNOWN_REQUESTS:
+            known.clear()
+        known[payload] = parsed
 
 
 # Requests that are validated from their bytes; any other one gives None, and is parsed.
