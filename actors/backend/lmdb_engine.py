@@ -17,8 +17,10 @@ from __future__ import annotations
 import errno
 import mmap
 import os
+import sys
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
+from itertools import islice
 from pathlib import Path
 
 import lmdb
@@ -203,8 +205,8 @@ class LMDBEngine:
         with self._read.cursor(db=self._databases[bucket]) as cursor:
             if not cursor.set_range(start):
                 return rows
-            for row in cursor:
-                if len(rows) >= limit or (stop is not None and row[0] >= stop):
+            for row in islice(cursor, min(limit, sys.maxsize)):
+                if stop is not None and row[0] >= stop:
                     break
                 rows.append(row)
                 size += len(row[1])
