@@ -88,6 +88,7 @@ class Agent:
 
     async def _connect(self, port: int, opening: bytes, position: float) -> None:
         reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=self._context)
+        self._watches, self._is_pinging = 0, False
         renewal = message_frame(LEASE_STREAM, pb.LeaseKeepAliveRequest(ID=self.lease))
         try:
             async with asyncio.TaskGroup() as tasks:
