@@ -13,6 +13,7 @@ from tests.server.node.caller import Caller
 from trioetcd import Node, open_node
 from trioetcd.actors.auth.simple_tokens import DEFAULT_TTL
 from trioetcd.actors.kernel import InlineWorker
+from trioetcd.server.api.observe.interceptors import Ended, HandlingTimes, observe
 from trioetcd.server.api.pipeline.local_calls import Caller as LocalCaller
 from trioetcd.server.api.services.concurrency import (
     acquisition,
@@ -21,7 +22,7 @@ from trioetcd.server.api.services.concurrency import (
     own_key,
 )
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.wire.errors import EtcdError, LeaseNotFound
+from trioetcd.wire.errors import EtcdError, LeaseNotFound, Status
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb, v3electionpb, v3lockpb
@@ -342,3 +343,24 @@ async def test_a_waiter_without_a_lease_does_not_block_the_holder(autojump_clock
             assert len(await keys(node)) == 2
             assert not acquired.is_set()
             await revoke(node, 1)
+
+
+@pytest.mark.parametrize("status", [Status.OK, Status.CANCELLED])
+async def test_a_waiter_is_reported_once_with_its_wait(autojump_clock, node: Node, held, status):
+    ended: list[Ended] = []
+
+    class Recorder(HandlingTimes):
+        def ended(self, call: Ended) -> None:
+            ended.append(call)
+
+    observe(node.registry, Recorder())
+    async with trio.open_nursery() as nursery:
+        waiting = Later(nursery, lock, node, 2)
+        await trio.sleep(3)
+        if status is Status.OK:
+            await revoke(node, 1)
+        else:
+            waiting.scope.cancel()
+    await trio.testing.wait_all_tasks_blocked()
+    [reported] = [one for one in ended if one.method.path == LOCK]
+    assert (reported.status, round(reported.seconds)) == (status, 3)
