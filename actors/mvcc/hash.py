@@ -66,11 +66,6 @@ class KVHash:
     def result(self) -> Hash:
         return Hash(self.value, self.revision, self.compact_revision)
 
-    @property
-    def parameters(self) -> tuple[int, int, int]:
-        """Equal for hashes that have the same result, also if they have to start again."""
-        return self._requested, self.revision, self.compact_revision
-
     def keep(self) -> None:
         """Store the complete hash of a compaction, in place of the oldest."""
         hashes = self._store.compaction_hashes

@@ -32,8 +32,7 @@ from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse, parse_flat
-from trioetcd.server.api.pipeline.sliced_work import in_turns
-from trioetcd.server.api.services.shared_hashes import SharedHashes
+from trioetcd.server.api.pipeline.sliced_work import in_turns, read_through
 from trioetcd.server.peer.links import Links
 from trioetcd.wire.errors import (
     BadLeaderTransferee,
@@ -96,7 +95,6 @@ class MaintenanceService:
         self._log = log
         self._timeout = timeout
         self._hash_slots = FairLimiter(1)  # each hash of the database keeps a snapshot open
-        self._shared_hashes = SharedHashes()
         self.hashes = Histogram(doubling(0.01, 15))
         self.revision_hashes = Histogram(doubling(0.01, 15))
 
@@ -194,12 +192,12 @@ class MaintenanceService:
     async def _compute(self, run: KVHash, client: Client) -> bytes:
         began = trio.current_time()
         try:
-            found = await self._shared_hashes.compute(run, client)
+            await read_through(run.step, client)
         except DatabaseDamaged as error:  # other members and the leader's checks call this, too
             self._backend.suspect()
             raise MemberDamaged from error
         self.revision_hashes.note(trio.current_time() - began)
-        return self._hash_response(found)
+        return self._hash_response(run.result)
 
     def _hash_response(self, found: Hash) -> bytes:
         response = etcdserverpb.HashKVResponse(
