@@ -1,7 +1,8 @@
 """The faults that programs meet.
 
 The constant faults strike at random throughout a run.  The episodes come one after the other.  Each
-begins at a request or a response of one program, in the middle of a burst of work.
+begins in the middle of a burst of work: at a request or a response of one program, or while that
+program holds or waits for as much as possible.
 """
 
 from __future__ import annotations
@@ -18,12 +19,27 @@ from tests.sim.recipes.store import NAMESPACE
 from tests.sim.recipes.world import TTL, World
 from trioetcd.errors import Compacted, LeaseNotFound, NoAnswer
 
-AIM_SECONDS = 0.3  # after the start of a burst, by when an episode begins without its message
+AIM_SECONDS = 0.3  # after the start of a burst, by when an episode begins
 RECOVERY_SECONDS = 30.0  # for the members, after an episode
 
 
 async def run_episode(world: World, name: str) -> None:
-    victim, is_due = world.rng.choice(world.programs), trio.Event()
+    victim = world.rng.choice(world.programs)
+    await world.burst()
+    if world.rng.random() < 0.5:
+        await _until_message(world, victim)
+    else:
+        others = [one for one in world.programs if one is not victim]
+        for program in world.rng.choice(([victim], [victim], others)):
+            program.lingers_until = trio.current_time() + AIM_SECONDS + world.rng.uniform(0, 0.05)
+        await trio.sleep(AIM_SECONDS)
+    world.note_fault(name, f"begins, aimed at {victim.name}")
+    await EPISODES[name](world, victim)
+    world.cluster.trace.note("fault", f"{name}: ends")
+
+
+async def _until_message(world: World, victim: Program) -> None:
+    is_due = trio.Event()
     messages = world.rng.randrange(1, world.rng.choice((20, 60, 120)))
 
     def count() -> None:
@@ -32,13 +48,9 @@ async def run_episode(world: World, name: str) -> None:
         if not messages:
             is_due.set()
 
-    await world.burst()
     victim.requests.on_message = count
     with trio.move_on_after(AIM_SECONDS):
         await is_due.wait()
-    world.note_fault(name, f"begins at a message of {victim.name}")
-    await EPISODES[name](world, victim)
-    world.cluster.trace.note("fault", f"{name}: ends")
 
 
 async def pause(world: World, victim: Program) -> None:
@@ -103,12 +115,15 @@ async def fill_database(world: World, _: Program) -> None:
 
 async def revoke(world: World, _: Program) -> None:
     """Revoke about half of the leases that have keys, as an operator might."""
-    with _all_suffering(world, Trouble.REVOKED):
-        leases = sorted({one.lease for one in world.store.now().values() if one.lease})
-        for lease in world.rng.sample(leases, (len(leases) + 1) // 2):
-            world.revoked.add(lease)
-            with suppress(LeaseNotFound):
-                await _insist(partial(world.admin.revoke_lease, lease))
+    leases = sorted({one.lease for one in world.store.now().values() if one.lease})
+    for lease in world.rng.sample(leases, (len(leases) + 1) // 2):
+        await revoke_lease(world, lease)
+
+
+async def revoke_lease(world: World, lease: int) -> None:
+    with _all_suffering(world, Trouble.REVOKED), suppress(LeaseNotFound):
+        world.revoked.add(lease)
+        await _insist(partial(world.admin.revoke_lease, lease))
 
 
 async def run_constant_faults(world: World) -> None:

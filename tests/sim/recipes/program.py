@@ -52,6 +52,7 @@ class Program:
         self.process = PausableProcess()
         self.requests = RequestFaults(world, name)
         self.unreachable_since = inf  # while it can reach no member at all
+        self.lingers_until = 0.0  # its blocks last until then, so that a fault finds them running
         self._troubles: list[tuple[Trouble, float, float]] = []  # from when, and until when
 
     async def run(self, *tasks: Function) -> None:

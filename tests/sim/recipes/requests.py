@@ -16,17 +16,18 @@ from trioetcd.wire.grpc.client.errors import Unavailable
 from trioetcd.wire.http2.headers import Headers
 
 MAX_LOSSES = 2  # of one task's requests in a row; more would be an outage
+COMPACTION_CHANCE = 0.1  # that a response's revision is compacted before the client can use it
 
 
 class RequestFaults:
-    """Loses responses to a client's unary calls, and delivers requests after they have failed."""
+    """Loses or outdates responses to unary calls, and delivers requests after they have failed."""
 
     def __init__(self, world: World, name: str) -> None:
         self.on_message: Callable[[], None] = lambda: None  # called at each request and response
         self._world = world
         self._name = name
         self._rng = world.cluster.generator()
-        self._chance = self._rng.choice((0.05, 0.2))
+        self._chance = self._rng.choice((0.1, 0.25))
         self._losses = Counter[trio.lowlevel.Task]()
 
     async def call(self, real: Connection, path: str, request: bytes, metadata: Headers) -> bytes:
@@ -41,6 +42,9 @@ class RequestFaults:
         if self._strikes("lost-response", what):
             raise Unavailable("the response was lost", maybe_sent=True)
         self._losses.pop(trio.lowlevel.current_task(), None)
+        if self._world.has_fault("compaction") and self._rng.random() < COMPACTION_CHANCE:
+            self._world.nursery.start_soon(self._compact_past, what, is_done := trio.Event())
+            await is_done.wait()
         return response
 
     def _strikes(self, fault: str, what: str) -> bool:
@@ -52,6 +56,14 @@ class RequestFaults:
         self._losses[task] += 1
         self._world.note_fault(fault, what)
         return True
+
+    async def _compact_past(self, what: str, is_done: trio.Event) -> None:
+        admin = self._world.admin
+        with suppress(EtcdError), trio.move_on_after(0.1):
+            await admin.put("unrelated", "")
+            await admin.compact((await admin.put("unrelated", "")).revision)
+            self._world.note_fault("compaction", f"overtakes the response to {what}")
+        is_done.set()
 
     async def _deliver_late(self, path: str, request: bytes, what: str) -> None:
         """Act as a member that has timed a write out, and whose proposal commits afterwards."""

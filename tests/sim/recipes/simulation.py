@@ -63,7 +63,7 @@ class RecipeScenario:
         rng = random.Random(f"recipes {seed}")
         constant = [name for name in CONSTANT if rng.random() < 0.5]
         episodes = rng.choices(
-            list(EPISODES), (3, 5, 3, 2, 1, 1, 2), k=rng.choice((0, 1, 1, 1, 2, 2, 2))
+            list(EPISODES), (3, 5, 3, 2, 1, 1, 3), k=rng.choice((0, 1, 1, 1, 2, 2, 2))
         )
         drawn = RecipeScenario(
             members=3 if "leader-loss" in (self.faults or episodes) or rng.random() < 0.05 else 1,

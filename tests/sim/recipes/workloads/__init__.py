@@ -6,6 +6,7 @@ from tests.sim.recipes.workloads.copies import Cache, Settings
 from tests.sim.recipes.workloads.locks import Leadership, Lock
 from tests.sim.recipes.workloads.presence import Presence
 from tests.sim.recipes.workloads.queue import Queue
+from tests.sim.recipes.workloads.queue_order import QueueOrder
 from tests.sim.recipes.workloads.schedule import Schedule
 from tests.sim.recipes.workloads.steering import Steering
 from tests.sim.recipes.workloads.stm import STM
@@ -14,6 +15,7 @@ RECIPES: dict[str, type[Workload]] = {
     "lock": Lock,
     "leadership": Leadership,
     "queue": Queue,
+    "queue-order": QueueOrder,
     "schedule": Schedule,
     "steering": Steering,
     "barrier": Barrier,

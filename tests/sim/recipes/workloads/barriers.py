@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections import Counter
+from contextlib import suppress
 from functools import partial
 from math import inf
 
 import trio
 
 from tests.sim.recipes.program import Program, Trouble
-from tests.sim.recipes.violations import PassedBarrier, UnexpectedError
+from tests.sim.recipes.violations import LeftBehind, PassedBarrier, UnexpectedError
 from tests.sim.recipes.workloads.base import RETRY_SECONDS, JobFailed, Workload
 from tests.sim.recipes.workloads.exclusion import Exclusion, Holder, work
 from tests.sim.recipes.world import TTL, World
-from trioetcd.errors import BarrierFull, BarrierHeld, NotAcquired
+from trioetcd.errors import BarrierFull, BarrierHeld, MaybeApplied, NotAcquired
 
 GATE = b"gate"
 WAITERS = b"meeting/waiters/"
@@ -26,24 +27,44 @@ class Barrier(Workload):
         super().__init__(world, name)
         self._exclusion = Exclusion(name)
         self._entered: set[int] = set()  # leases
+        self._held_at: dict[bytes, int] = {}  # what `hold` has returned, until `release`
 
     async def run(self, program: Program) -> None:
         barrier = program.client.barrier(GATE)
         await program.together(
             partial(self.in_bursts, program, partial(self._hold, program, barrier), 1),
             partial(self.in_bursts, program, partial(self._wait, program, barrier)),
+            partial(self.in_bursts, program, partial(self._release_and_hold, program), 1),
         )
 
     async def _hold(self, program: Program, barrier) -> None:
         revision = self.store.revision
         try:
-            async with barrier.held(ttl=TTL) as lease:
-                self._entered.add(lease.id)
-                await self._exclusion.work(holder := Holder(program, lease.id))
+            with self.owning_a_key(GATE):
+                async with barrier.held(ttl=TTL) as lease:
+                    self._entered.add(lease.id)
+                    await self._exclusion.work(holder := Holder(program, lease.id))
             holder.check_normal_exit()
         except BarrierHeld as error:
             if not any(self.store.since(revision, GATE)):
                 raise UnexpectedError(f"barrier: it was free for {program.name}") from error
+
+    async def _release_and_hold(self, program: Program) -> None:
+        """A barrier without a lease stays held until `release`, whatever requests arrive late."""
+        key = b"manual/" + program.name.encode()
+        barrier = program.client.barrier(key)
+        self._check_still_held(key)
+        self._held_at.pop(key, None)
+        before = self.store.now().get(key)
+        await barrier.release()
+        if before is not None and self.store.now().get(key) == before:
+            raise LeftBehind(f"barrier: {before} has outlived its release")
+        with suppress(MaybeApplied, BarrierHeld):  # an unanswered `hold` may have arrived since
+            self._held_at[key] = await barrier.hold()
+
+    def _check_still_held(self, key: bytes) -> None:
+        if key in self._held_at and not all(self.store.since(self._held_at[key], key)):
+            raise PassedBarrier(f"the barrier {key} has opened without a release")
 
     async def _wait(self, program: Program, barrier) -> None:
         await program.sleep(self.rng.uniform(0, 0.03))
@@ -89,7 +110,8 @@ class DoubleBarrier(Workload):
         deadline = trio.current_time() + wait
         revision = self.store.revision
         try:
-            await self._meet(program, barrier, wait)
+            with self.owning_a_key(WAITERS):
+                await self._meet(program, barrier, wait)
         except BaseException as error:
             had_failed, self._has_failed = self._has_failed, True
             if isinstance(error, BarrierFull) and had_failed:
@@ -138,3 +160,8 @@ class DoubleBarrier(Workload):
             if sum(one.lease not in earlier for one in state.values()) >= self._count:
                 return
         raise PassedBarrier(f"{holder} has entered, and {self._count} were never waiting")
+
+    async def check(self) -> None:
+        arrivals = Counter(one.key for one in self.store.puts(WAITERS))
+        if repeated := [key for key, times in arrivals.items() if times > 1]:
+            raise LeftBehind(f"double barrier: {repeated} came back, and count as participants")

@@ -10,8 +10,8 @@ from itertools import count
 import trio
 
 from tests.sim.recipes.program import Function, Program, Trouble, ungrouped
-from tests.sim.recipes.violations import UnexpectedError
-from tests.sim.recipes.world import World
+from tests.sim.recipes.violations import LeftBehind, UnexpectedError
+from tests.sim.recipes.world import TTL, World
 from trioetcd.errors import EtcdError, LeaseLost, NoAnswer, NoSpace, QuotaExceeded
 
 FULL = (NoSpace, QuotaExceeded)
@@ -37,6 +37,7 @@ class Workload(ABC):
         self.rng = world.cluster.generator()
         self.uses = 0  # results that the model has judged
         self._busy: list[Program] = []  # once for each task that is in a round
+        self._key_owners = 0  # blocks of `owning_a_key`
         self._numbers = count(1)
 
     @abstractmethod
@@ -99,6 +100,20 @@ class Workload(ABC):
                 raise UnexpectedError(f"{self.name}: {program.name} got {error!r}") from error
             return False
         return True
+
+    @contextmanager
+    def owning_a_key(self, prefix: bytes) -> Iterator[None]:
+        """The block may have one key with this prefix, which must be gone however it ends."""
+        self._key_owners += 1
+        try:
+            yield
+        finally:
+            self._key_owners -= 1
+            keys = list(self.store.now(prefix))
+            since = trio.current_time() - TTL
+            may_linger = any(one.had(Trouble.OUT_OF_TOUCH, since) for one in self.world.programs)
+            if len(keys) > self._key_owners and not may_linger:
+                raise LeftBehind(f"{self.name}: {self._key_owners} blocks remain, with {keys}")
 
     @contextmanager
     def through_outages(self, program: Program, what: str) -> Iterator[None]:

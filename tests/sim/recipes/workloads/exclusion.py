@@ -6,11 +6,13 @@ from dataclasses import dataclass, field
 
 import trio
 
+from tests.sim.recipes.faults import revoke_lease
 from tests.sim.recipes.program import Program, Trouble
 from tests.sim.recipes.violations import LeftBehind, TwoHolders, UnnoticedLoss, WrongToken
 from tests.sim.recipes.world import TTL
 
 NOTICE_SECONDS = 1.0  # within which a connected holder notices that its lease was revoked
+REVOKE_CHANCE = 0.15  # of a block, in a run in which an operator revokes leases
 
 
 @dataclass(eq=False)
@@ -73,15 +75,20 @@ class Exclusion:
 
 async def work(what: str, holder: Holder, seconds: float = 0.0) -> None:
     """Work for a moment.  If the lease is in danger, often continue until cancelled."""
-    program, store = holder.program, holder.program.world.store
+    program, world = holder.program, holder.program.world
 
     def has_keys() -> bool:
-        return any(one.lease == holder.lease for one in store.now().values())
+        return any(one.lease == holder.lease for one in world.store.now().values())
 
     program.note(f"{what}: {holder} begins")
     if not has_keys() and not holder.may_be_late:
         raise LeftBehind(f"{what}: {holder} has no key that would expire after a crash")
+    if world.has_fault("revoked-lease") and program.rng.random() < REVOKE_CHANCE:
+        world.note_fault("revoked-lease", str(holder))
+        world.nursery.start_soon(revoke_lease, world, holder.lease)
     await program.sleep(seconds + program.rng.choice((0, 0.02, 0.1, 0.2)) * program.rng.random())
+    if program.lingers_until > trio.current_time():
+        await program.sleep(program.lingers_until - trio.current_time())
     if program.rng.random() < 0.8:
         while program.unreachable_since <= trio.current_time():
             await program.sleep(TTL / 12)

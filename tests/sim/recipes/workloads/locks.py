@@ -11,7 +11,13 @@ import trio
 
 from tests.sim.recipes.program import Program
 from tests.sim.recipes.store import oldest
-from tests.sim.recipes.violations import TwoHolders, UnexpectedError, WrongLeader, WrongToken
+from tests.sim.recipes.violations import (
+    TwoHolders,
+    UnexpectedError,
+    UnnoticedLoss,
+    WrongLeader,
+    WrongToken,
+)
 from tests.sim.recipes.workloads.base import JobFailed, Workload
 from tests.sim.recipes.workloads.exclusion import Exclusion, Holder
 from tests.sim.recipes.world import TTL, World
@@ -24,6 +30,7 @@ class Lock(Workload):
         super().__init__(world, name)
         self.prefix = name.encode() + b"/"
         self._exclusion = Exclusion(name)
+        self._holds: dict[Holder, Hold] = {}
 
     async def run(self, program: Program) -> None:
         await self.in_bursts(program, partial(self._round, program))
@@ -32,10 +39,11 @@ class Lock(Workload):
         wait = self.rng.choice((inf, inf, inf, 0.05, 0))
         deadline, revision = trio.current_time() + wait, self.store.revision
         try:
-            async with program.client.lock(self.name, ttl=TTL, wait=wait) as hold:
-                holder = await self.hold(program, hold, revision)
-                if self.rng.random() < 0.1:
-                    raise JobFailed
+            with self.owning_a_key(self.prefix):
+                async with program.client.lock(self.name, ttl=TTL, wait=wait) as hold:
+                    holder = await self.hold(program, hold, revision)
+                    if self.rng.random() < 0.1:
+                        raise JobFailed
             holder.check_normal_exit()
         except NotAcquired as error:
             had_rival = any(len(state) > 1 for state in self.store.since(revision, self.prefix))
@@ -51,6 +59,10 @@ class Lock(Workload):
             raise TwoHolders(f"{self.name}: {holder} begins, but its key was never the oldest")
         if hold.token not in tokens:
             raise WrongToken(f"{self.name}: the key of {holder} was created at {tokens}")
+        for other, earlier in self._holds.items():
+            if earlier.token < hold.token and not earlier.is_lost and not other.is_revoked:
+                raise UnnoticedLoss(f"{self.name}: {holder} begins, and {other} is not `is_lost`")
+        self._holds[holder] = hold
         await self._exclusion.work(holder)
         return holder
 
@@ -75,7 +87,7 @@ class Leadership(Lock):
 
     async def _term(self, program: Program, terms) -> None:
         revision = self.store.revision
-        with self.through_outages(program, "`terms`"):
+        with self.through_outages(program, "`terms`"), self.owning_a_key(self.prefix):
             async with await anext(terms) as hold:
                 await self.hold(program, hold, revision)
                 await self._proclaim(hold)

@@ -39,18 +39,26 @@ class Schedule(Workload):
         self._periods: dict[float, Period] = {}
         # With a single worker, no other hides that it has stopped.
         self._workers = self.rng.sample(world.programs, self.rng.choice((1, 2, 3, 3)))
+        # The seconds by which the clocks are behind.  The first worker's clock is right.
+        self._lags = {one: self.rng.choice((0, 0, 0.3, 1.5 * EVERY)) for one in self._workers[1:]}
+
+    def _clock(self, program: Program) -> float:
+        return max(0, trio.current_time() - self._lags.get(program, 0))
+
+    def _options(self, program: Program) -> dict[str, object]:
+        return {"every": EVERY, "ttl": TTL, "clock": partial(self._clock, program)}
 
     async def run(self, program: Program) -> None:
         if program not in self._workers:
             return
         if program is self.world.programs[-1]:
             job = partial(self._in_background, program)
-            program.client.run_on_schedule(self.name, job, every=EVERY, ttl=TTL)
+            program.client.run_on_schedule(self.name, job, **self._options(program))
         else:
             await program.together(*[partial(self._loop, program)] * self.tasks_of(program))
 
     async def _loop(self, program: Program) -> None:
-        periods = program.client.schedule(self.name, every=EVERY, ttl=TTL)
+        periods = program.client.schedule(self.name, **self._options(program))
 
         async def next_run() -> None:
             with self.through_outages(program, "the loop"):
@@ -68,7 +76,7 @@ class Schedule(Workload):
         now = trio.current_time()
         if run.due in self._periods:
             raise RepeatedJob(f"schedule: {program.name} runs the period {run.due} again")
-        if run.due % EVERY or run.due > now:
+        if run.due % EVERY or run.due > self._clock(program):
             raise WrongJob(f"schedule: {program.name} runs the period {run.due} at {now}")
         period = self._periods[run.due] = Period(run.due, run.missed, run.previous_finished, now)
         is_long = not self.world.is_calm and self.rng.random() < 0.15

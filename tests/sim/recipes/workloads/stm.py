@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
 from tests.sim.recipes.program import Program
 from tests.sim.recipes.store import State
 from tests.sim.recipes.violations import BrokenIsolation
-from tests.sim.recipes.workloads.base import Workload
+from tests.sim.recipes.workloads.base import JobFailed, Workload
 from tests.sim.recipes.world import World
+from trioetcd import op
 from trioetcd.errors import EtcdError, MaybeApplied
 
 PREFIX = b"stm/"
 KEYS = [PREFIX + name for name in (b"a", b"b", b"c", b"d")]
+INTERFERENCE_CHANCE = 0.2  # that a plain write is sent together with the reads of an attempt
 LEVELS = ("serializable-snapshot", "serializable-snapshot", "serializable", "repeatable-reads")
 
 
@@ -24,7 +27,7 @@ class Attempt:
     isolation: str
     value: bytes  # of all its puts
     reads: list[tuple[bytes, bytes | None]] = field(default_factory=list)
-    read_by: int = 0  # the store's revision after its reads
+    read_by: int = 0  # the store's revision after its first reads
     writes: dict[bytes, bytes | None] = field(default_factory=dict)
     commits: tuple[int, ...] = (0, 1)  # how often its writes may be applied
 
@@ -54,13 +57,15 @@ class STM(Workload):
                 self._check_snapshot(attempt, began)
             if self.rng.random() < 0.8:
                 await self._write(stm, attempt)
+            if self.rng.random() < 0.1:
+                raise JobFailed
             return attempt.value
 
         try:
             result = await program.client.stm(function, isolation=isolation)
         except MaybeApplied:
             return
-        except EtcdError:
+        except (EtcdError, JobFailed):
             attempts[-1].commits = (0,)
             raise
         self.uses += 1
@@ -74,15 +79,21 @@ class STM(Workload):
             await program.sleep(self.rng.uniform(0, 0.002))
             attempt.reads.append((key, await stm.get(key)))
 
+        async def interfere() -> None:
+            value = self.unique()
+            with suppress(MaybeApplied):
+                await program.client.txn(then=[op.put(k, value) for k in self.rng.sample(KEYS, 3)])
+
+        rivals = [interfere] if self.rng.random() < INTERFERENCE_CHANCE else []
         keys = self.rng.choices(KEYS, k=self.rng.choice((1, 3, 4)))
-        await program.together(*(partial(read, key) for key in keys))
-        if self.rng.random() < 0.3:
-            await program.sleep(self.rng.uniform(0, 0.03))
-            await read(self.rng.choice(KEYS))
+        await program.together(*rivals, *(partial(read, key) for key in keys))
         attempt.read_by = self.store.revision
+        await program.sleep(self.rng.choice((0, 0.02)) * self.rng.random())
+        if self.rng.random() < 0.3:
+            await read(self.rng.choice(KEYS))
 
     async def _write(self, stm, attempt: Attempt) -> None:
-        for key in self.rng.sample(KEYS, self.rng.randint(1, 4)):
+        for key in self.rng.sample(KEYS, self.rng.choice((1, 2, 2, 4))):
             if attempt.writes and self.rng.random() < 0.2:
                 stm.delete(key)
                 attempt.writes[key] = None
