@@ -1,0 +1,119 @@
+"""Planted bugs of the client's recipes: at least one for each recipe's guarantee."""
+
+from tests.sim.planted.bug import Bug, Edit
+from tests.sim.recipes import violations
+
+CONSUMER = "recipes/queue_store/consumer.py"
+
+
+def _edit(path: str, old: str, new: str) -> list[Edit]:
+    return [Edit(f"trioetcd/client/{path}", old, new)]
+
+
+def _focus(recipe: str, faults: str = "") -> str:
+    return f"--members=1 --recipes={recipe} --recipe-faults={faults}"
+
+
+BUGS = [
+    Bug(
+        "lock-waits-for-one-predecessor",
+        violations.TwoHolders,
+        _edit(
+            "recipes/lock.py",
+            "before.revision)\n                continue",
+            "before.revision)\n                return",
+        ),
+        _focus("lock", "cancellation"),
+    ),
+    Bug(
+        "block-outlives-its-lease",
+        violations.UnnoticedLoss,
+        _edit("lease.py", "ttl * (1 - MARGIN)", "ttl * 2"),
+        _focus("barrier,double-barrier", "client-partition,client-partition"),
+    ),
+    Bug(
+        "leader-is-first-by-name",
+        violations.WrongLeader,
+        _edit("recipes/lock.py", 'prefix, limit=1, order_by="create"', "prefix, limit=1"),
+        _focus("leadership"),
+    ),
+    Bug(
+        "unanswered-write-is-not-settled",
+        violations.UnexpectedError,
+        _edit("recipes/settle.py", "doubt = error", "raise"),
+        _focus("lock", "lost-response"),
+    ),
+    Bug(
+        "queue-drops-a-failed-item",
+        violations.LostJob,
+        _edit(
+            "recipes/queue_store/failures.py", "put(target, kv.value, lease_id=kv.lease_id), ", ""
+        ),
+        _focus("queue"),
+    ),
+    Bug(
+        "queue-sends-an-acknowledgement-once",
+        violations.RepeatedJob,
+        _edit(CONSUMER, "*reads], inf)", "*reads], -inf)"),
+        _focus("queue", "late-request"),
+    ),
+    Bug(
+        "queue-worker-dies-in-an-outage",
+        violations.UnexpectedError,
+        [
+            *_edit(CONSUMER, "if not passes or not", "if passes or not"),
+            *_edit("recipes/queue_store/line.py", "LINE_TTL), suppress(*TRY_AGAIN)", "60)"),
+        ],
+        _focus("queue", "outage,outage"),
+    ),
+    Bug(
+        "schedule-repeats-an-unfinished-period",
+        violations.RepeatedJob,
+        _edit(
+            "recipes/schedule/runs.py", "last.due < due)", "last.due < due or not last.finished)"
+        ),
+        _focus("schedule"),
+    ),
+    Bug(
+        "barrier-opens-at-a-compaction",
+        violations.PassedBarrier,
+        _edit(
+            "recipes/barrier.py",
+            "until_deleted(self._client._endpoints, self._key, created, held.revision)",
+            "until_deleted(self._client._endpoints, self._key, held.revision, created)",
+        ),
+        _focus("barrier", "compaction"),
+    ),
+    Bug(
+        "double-barrier-waits-for-the-next-round",
+        violations.Stuck,
+        _edit("recipes/barrier.py", ", max_create_revision=began", ""),
+        _focus("double-barrier"),
+    ),
+    Bug(
+        "stm-reads-race-for-the-revision",
+        violations.BrokenIsolation,
+        _edit("recipes/stm.py", "async with self._first_read:", "async with trio.Lock():"),
+        _focus("stm"),
+    ),
+    Bug(
+        "cache-keeps-keys-deleted-in-an-outage",
+        violations.WrongCopy,
+        _edit("recipes/cache.py", "self._items.keys() - found.keys()", "()"),
+        _focus("cache", "client-partition,broken-connection"),
+    ),
+    Bug(
+        "settings-ignore-a-new-listing",
+        violations.WrongCopy,
+        _edit("recipes/cache.py", "batch.listing is not None or batch.events", "batch.events"),
+        _focus("settings", "client-partition,broken-connection"),
+    ),
+    Bug(
+        "presence-is-not-written-again",
+        violations.Stuck,
+        _edit(
+            "recipes/presence.py", "self._seen is None or self._seen", "self._seen and self._seen"
+        ),
+        _focus("presence"),
+    ),
+]
