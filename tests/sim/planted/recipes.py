@@ -62,6 +62,11 @@ BUGS = [
         violations.UnexpectedError,
         [
             *_edit(CONSUMER, "if not passes or not", "if passes or not"),
+            *_edit(
+                CONSUMER,
+                "self._deadline if self._memory",
+                "trio.current_time() + 5 if self._memory",
+            ),
             *_edit("recipes/queue_store/line.py", "LINE_TTL), suppress(*TRY_AGAIN)", "60)"),
         ],
         _focus("queue", "outage,outage"),

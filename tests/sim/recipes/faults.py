@@ -1,8 +1,8 @@
 """The faults that programs meet.
 
-The constant faults strike at random throughout a run.  The episodes come one after the other.  Each
-begins in the middle of a burst of work: at a request or a response of one program, or while that
-program holds or waits for as much as possible.
+The constant faults strike at random throughout a run.  The episodes come one after the other.  Most
+begin in the middle of a burst of work: at a request or a response of one program, or while that
+program holds or waits for as much as possible.  The others find the programs idle.
 """
 
 from __future__ import annotations
@@ -16,18 +16,21 @@ import trio
 
 from tests.sim.recipes.program import Program, Trouble
 from tests.sim.recipes.store import NAMESPACE
-from tests.sim.recipes.world import TTL, World
+from tests.sim.recipes.world import BEAT_SECONDS, TTL, World
 from trioetcd.errors import Compacted, LeaseNotFound, NoAnswer
 
-AIM_SECONDS = 0.3  # after the start of a burst, by when an episode begins
+AIM_SECONDS = 0.3  # after the start of a burst, by when an episode that is aimed at it begins
 RECOVERY_SECONDS = 30.0  # for the members, after an episode
 
 
 async def run_episode(world: World, name: str) -> None:
     victim = world.rng.choice(world.programs)
     await world.burst()
-    if world.rng.random() < 0.5:
+    moment = world.rng.choice(("message", "message", "block", "block", "idle"))
+    if moment == "message":
         await _until_message(world, victim)
+    elif moment == "idle":
+        await trio.sleep(BEAT_SECONDS - AIM_SECONDS)
     else:
         others = [one for one in world.programs if one is not victim]
         for program in world.rng.choice(([victim], [victim], others)):
