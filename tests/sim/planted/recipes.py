@@ -55,7 +55,7 @@ BUGS = [
         "queue-sends-an-acknowledgement-once",
         violations.RepeatedJob,
         _edit(CONSUMER, "*reads], inf)", "*reads], -inf)"),
-        _focus("queue", "late-request"),
+        _focus("queue", "lost-request"),
     ),
     Bug(
         "queue-worker-dies-in-an-outage",

@@ -193,7 +193,14 @@ def _unreachable(programs: Sequence[Program]) -> Iterator[None]:
         program.unreachable_since = inf
 
 
-CONSTANT = ("lost-response", "late-request", "broken-connection", "cancellation", "compaction")
+CONSTANT = (
+    "lost-request",
+    "lost-response",
+    "late-request",
+    "broken-connection",
+    "cancellation",
+    "compaction",
+)
 EPISODES = {
     "client-pause": pause,
     "client-partition": partition,

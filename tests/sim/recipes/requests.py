@@ -20,14 +20,14 @@ COMPACTION_CHANCE = 0.1  # that a response's revision is compacted before the cl
 
 
 class RequestFaults:
-    """Loses or outdates responses to unary calls, and delivers requests after they have failed."""
+    """Loses or delays the requests of unary calls, and loses or outdates their responses."""
 
     def __init__(self, world: World, name: str) -> None:
         self.on_message: Callable[[], None] = lambda: None  # called at each request and response
         self._world = world
         self._name = name
         self._rng = world.cluster.generator()
-        self._chance = self._rng.choice((0.1, 0.25))
+        self._chance = self._rng.choice((0.1, 0.2))
         self._losses = Counter[trio.lowlevel.Task]()
 
     async def call(self, real: Connection, path: str, request: bytes, metadata: Headers) -> bytes:
@@ -37,6 +37,9 @@ class RequestFaults:
             self._world.nursery.start_soon(self._deliver_late, path, request, what)
             await trio.lowlevel.checkpoint()
             raise RequestTimeout
+        if self._strikes("lost-request", what):
+            await trio.lowlevel.checkpoint()
+            raise Unavailable("the request was lost", maybe_sent=True)
         response = await real.call(path, request, metadata)
         self.on_message()
         if self._strikes("lost-response", what):
