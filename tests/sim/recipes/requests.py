@@ -8,7 +8,7 @@ from contextlib import suppress
 
 import trio
 
-from tests.sim.recipes.world import TTL, World
+from tests.sim.recipes.world import BEAT_SECONDS, World
 from trioetcd import EtcdError
 from trioetcd.client.transport.channels import Connection
 from trioetcd.wire.errors import RequestTimeout
@@ -70,7 +70,9 @@ class RequestFaults:
 
     async def _deliver_late(self, path: str, request: bytes, what: str) -> None:
         """Act as a member that has timed a write out, and whose proposal commits afterwards."""
-        await trio.sleep(self._rng.uniform(0, self._rng.choice((0.1, 0.5, TTL / 2))))
+        if self._rng.random() < 0.5:  # so that it meets the next holder, round or period
+            await trio.sleep(BEAT_SECONDS - trio.current_time() % BEAT_SECONDS)
+        await trio.sleep(self._rng.uniform(0, self._rng.choice((0.1, 0.3, 1))))
         self._world.cluster.trace.note("fault", f"late-request: {what} arrives")
         with suppress(EtcdError), trio.move_on_after(1):
             await self._rng.choice(self._world.admin._endpoints.channels).unary(path, request)

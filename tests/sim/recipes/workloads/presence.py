@@ -25,12 +25,15 @@ class Presence(Workload):
         super().__init__(world, name)
         self._open: dict[bytes, Any] = {}
         self._values: dict[bytes, set[bytes]] = {}  # the latest, and those of cancelled updates
+        # Not all programs, because an update wakes a presence and makes `is_there` false.
+        self._updaters = self.rng.sample(world.programs, self.rng.choice((1, 2)))
 
     async def run(self, program: Program) -> None:
         key = PREFIX + program.name.encode()
         with self.through_outages(program, "the block"):
             async with program.client.presence(key, b"first", ttl=TTL) as presence:
                 self._open[key], self._values[key] = presence, {b"first"}
+                self._check_written(key, b"first")
                 await program.together(
                     partial(self.in_bursts, program, partial(self._update, program, key), 1),
                     partial(self.in_bursts, program, partial(self._delete_or_visit, program), 1),
@@ -38,6 +41,8 @@ class Presence(Workload):
                 )
 
     async def _update(self, program: Program, key: bytes) -> None:
+        if program not in self._updaters:
+            return
         self._values[key].add(value := self.unique())
         with self.through_outages(program, "`update`"):
             await self._open[key].update(value)
