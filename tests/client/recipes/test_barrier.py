@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from tests.client.conftest import cut_off
+from tests.client.interception import intercept
 from trioetcd import open_client, open_node
 from trioetcd.client import BarrierFull, BarrierHeld, LeaseLost, NotAcquired
 from trioetcd.server.node.embedded_node import serve_clients
@@ -171,3 +172,38 @@ async def test_a_holder_does_not_take_the_next_holders_key_for_its_own(autojump_
         async with served():
             await trio.sleep(5)
         assert not nursery.child_tasks
+
+
+async def test_the_ready_key_of_a_failed_round_admits_no_one_after_a_compaction(autojump_clock):
+    async def wait_alone() -> None:
+        with pytest.raises(NotAcquired):
+            async with client.double_barrier("meeting", 2).inside(wait=5):
+                pass
+
+    async with cut_off() as (direct, client, served), trio.open_nursery() as nursery:
+        await direct.put("meeting/ready", "")
+        async with served():
+            nursery.start_soon(wait_alone)
+            await trio.sleep(1)
+        await direct.put("other", "")
+        await direct.compact((await direct.put("other", "")).revision)
+        async with served():
+            await trio.sleep(10)
+
+
+async def test_a_delayed_arrival_does_not_bring_back_a_participant_that_has_left(autojump_clock):
+    transactions, waiters = [], []
+
+    async def repeat_arrival_before_revoke(connection, path, *request) -> bytes:
+        if path.endswith("/Txn"):
+            transactions.append((path, *request))
+        elif path.endswith("/LeaseRevoke"):
+            await connection.call(*transactions[0])
+            waiters.append(await direct.count_prefix("meeting/waiters/"))
+        return await connection.call(path, *request)
+
+    async with cut_off() as (direct, client, served), served():
+        intercept(client, repeat_arrival_before_revoke)
+        async with client.double_barrier("meeting", 1).inside():
+            pass
+    assert waiters == [0]
