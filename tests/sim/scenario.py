@@ -21,6 +21,7 @@ from tests.sim.faults import FAULTS
 from tests.sim.features import FEATURES
 
 AIMED = 0.6  # the share of seeds with a fault that waits for the worst moment
+FAVOURED = 0.5  # the share of those seeds that also get the features which that fault favours
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -53,6 +54,9 @@ class Scenario:
         others = [name for name in possible if name not in aimed]
         if rng.random() < AIMED:
             faults = [rng.choice(aimed), *rng.sample(others, rng.randint(0, 2))]
+            if self.features is None and self.faults is None and rng.random() < FAVOURED:
+                favoured = {*chosen.features, *FAULTS[faults[0]].favours}
+                chosen = replace(chosen, features=_compatible(favoured, chosen.members))
         else:
             faults = rng.sample(others, rng.randint(1, 5))
         return chosen._with_defaults(faults=tuple(faults))
