@@ -21,7 +21,6 @@ from tests.sim.faults import FAULTS
 from tests.sim.features import FEATURES
 
 AIMED = 0.6  # the share of seeds with a fault that waits for the worst moment
-FAVOURED = 0.5  # the share of those seeds that also get the features which that fault favours
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -54,8 +53,9 @@ class Scenario:
         others = [name for name in possible if name not in aimed]
         if rng.random() < AIMED:
             faults = [rng.choice(aimed), *rng.sample(others, rng.randint(0, 2))]
-            if self.features is None and self.faults is None and rng.random() < FAVOURED:
-                favoured = {*chosen.features, *FAULTS[faults[0]].favours}
+            kind = FAULTS[faults[0]]
+            if self.features is None and self.faults is None and rng.random() < kind.favoured_share:
+                favoured = {*chosen.features, *kind.favours}
                 chosen = replace(chosen, features=_compatible(favoured, chosen.members))
         else:
             faults = rng.sample(others, rng.randint(1, 5))

@@ -7,9 +7,17 @@ from tests.sim.faults.injector import Kind
 
 FAULTS = {
     "power-failure": Kind(moments.lose_power_together, aimed=3),
-    "deposed-leader": Kind(moments.depose_leader, voters=3, aimed=4, favours=("replicas",)),
+    "deposed-leader": Kind(
+        moments.depose_leader, voters=3, aimed=4, favours=("replicas",), favoured_share=0.3
+    ),
     "disturbed-election": Kind(moments.disturb_election, voters=3, aimed=3),
-    "left-behind": Kind(moments.leave_behind, voters=3, aimed=2, favours=("short-log", "watches")),
+    "left-behind": Kind(
+        moments.leave_behind,
+        voters=3,
+        aimed=2,
+        favours=("short-log", "watches"),
+        favoured_share=0.85,
+    ),
     "untimely-wipe": Kind(volumes.wipe_untimely, voters=3, aimed=1),
     "power-loss": Kind(processes.lose_power),
     "torn-write": Kind(processes.lose_power_during_write),

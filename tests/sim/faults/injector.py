@@ -37,7 +37,8 @@ class Kind(NamedTuple):
     needs: str = ""  # a feature
     excludes: str = ""  # a feature
     aimed: int = 0  # its weight among the faults that wait for the worst moment; 0: it does not
-    favours: tuple[str, ...] = ()  # features with which it reaches further code
+    favours: tuple[str, ...] = ()  # features with which an aimed fault reaches further code
+    favoured_share: float = 0.0  # of its seeds that get all of these features
 
     def applies_to(self, voters: int, features: Collection[str]) -> bool:
         has_feature = not self.needs or self.needs in features
