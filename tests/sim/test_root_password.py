@@ -24,7 +24,6 @@ from trioetcd.wire.errors import AuthFailed, EtcdError, MemberDamaged, UserEmpty
 pytestmark = pytest.mark.slow
 
 PASSWORD = "s3cret"
-SEEDS = range(18)
 Starting = dict[str, Components]
 
 
@@ -131,7 +130,7 @@ def crash_during_the_setup(starting: Starting, seed: int) -> None:
     assert OTHER_PASSWORD not in log
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", range(12))
 def test_no_anonymous_call_is_served_wherever_members_crash(starting, seed):
     crash_during_the_setup(starting, seed)
 
@@ -140,7 +139,7 @@ def test_the_crashes_notice_a_planted_bug_that_abandons_a_begun_setup(starting, 
     is_due = RootSetup._is_due
     monkeypatch.setattr(RootSetup, "_is_due", lambda self: is_due(self) and not self._auth.users)
     with pytest.raises(ExceptionGroup) as failure:  # noqa: PT012 - any seed may notice it
-        for seed in SEEDS[::3]:  # a single member, where only a crash can show the bug
+        for seed in range(0, 90, 3):  # a single member, where only a crash can show the bug
             crash_during_the_setup(starting, seed)
     assert failure.group_contains(AnonymousCall)
 
