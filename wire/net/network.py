@@ -418,6 +418,17 @@ def keep_alive(stream: trio.abc.Stream) -> None:
             portability.enable_keepalive(stream.socket, KEEPALIVE_SECONDS)
 
 
+def send_eof_now(stream: trio.abc.Stream) -> bool:
+    """Close our half of a socket.  False for other streams, and after an error: use `send_eof`."""
+    if not isinstance(stream, trio.SocketStream):
+        return False
+    try:
+        stream.socket.shutdown(socket.SHUT_WR)
+    except OSError:
+        return False
+    return True
+
+
 def acknowledged_by(stream: trio.abc.Stream) -> Callable[[], int] | None:
     """Return a function that counts the bytes that the peer's system has acknowledged.
 

@@ -13,6 +13,7 @@ import sys
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import cached_property
 from typing import NamedTuple, Protocol, TypeGuard
 
 import trio
@@ -102,12 +103,16 @@ class Sender:
 
     def __init__(self, stream: trio.abc.Stream) -> None:
         self._stream = stream
-        self._count = _received_by_peer(stream)
         self._pieces = 0  # sent to a stream without a count
         self._sends = 0
         self._is_sending = False
         self._seen = (0, 0)  # at the last check: number of the `send_all`, and the count
         self._progress = 0
+
+    @cached_property
+    def _count(self) -> Callable[[], int] | None:
+        """Looking for it takes a system call, and most connections never wait for their peer."""
+        return _received_by_peer(self._stream)
 
     async def send_all(self, data: bytes) -> None:
         self._sends += 1

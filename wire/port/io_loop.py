@@ -33,7 +33,7 @@ from trioetcd.wire.support import portability
 
 # When thousands of clients send or disconnect at once, all other tasks wait for the batch.
 BATCH_CONNECTIONS = 64
-BATCH_CLOSED = 4  # further connections in a batch, whose peers have closed them
+BATCH_CLOSED = 8  # further connections in a batch, whose peers have closed them
 BATCH_SECONDS = 0.005  # of reading, or of writing, after which other tasks run
 READ_BYTES = 65536  # at first
 SHORT_READ_BYTES = 4096  # at least; about a hundred small calls
@@ -116,8 +116,7 @@ class IOLoop:
                 subscription.read(data)
                 subscription.end_batch()
             if subscription.is_active:
-                with subscription.scope:
-                    await self._poller.watch(subscription)
+                await self._poller.watch(subscription)
         finally:
             subscription.is_active = False
             if subscription.error is not None:
@@ -191,13 +190,13 @@ class Subscription:
         "error",
         "is_active",
         "is_at_end",
-        "scope",
         "source",
+        "wake",
     )
 
     def __init__(self, source: Input, consumer: Consumer, now: Callable[[], float]) -> None:
         self.source = source
-        self.scope = trio.CancelScope()  # in which the connection's own task waits
+        self.wake: Callable[[], object] = lambda: None  # set by `Poller.watch`, to end its wait
         self.is_active = True
         self.is_at_end = False
         self.error: Exception | None = None
@@ -246,7 +245,7 @@ class Subscription:
     def _stop(self, error: Exception | None = None) -> None:
         self.is_active = False
         self.error = self.error or error
-        self.scope.cancel()
+        self.wake()
 
 
 class _Waiter:
@@ -327,15 +326,17 @@ class StreamPoller:
     async def watch(self, subscription: Subscription) -> None:
         source = subscription.source
         assert isinstance(source, _StoredInput)
-        while subscription.is_active:
-            chunk = bytes(await source.receive(READ_BYTES))
-            source.chunks.append(chunk)
-            self._ready.append(subscription)
-            self._reader.unpark()
-            if not chunk:
-                await trio.sleep_forever()
-            if len(source.chunks) >= STORED_CHUNKS:
-                await source.emptied.park()
+        with trio.CancelScope() as scope:
+            subscription.wake = scope.cancel
+            while subscription.is_active:
+                chunk = bytes(await source.receive(READ_BYTES))
+                source.chunks.append(chunk)
+                self._ready.append(subscription)
+                self._reader.unpark()
+                if not chunk:
+                    await trio.sleep_forever()
+                if len(source.chunks) >= STORED_CHUNKS:
+                    await source.emptied.park()
 
     async def wait_readable(self, descriptor: int) -> None:
         await trio.lowlevel.wait_readable(descriptor)
@@ -397,8 +398,10 @@ class EpollPoller:
         source = subscription.source
         assert isinstance(source, SocketInput)
         self._add(source.descriptor, subscription)
+        stopped = trio.lowlevel.ParkingLot()  # cheaper than a cancellation
+        subscription.wake = stopped.unpark_all
         try:
-            await trio.sleep_forever()
+            await stopped.park()
         finally:
             self._remove(source.descriptor)
 
@@ -431,4 +434,5 @@ class EpollPoller:
                     epoll.unregister(descriptor)
                     closed[descriptor] = readers[descriptor]
             if len(closed) == closed_before:
-                return [*ready, *islice(closed.values(), BATCH_CLOSED)] if closed else ready
+                # A closed socket is read twice: for its last input, and for the end.
+                return ready + 2 * list(islice(closed.values(), BATCH_CLOSED)) if closed else ready

@@ -16,7 +16,9 @@ import trio
 from trioetcd.wire.port.io_loop import IOLoop, Poller
 from trioetcd.wire.support.tasks import outer_nursery
 
-TURNS = 8  # in one pass of the event loop; each takes up to half a millisecond
+# In one pass of the event loop; each takes a fraction of a millisecond.  They suffice to open and
+# to close all that a port accepts in a pass, so that short connections do not pile up.
+TURNS = 16
 
 
 class ConnectionLifecycle:

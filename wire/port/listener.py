@@ -17,7 +17,7 @@ import trio
 
 from trioetcd.wire.http2.frames import PREFACE
 from trioetcd.wire.net.network import Peer, first_byte, keep_alive, peer_address, reason
-from trioetcd.wire.net.streams import end_and_drain, receiver_of
+from trioetcd.wire.net.streams import end_and_drain, receiver_of, socket_input
 from trioetcd.wire.port.io_loop import poller_for
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
 from trioetcd.wire.support import portability
@@ -251,9 +251,11 @@ class Port:
         self, stream: trio.abc.Stream, peer: Peer, scope: trio.CancelScope
     ) -> Opened | None:
         """Detect the protocol from the first bytes: HTTP/2 begins with a fixed preface."""
-        initial, receive = b"", receiver_of(stream, self.lifecycle.io.wait_readable)
+        initial, source = b"", socket_input(stream)
+        receive = receiver_of(stream, self.lifecycle.io.wait_readable)
         while len(initial) < len(PREFACE) and PREFACE.startswith(initial):
-            data = bytes(await receive(READ_BYTES))
+            # The first bytes have usually arrived before the connection was accepted.
+            data = (source and source.read(READ_BYTES)) or bytes(await receive(READ_BYTES))
             if not data:
                 return None
             self._silent.pop(scope, None)

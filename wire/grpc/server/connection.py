@@ -5,7 +5,8 @@
 - Output: `Connection.flush` writes all of it, without waiting.  If the socket does not accept
   everything, a task sends the remainder and flushes again.
 - A timer task expires overdue calls, pings a silent peer, reports a backlog, and starts the
-  shutdown when the port drains.  Each call whose handler is a coroutine has a task of its own.
+  shutdown when the port drains.  It is started when it is first needed.
+- Each call whose handler is a coroutine has a task of its own.
 
 Until a client has made its first call there is no `Connection`: see `idle_connection.py`.
 Source: RFC 9113; grpc/doc/PROTOCOL-HTTP2.md; grpc-go internal/transport/http2_server.go.
@@ -15,7 +16,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from functools import partial
 from itertools import islice
 
@@ -31,7 +32,7 @@ from trioetcd.wire.grpc.server.service import BatchHandler, Registry
 from trioetcd.wire.http import BodyRefusal, HTTPHandler, evict, not_found, plain_refusal
 from trioetcd.wire.http2.frames import ConnectionFault
 from trioetcd.wire.http2.limits import KeepAlive, Limits, PingMonitor
-from trioetcd.wire.net.network import Peer
+from trioetcd.wire.net.network import Peer, send_eof_now
 from trioetcd.wire.net.streams import LINGER_BYTES, LINGER_SECONDS, Sender, has_input, sender_of
 from trioetcd.wire.port.io_loop import Input
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
@@ -72,32 +73,33 @@ async def serve_connection(
     policy = keep_alive or KeepAlive()
     source = lifecycle.io.attach(stream)
     prefaces = prefaces or PrefaceCache(limits)
+    connection = None
     try:
         idle = IdleConnection(stream, source, prefaces, lifecycle, policy.interval)
         first = await idle.run(initial, OPENING_SECONDS)
         await lifecycle.turn()
         if first is None:
             return
-        with ExitStack() as stack:
-            async with trio.open_nursery() as nursery:
-                connection = Connection(
-                    stream,
-                    nursery,
-                    lifecycle,
-                    registry,
-                    log,
-                    peer or Peer(),
-                    limits,
-                    PingMonitor(policy, first.received_at),
-                    http_handler,
-                    refuse_body,
-                    first.template,
-                )
-                stack.callback(connection.release)
-                await connection.run(source, first)
+        async with trio.open_nursery() as nursery:
+            connection = Connection(
+                stream,
+                nursery,
+                lifecycle,
+                registry,
+                log,
+                peer or Peer(),
+                limits,
+                PingMonitor(policy, first.received_at),
+                http_handler,
+                refuse_body,
+                first.template,
+            )
+            await connection.run(source, first)
     except (trio.BrokenResourceError, trio.ClosedResourceError):
         pass  # the client has disconnected
     finally:
+        if connection is not None:
+            connection.release()
         await close(stream)
 
 
@@ -139,21 +141,22 @@ class Connection:
         self._refilled_at = self._now()
         self._steps = long_steps()
         self._submitted: list[BatchHandler] = []  # that have got calls in this batch
-        self._is_blocked = False  # a task is using the stream: see `_block`
+        self._is_blocked = False  # our half is closed, or a task is using it: see `_block`
         self._is_closed = False
         self._has_failed = False  # GOAWAY for a connection fault is in the output
         # Timer
         self._next_sweep = math.inf  # Trio time of the next scan for overdue calls
         self._wakes_at = math.inf
         self._reports_at = math.inf  # Trio time of the next report of a backlog
-        self._timer_changed = trio.Event()
+        self._timer_changed: trio.Event | None = None  # None until the timer's task is started
 
     async def run(self, source: Input, first: FirstCall) -> None:
         """Serve the connection; cancel the nursery when it has closed."""
         self._streams.put(first.unsent)
         self._streams.is_idle = True
         self._lifecycle.call_on_drain(self._wake_timer)
-        self.nursery.start_soon(self._run_timer)
+        if self._lifecycle.is_draining or not self._protocol.is_open:
+            self._wake_timer()
         try:
             await self._read(source, first.more)
         finally:  # from here on the nursery may close at any time, so `flush` must start no task
@@ -181,12 +184,16 @@ class Connection:
         io = self._lifecycle.io
         with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
             try:
-                await io.feed(source, self, initial)
+                with trio.move_on_at(self._pings.next_check):
+                    await io.feed(source, self, initial)
+                    return
+                self._wake_timer()  # a ping may be due
+                await io.feed(source, self)
             except ConnectionFault as fault:
                 self._log.debug("connection fault", peer=self._peer.address, reason=fault.why)
                 self._protocol.send_goaway(fault.code, fault.why)
                 self._has_failed = True
-                self.nursery.cancel_scope.deadline = self._now() + FLUSH_SECONDS
+                self._close_within(FLUSH_SECONDS)
                 self.flush()
                 await io.feed(source, _Discard())
 
@@ -286,7 +293,7 @@ class Connection:
         if queue.ready and queue.has_window:  # other connections write before the next burst
             self.flush_soon()
         elif self._has_failed or self._protocol.is_over:
-            self._block(self._close)
+            self._close()
 
     def _report(self, sent: int) -> None:
         """Tell the backlog that the socket has accepted `sent` bytes, and set the timer."""
@@ -330,20 +337,33 @@ class Connection:
         self._is_blocked = False
         self.flush()
 
-    async def _close(self) -> None:
+    def _close(self) -> None:
         """Let the peer read the last output: closing a socket with unread input resets it."""
-        gone = (trio.BrokenResourceError, trio.ClosedResourceError)
-        with trio.move_on_after(LINGER_SECONDS), suppress(*gone):
+        self._close_within(LINGER_SECONDS)  # `run` ends sooner when the peer has closed
+        self._is_blocked = True
+        if not send_eof_now(self._stream):
+            self._block(self._send_eof)
+
+    async def _send_eof(self) -> None:
+        try:
             if isinstance(self._stream, trio.abc.HalfCloseableStream):
                 await self._stream.send_eof()
-            await trio.sleep_forever()  # `run` cancels this when the peer has closed
-        self.nursery.cancel_scope.cancel()
+        except (trio.BrokenResourceError, trio.ClosedResourceError):
+            self.nursery.cancel_scope.cancel()
+
+    def _close_within(self, seconds: float) -> None:
+        scope = self.nursery.cancel_scope
+        scope.deadline = min(scope.deadline, self._now() + seconds)
 
     # -- Timer
 
     def _wake_timer(self) -> None:
         """Notify the timer that it may have an earlier deadline."""
-        self._timer_changed.set()
+        if self._timer_changed is not None:
+            self._timer_changed.set()
+        elif not self._is_closed:
+            self._timer_changed = trio.Event()
+            self.nursery.start_soon(self._run_timer)
 
     async def _run_timer(self) -> None:
         protocol, pings = self._protocol, self._pings

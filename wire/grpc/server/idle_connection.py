@@ -138,7 +138,7 @@ class IdleConnection:
         self._interval = interval or math.inf
         self._preface: ClientPreface | None = None
         self._received_at = trio.current_time()
-        self._scope = trio.CancelScope()  # ends the wait for input
+        self._scope: trio.CancelScope  # ends the wait for input
         self._unsent = b""  # of the response to the preface
         self._more = b""  # the first input that is no part of the preface
 
@@ -147,35 +147,40 @@ class IdleConnection:
 
         `initial` has been read already.  Preface and SETTINGS must arrive in `opening` seconds.
         """
+        self._scope = trio.CancelScope(deadline=self._received_at + opening)
+        if initial:
+            self.receive(initial)
+        if not self._more and not await self._wait():
+            return None
+        template = self._preface.protocol if self._preface else None
+        return FirstCall(template, self._unsent, self._more, self._received_at)
+
+    async def _wait(self) -> bool:
+        """Wait for the first call, or until it is time for a ping; False if the connection ends."""
         lifecycle = self._lifecycle
         with self._scope as scope:
-            scope.deadline = self._received_at + opening
             lifecycle.call_on_drain(scope.cancel)
             try:
                 if lifecycle.is_draining:
                     scope.cancel()
                 while not self._more:
-                    if not await lifecycle.io.feed(self._source, self, initial):
-                        return None
-                    initial = b""
-                    if self._unsent and not self._more:
+                    if self._unsent:
                         await self._stream.send_all(self._unsent)
                         self._unsent = b""
                         self._wait_for_first_call()
+                    if not await lifecycle.io.feed(self._source, self):
+                        return False
             except (trio.BrokenResourceError, trio.ClosedResourceError):
-                return None
+                return False
             finally:
                 lifecycle.forget_call(scope.cancel)
-        if self._unsent and not self._more:
-            return None
-        if not self._more and lifecycle.is_draining:
+        if self._more or self._unsent:
+            return bool(self._more)
+        if lifecycle.is_draining:
             await self._stream.send_all(GOAWAY)
             await end_and_drain(self._stream)
-            return None
-        if self._more or self._is_open:  # without input, it is time for a ping
-            template = self._preface.protocol if self._preface else None
-            return FirstCall(template, self._unsent, self._more, self._received_at)
-        return None
+            return False
+        return self._is_open
 
     @property
     def _is_open(self) -> bool:

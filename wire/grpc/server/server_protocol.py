@@ -43,6 +43,7 @@ from trioetcd.wire.net.network import Peer
 
 # The headers of these frames, whose payload has eight bytes.
 _PING, _PING_ACK = (HEADER.pack(8 << 8 | Type.PING, flags, 0) for flags in (0, Flag.ACK))
+_ACK = HEADER.pack(Type.SETTINGS, Flag.ACK, 0)  # the whole frame that acknowledges SETTINGS
 
 OpenPlain = Callable[[Streams, int, ClassifiedHeaders], object]
 """Makes the `Stream` of a request that is not gRPC."""
@@ -132,6 +133,9 @@ class ServerProtocol:
             self._at = end
             if self._may_bypass and buffer.startswith(_PING, at):
                 self._acknowledge_ping(buffer[at + HEADER_BYTES : end])
+            elif self._may_bypass and not streams.is_acknowledged and buffer.startswith(_ACK, at):
+                streams.settings_acknowledged(0)  # h2 has applied our first SETTINGS from the start
+                self._controls.spend()
             else:
                 self._frame(kind, flags, stream_id, buffer[at:end], now)
             if end == size:
