@@ -11,7 +11,7 @@ unset PYTHONDONTWRITEBYTECODE
 PROGRAMS=(etcd:etcd-server etcdctl:etcd-client h2load:nghttp2-client chromium:chromium
     openssl:openssl curl:curl git:git ip:iproute2 systemd-analyze:systemd
     mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs pgrep:procps buildah:buildah
-    make:build-essential) # the last one compiles LMDB for PyPy
+    haproxy:haproxy make:build-essential) # the last one compiles LMDB for PyPy
 # The same for programs that Debian lacks, with their packages in conda-forge.
 FROM_CONDA_FORGE=(minio:minio-server helm:kubernetes-helm=4 kube-apiserver:kubernetes-server=1.34
     actionlint:actionlint)
@@ -49,11 +49,11 @@ install_system_packages() {
     fi
 }
 
-# Installing Debian's package would start a Prometheus server, so promtool is only unpacked.
-unpack_promtool() {
-    PATH=.venv/bin:$PATH command -v promtool >/dev/null ||
-        { (cd "$work" && apt-get download -qq prometheus && dpkg -x prometheus_*.deb prometheus) &&
-            cp "$work/prometheus/usr/bin/promtool" .venv/bin/; }
+# Takes the program at path $2 from Debian's package $1, whose installation would start a server.
+unpack() {
+    PATH=.venv/bin:$PATH command -v "${2##*/}" >/dev/null ||
+        { (cd "$work" && apt-get download -qq "$1" && dpkg -x "$1"_*.deb "$1") && cp "$work/$1/$2" .venv/bin/; } ||
+        skip "${2##*/}, which is not in PATH and could not be taken from Debian's packages."
 }
 
 # Each of these programs is a single file, which needs none of its package's dependencies.
@@ -126,7 +126,8 @@ other_environments() {
 }
 
 install_system_packages
-unpack_promtool || skip "promtool, which is not in PATH and could not be taken from Debian's packages."
+unpack prometheus usr/bin/promtool
+unpack nginx usr/sbin/nginx
 install_from_conda_forge || skip "those packages, which could not be installed with micromamba."
 # Some tests run members as a user who may not write bytecode.
 .venv/bin/python -m compileall -q trioetcd actors wire
