@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 import trio
 import trio.testing
 
+from tests.server.peer import members
 from tests.server.peer.members import (
     A_MINUTE,
     ELECTION_TIMEOUT,
@@ -22,9 +25,22 @@ from trioetcd.server.peer.dialing.link_settings import MAX_PAUSE
 from trioetcd.server.peer.dialing.reachability import REPORT_FAILURES
 from trioetcd.server.peer.protocol import MESSAGES
 from trioetcd.server.peer.send_queue import DIRECT_BYTES
+from trioetcd.wire.http2.client_fast_path import FastClientConnection
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 # -- What arrives
+
+
+@pytest.mark.parametrize("fast_path", [True, False])
+async def test_a_link_uses_the_chosen_path(fast_path: bool, monkeypatch, autojump_clock: Clock):
+    monkeypatch.setattr(members, "LinkSettings", partial(members.LinkSettings, fast_path=fast_path))
+    async with scene(MemoryNetwork()) as play:
+        one, two = await play.pair()
+        sent = [append(0, b"x" * 50_000)]
+        one.links.send(sent)
+        await two.raft.until(lambda: two.raft.messages == sent)
+        protocol = one.links._links[2].bulk._stream._connection.protocol
+        assert isinstance(protocol, FastClientConnection) == fast_path
 
 
 @pytest.mark.slow
