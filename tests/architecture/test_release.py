@@ -46,3 +46,10 @@ def test_a_tag_must_fit_the_version_and_the_changelog(tmp_path, tag, problem):
     (tmp_path / "CHANGELOG.md").write_text("## Unreleased\n## 2\n")
     with pytest.raises(SystemExit, match=problem):
         check_version(tmp_path, tag)
+
+
+def test_the_manifests_name_the_image_of_this_version():
+    manifests = list(ROOT.glob("deploy/kubernetes/*.yaml"))
+    assert manifests
+    for path in manifests:
+        assert f"image: trioetcd:{check_version(ROOT, None)}\n" in path.read_text()
