@@ -66,6 +66,25 @@ async def test_a_worker_claims_only_what_it_can_start(local, autojump_clock, kin
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("ordered", [False, True])
+@pytest.mark.parametrize("killer", "abd")
+async def test_an_item_that_kills_its_worker_dies_alone(local, autojump_clock, ordered, killer):
+    queue = local.queue("jobs", max_attempts=3, ordered=ordered)
+
+    async def work(job):
+        await trio.sleep(0.1)
+        if job.text == killer:
+            job.lease.lose("killed")
+        await trio.sleep(0.5)
+
+    await fill(queue, "abcd")
+    queue.run_worker(work, concurrency=4)
+    await trio.sleep(20)
+    assert [letter.text for letter in await queue.dead_letters()] == [killer]
+    assert await queue.length() == 0
+
+
+@pytest.mark.slow
 async def test_more_jobs_than_fit_into_a_transaction_can_end_together(local, autojump_clock):
     queue, release = local.queue("jobs"), trio.Event()
     await fill(queue, range(300))

@@ -7,6 +7,7 @@ attempt itself.  If the worker crashes, the record outlives the claim, and the n
 from __future__ import annotations
 
 import json
+from collections import Counter
 from dataclasses import dataclass
 from datetime import timedelta
 
@@ -93,6 +94,14 @@ class RetryPolicy:
         """Seconds to wait after so many attempts have failed."""
         return min(self._first * 2.0 ** min(attempts - 1, MAX_DOUBLINGS), self._longest)
 
+    def stagger(self, attempts: int, position: int) -> float:
+        """Seconds that keep apart the last attempts of items whose worker has crashed.
+
+        Otherwise an item that kills its process would take the same others with it every time.
+        """
+        is_last = attempts + 1 == self._max_attempts
+        return min(position * self.delay(attempts), self._longest) if is_last else 0.0
+
 
 class Failures:
     """Applies a retry policy to the items of one queue.
@@ -125,13 +134,22 @@ class Failures:
     async def settle_abandoned(self, view: View) -> bool:
         """Settle the attempts of crashed workers, and return whether the view is outdated."""
         is_outdated, missing = False, set(view.missing(view.failures))
-        for item_key, (attempt, revision) in view.failures.items():
+        remaining = Counter(attempt.lease_id for attempt, _ in view.failures.values())
+        # From the end, so that workers which settle concurrently find the same positions.
+        for item_key, (attempt, revision) in reversed(view.failures.items()):
+            remaining[attempt.lease_id] -= 1
             if not attempt.is_settled or item_key in missing:
-                # After a crash, the wait for the lease to expire counts towards the delay.
-                failure = Failure(self._ended(attempt, attempt.started, CRASHED), revision)
+                failure = Failure(self._crashed(attempt, remaining[attempt.lease_id]), revision)
                 await self._settle(item_key, failure, is_unclaimed(item_key, view))
                 is_outdated = True
         return is_outdated
+
+    def _crashed(self, attempt: Attempt, position: int) -> Attempt:
+        """The wait for the lease to expire counts towards the delay."""
+        ended = self._ended(attempt, attempt.started, CRASHED)
+        if attempt.lease_id and (stagger := self._policy.stagger(attempt.number, position)):
+            return ended._replace(due=max(ended.due, wall_clock()) + stagger)
+        return ended
 
     async def settle_dead(self, item: Item, view: View) -> None:
         """Try again to write a dead letter that the server has refused."""
