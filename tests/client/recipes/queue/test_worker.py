@@ -84,6 +84,19 @@ async def test_an_item_that_kills_its_worker_dies_alone(local, autojump_clock, o
     assert await queue.length() == 0
 
 
+async def test_the_items_of_an_ordered_queue_are_claimed_one_by_one(local, autojump_clock):
+    queue, started = local.queue("jobs", ordered=True), {}
+
+    async def work(job):
+        started[job.token] = job.text
+        await trio.sleep(1)
+
+    await fill(queue, "abcd")
+    queue.run_worker(work, concurrency=4)
+    await trio.sleep(0.5)
+    assert list(started.values()) == list("abcd")
+
+
 @pytest.mark.slow
 async def test_more_jobs_than_fit_into_a_transaction_can_end_together(local, autojump_clock):
     queue, release = local.queue("jobs"), trio.Event()

@@ -72,6 +72,8 @@ class Consumer:
         deadline: float = inf,
     ) -> None:
         self.outcomes = Outcomes(client, keys)
+        # The threads of jobs that are claimed together would start in any order.
+        self.batch_size = 1 if policy.is_ordered else CLAIM_BATCH
         self._client = client
         self._keys = keys
         self._memory = memory

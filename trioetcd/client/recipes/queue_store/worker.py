@@ -20,7 +20,7 @@ from trioetcd.client.errors import log, shown
 from trioetcd.client.lease import TRY_AGAIN, Lease
 from trioetcd.client.recipes.leased_keys import until_deleted
 from trioetcd.client.recipes.queue_store.claims import Claim, Job
-from trioetcd.client.recipes.queue_store.consumer import CLAIM_BATCH, Consumer
+from trioetcd.client.recipes.queue_store.consumer import Consumer
 from trioetcd.client.recipes.queue_store.keys import QueueKeys, claim_key
 from trioetcd.client.recipes.queue_store.refusals import explanation
 from trioetcd.wire.errors import EtcdError, LeaseNotFound
@@ -136,7 +136,7 @@ class Dispatcher:
             await self._gather([claim for claim, _ in claimed])
 
     def _wanted(self) -> int:
-        return min(self._work.concurrency - len(self._running), CLAIM_BATCH)
+        return min(self._work.concurrency - len(self._running), self._consumer.batch_size)
 
     async def _gather(self, claims: list[Claim]) -> None:
         """Give short jobs a moment to end, so that one transaction replaces all of them."""
