@@ -58,6 +58,7 @@ ELSEWHERE = {  # names that no class tells the module of
     **dict.fromkeys(("AbstractContextManager",), "contextlib"),
     **dict.fromkeys(("Callable", "Iterator", "Sequence", "Mapping", "Iterable"), "collections.abc"),
     **dict.fromkeys(("timedelta", "tzinfo"), "datetime"),
+    "UUID": "uuid",
     "PathLike": "os",
     **dict.fromkeys(("CallbackWatch", "Lock"), "trioetcd.blocking.handles"),
     "etcdserverpb": "trioetcd.wire.pb",

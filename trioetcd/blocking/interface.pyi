@@ -31,6 +31,7 @@ from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.tls.factory import TLSSettings
 from types import TracebackType
 from typing import Any, Generic, Self, TypeVar, overload
+from uuid import UUID
 
 T = TypeVar("T")
 A = TypeVar("A", bound=Message)
@@ -1000,7 +1001,7 @@ class PriorityQueue:
         """
     def discard(self, letter: DeadLetter | str) -> bool:
         """Delete a dead letter, given the letter or its id.  Return False if it does not exist."""
-    def get(self, *, wait: float = ...) -> bytes:
+    def get(self, *, wait: float | timedelta = ...) -> bytes:
         """Wait for the next unclaimed item, remove it, and return its value.
 
         The item is gone even if the program crashes before it has done the work.  Use `take` if the
@@ -1018,7 +1019,7 @@ class PriorityQueue:
         priority: int = 0,
         *,
         delay: float | timedelta = 0,
-        id: Data | None = None,
+        id: Data | int | UUID | None = None,
     ) -> Operation:
         """Like `Queue.prepare_put`, with a priority."""
     def put(
@@ -1027,7 +1028,7 @@ class PriorityQueue:
         priority: int = 0,
         *,
         delay: float | timedelta = 0,
-        id: Data | None = None,
+        id: Data | int | UUID | None = None,
     ) -> bool:
         """Like `Queue.put`.  Priorities range from 0, which is delivered first, to 65,535.
 
@@ -1047,7 +1048,7 @@ class PriorityQueue:
         time_limit: float | timedelta | None = None,
         grace: float | timedelta = 5,
         *,
-        ttl: float = 30,
+        ttl: float | timedelta = 30,
     ) -> Worker:
         """Pass each item to a function in the background, until the client closes.
 
@@ -1074,7 +1075,9 @@ class PriorityQueue:
 
         The result is also right for a priority queue that was opened with `Client.queue`.
         """
-    def take(self, *, ttl: float = 30, wait: float = ...) -> AbstractContextManager[Job]:
+    def take(
+        self, *, ttl: float | timedelta = 30, wait: float | timedelta = ...
+    ) -> AbstractContextManager[Job]:
         """Wait for the next unclaimed item, and claim it during the `with` block.
 
         The item is removed when the block exits normally.  The attempt fails if the block raises an
@@ -1104,7 +1107,7 @@ class Queue:
         """
     def discard(self, letter: DeadLetter | str) -> bool:
         """Delete a dead letter, given the letter or its id.  Return False if it does not exist."""
-    def get(self, *, wait: float = ...) -> bytes:
+    def get(self, *, wait: float | timedelta = ...) -> bytes:
         """Wait for the next unclaimed item, remove it, and return its value.
 
         The item is gone even if the program crashes before it has done the work.  Use `take` if the
@@ -1117,7 +1120,7 @@ class Queue:
     def length(self) -> int:
         """Return the number of items, including those that are claimed or delayed."""
     def prepare_put(
-        self, value: Value, *, delay: float | timedelta = 0, id: Data | None = None
+        self, value: Value, *, delay: float | timedelta = 0, id: Data | int | UUID | None = None
     ) -> Operation:
         """Return an operation that adds an item, for `Client.txn` or `STM.add`.
 
@@ -1128,7 +1131,9 @@ class Queue:
         the operation once, with a client of the queue's namespace.  Its result is a `Txn`, which is
         false if the `id` was in use.
         """
-    def put(self, value: Value, *, delay: float | timedelta = 0, id: Data | None = None) -> bool:
+    def put(
+        self, value: Value, *, delay: float | timedelta = 0, id: Data | int | UUID | None = None
+    ) -> bool:
         """Add an item at the end of the queue, and return whether it was added.
 
         No worker gets the item until `delay` seconds have passed.  If you give an `id`, the put has
@@ -1150,7 +1155,7 @@ class Queue:
         time_limit: float | timedelta | None = None,
         grace: float | timedelta = 5,
         *,
-        ttl: float = 30,
+        ttl: float | timedelta = 30,
     ) -> Worker:
         """Pass each item to a function in the background, until the client closes.
 
@@ -1177,7 +1182,9 @@ class Queue:
 
         The result is also right for a priority queue that was opened with `Client.queue`.
         """
-    def take(self, *, ttl: float = 30, wait: float = ...) -> AbstractContextManager[Job]:
+    def take(
+        self, *, ttl: float | timedelta = 30, wait: float | timedelta = ...
+    ) -> AbstractContextManager[Job]:
         """Wait for the next unclaimed item, and claim it during the `with` block.
 
         The item is removed when the block exits normally.  The attempt fails if the block raises an

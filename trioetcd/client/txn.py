@@ -15,7 +15,7 @@ Source: etcd api/etcdserverpb/rpc.proto (Compare, RequestOp).
 from __future__ import annotations
 
 import warnings
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
 from typing import Literal, NamedTuple, TypeAlias, get_args
@@ -537,7 +537,8 @@ def _operations(given: Iterable[Operation]) -> list[Operation]:
     operations = list(given)
     for one in operations:
         if not isinstance(one, etcdserverpb.RequestOp | Decision | ExpiringPut):
-            raise TypeError(f"an operation is made by trioetcd.client.put, …, not {one!r}")
+            hint = " (`prepare_put` needs an `await`)" if isinstance(one, Awaitable) else ""
+            raise TypeError(f"an operation is made by trioetcd.client.put, …, not {one!r}{hint}")
     return operations
 
 

@@ -22,6 +22,7 @@ from contextlib import (
     asynccontextmanager,
     suppress,
 )
+from datetime import timedelta
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, ClassVar
@@ -50,7 +51,7 @@ from trioetcd.client.values import Data, Value, prefix_end, to_bytes
 from trioetcd.wire.errors import EtcdError
 
 if TYPE_CHECKING:
-    from datetime import timedelta
+    from uuid import UUID
 
 DEFAULT_TTL = 30  # seconds after which a crashed worker's item goes to another worker
 DEFAULT_GRACE = 5  # seconds; Docker kills a process 10 s after SIGTERM
@@ -88,7 +89,7 @@ class _Queue:
         with self._explained():
             return await read_status(self._client, self._keys, self._memory)
 
-    async def get(self, *, wait: float = inf) -> bytes:
+    async def get(self, *, wait: float | timedelta = inf) -> bytes:
         """Wait for the next unclaimed item, remove it, and return its value.
 
         The item is gone even if the program crashes before it has done the work.  Use `take` if the
@@ -98,7 +99,7 @@ class _Queue:
             NotAcquired: no item became available within `wait` seconds.
             MaybeApplied: no server responded.  An item may have been removed, and is then lost.
         """
-        consumer = self._consumer(until(wait))
+        consumer = self._consumer(until(_seconds(wait)))
         with self._explained():
             try:
                 return await self._remove_next(consumer)
@@ -106,7 +107,7 @@ class _Queue:
                 await consumer.leave_quickly()
 
     def take(
-        self, *, ttl: float = DEFAULT_TTL, wait: float = inf
+        self, *, ttl: float | timedelta = DEFAULT_TTL, wait: float | timedelta = inf
     ) -> AbstractAsyncContextManager[Job]:
         """Wait for the next unclaimed item, and claim it during the `async with` block.
 
@@ -123,7 +124,7 @@ class _Queue:
                 cancelled.
         """
         what = f"`take()` of the queue {shown(self._keys.name)!r}"
-        return RequiredBlock(what, partial(self._take, ttl, wait))
+        return RequiredBlock(what, partial(self._take, _seconds(ttl), _seconds(wait)))
 
     def run_worker(
         self,
@@ -132,7 +133,7 @@ class _Queue:
         time_limit: float | timedelta | None = None,
         grace: float | timedelta = DEFAULT_GRACE,
         *,
-        ttl: float = DEFAULT_TTL,
+        ttl: float | timedelta = DEFAULT_TTL,
     ) -> Worker:
         """Pass each item to a function in the background, until the client closes.
 
@@ -154,7 +155,7 @@ class _Queue:
         A thread cannot be cancelled.  It keeps its item and its slot until the function returns,
         also after `time_limit` or `grace`.
         """
-        seconds = lease_seconds(ttl)
+        seconds = lease_seconds(_seconds(ttl))
         limit = inf if time_limit is None else duration_seconds("time_limit", time_limit, 0.001)
 
         async def main(work: Work) -> None:
@@ -291,7 +292,7 @@ class Queue(_Queue):
     _has_priorities = False
 
     async def put(
-        self, value: Value, *, delay: float | timedelta = 0, id: Data | None = None
+        self, value: Value, *, delay: float | timedelta = 0, id: Data | int | UUID | None = None
     ) -> bool:
         """Add an item at the end of the queue, and return whether it was added.
 
@@ -305,7 +306,7 @@ class Queue(_Queue):
             return await self._producer.put(new_item(value, 0, delay, id))
 
     async def prepare_put(
-        self, value: Value, *, delay: float | timedelta = 0, id: Data | None = None
+        self, value: Value, *, delay: float | timedelta = 0, id: Data | int | UUID | None = None
     ) -> Operation:
         """Return an operation that adds an item, for `Client.txn` or `STM.add`.
 
@@ -331,7 +332,7 @@ class PriorityQueue(_Queue):
         priority: int = 0,
         *,
         delay: float | timedelta = 0,
-        id: Data | None = None,
+        id: Data | int | UUID | None = None,
     ) -> bool:
         """Like `Queue.put`.  Priorities range from 0, which is delivered first, to 65,535.
 
@@ -347,8 +348,12 @@ class PriorityQueue(_Queue):
         priority: int = 0,
         *,
         delay: float | timedelta = 0,
-        id: Data | None = None,
+        id: Data | int | UUID | None = None,
     ) -> Operation:
         """Like `Queue.prepare_put`, with a priority."""
         with self._explained():
             return await self._producer.prepare(new_item(value, priority, delay, id))
+
+
+def _seconds(duration: float | timedelta) -> float:
+    return duration.total_seconds() if isinstance(duration, timedelta) else duration

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 from math import inf, nan
+from uuid import UUID
 
 import pytest
 import trio
@@ -91,9 +92,26 @@ async def test_an_stm_adds_the_item_of_its_last_attempt(local, autojump_clock):
     assert await drain(queue) == ["3"]
 
 
+async def test_ids_and_durations_may_have_the_usual_types(local, autojump_clock):
+    queue, second = local.queue("jobs"), timedelta(seconds=1)
+    for given in (0, UUID(int=1)):
+        assert await queue.put("a", id=given, delay=-second)
+        assert not await queue.put("b", id=str(given))
+    assert (await finish(queue, ttl=7 * second, wait=0 * second)).lease.ttl == 7
+    assert await queue.get(wait=second) == b"a"
+    assert queue.run_worker(print, ttl=second).is_running
+
+
+async def test_a_prepared_put_without_await_is_explained(local, autojump_clock):
+    prepared = local.queue("jobs").prepare_put("a")
+    with pytest.raises(TypeError, match="needs an `await`"):
+        await local.txn(then=[prepared])
+    prepared.close()
+
+
 async def test_wrong_arguments_of_a_put_are_refused(local, autojump_clock):
-    delays = [{"delay": delay} for delay in (-1, inf, nan, "1", 1e12)]
-    for given in (*delays, {"id": ""}, {"id": 17}):
+    delays = [{"delay": delay} for delay in (inf, nan, "1", 1e12)]
+    for given in (*delays, {"id": ""}, {"id": 1.5}, {"id": True}):
         with pytest.raises((TypeError, ValueError), match=f"`{next(iter(given))}`"):
             await local.queue("jobs").put("a", **given)
     assert await local.count("") == 0

@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import sha256
 from typing import TYPE_CHECKING
+from uuid import UUID
 
 from trioetcd.client.background.durations import duration_seconds
 from trioetcd.client.base import BaseClient
@@ -17,7 +18,7 @@ from trioetcd.client.recipes.queue_store.keys import MICROSECONDS, SEQUENCE, Que
 from trioetcd.client.recipes.queue_store.memory import QueueMemory
 from trioetcd.client.recipes.queue_store.refusals import keep_reserve
 from trioetcd.client.txn import Condition, Operation, get, get_prefix, key, put, txn
-from trioetcd.client.values import Data, Value, prefix_end, to_bytes, value_bytes
+from trioetcd.client.values import Data, Value, prefix_end, value_bytes
 from trioetcd.wire.errors import Compacted, NoAnswer, PermissionDenied, RequestTooLarge
 
 if TYPE_CHECKING:
@@ -39,19 +40,24 @@ class NewItem:
     digest: bytes = b""  # of the id, if there is one
 
 
-def new_item(value: Value, priority: int, delay: float | timedelta, id: Data | None) -> NewItem:
+def new_item(
+    value: Value, priority: int, delay: float | timedelta, id: Data | int | UUID | None
+) -> NewItem:
     """Raises TypeError, ValueError."""
     if not 0 <= priority <= LOWEST or priority != int(priority):
         raise ValueError(f"`priority` must be an integer from 0 to {LOWEST}, not {priority}")
-    seconds = duration_seconds("delay", delay, 0)
+    seconds = max(duration_seconds("delay", delay), 0)
     if seconds > MAX_DELAY_YEARS * YEAR_SECONDS:
         raise ValueError(f"`delay` must not exceed {MAX_DELAY_YEARS} years, but is {delay!r}")
-    if id is not None and not isinstance(id, str | bytes):
-        raise TypeError(f"`id` must be text or bytes, not {id!r}")
-    if id is not None and not id:
+    return NewItem(value_bytes(value), priority, seconds, b"" if id is None else _digest(id))
+
+
+def _digest(id: Data | int | UUID) -> bytes:
+    if isinstance(id, bool) or not isinstance(id, str | bytes | int | UUID):
+        raise TypeError(f"`id` must be text, bytes, an integer or a UUID, not {id!r}")
+    if not (encoded := value_bytes(str(id) if isinstance(id, UUID) else id)):
         raise ValueError("`id` must not be empty: pass None for an item without an id")
-    digest = b"" if id is None else sha256(to_bytes(id)).hexdigest()[:32].encode()
-    return NewItem(value_bytes(value), priority, seconds, digest)
+    return sha256(encoded).hexdigest()[:32].encode()
 
 
 class Producer:
