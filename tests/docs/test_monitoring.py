@@ -180,7 +180,7 @@ FAULTS = [
         2,
         {"EtcdMemberDiskFull": "critical"},
     ),
-    (database(9e8, 9e8) | series("etcd_server_is_learner", "1+0"), 11, {}),
+    (up(1, 1) | database(9e8, 9e8) | series("etcd_server_is_learner", "1+0"), 11, {}),
     (expiry(30), 6, {}),
     (expiry(20), 6, {"EtcdCertificateExpiresSoon": "warning"}),
     (
