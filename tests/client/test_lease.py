@@ -9,7 +9,7 @@ from functools import partial
 import pytest
 import trio
 
-from tests.client.conftest import cut_off, over_http2
+from tests.client.conftest import Outlet, cut_off, over_http2
 from trioetcd import Client, open_client, open_node
 from trioetcd.client import Lease, LeaseLost
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
@@ -282,3 +282,16 @@ async def test_a_ttl_counts_from_when_the_request_was_sent(delay, mock_clock):
     mock_clock.jump(3)
     lease.renewed(sent_at=3, ttl=10)
     assert lease.ends_at == 12
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("outage", [1, 60])
+async def test_a_lock_that_is_left_in_an_outage_is_released_after_it(autojump_clock, outage):
+    async with cut_off() as (direct, client, served), Outlet() as outlet:
+        await outlet.plug(served)
+        async with client.lock("l", ttl=600):
+            await outlet.unplug()
+        await trio.sleep(outage)
+        await outlet.plug(served)
+        async with direct.lock("l", wait=15) as lock:
+            assert await direct.leases() == [lock.lease.id]

@@ -33,8 +33,9 @@ MARGIN = 0.1  # part of the TTL by which the block is cancelled before the lease
 KEEP_ALIVES = 3  # within each TTL
 LOOP_CHECKS = 6  # within each TTL, of whether the event loop runs
 TRY_AGAIN = (EtcdError, trio.BrokenResourceError)  # errors after which the next endpoint is tried
-REVOKE_SECONDS = 2.0  # to revoke the lease at the end of the block; otherwise it expires
+REVOKE_SECONDS = 2.0  # for which the end of a block waits for the revoke of its lease
 REVOKE_TRY_SECONDS = 0.5  # for one server's answer, before the next is asked
+BACKGROUND_TRY_SECONDS = 10.0  # the same, once no block waits for the revoke
 CLOSE_SECONDS = 1.0  # for other tasks to leave their blocks when the client closes
 LATE_SECONDS = 0.5  # in which a grant that was sent may still be applied
 POOL_SLACK = 0.05  # part of a key's TTL by which its shared lease may expire later
@@ -276,8 +277,13 @@ class Leases:
         finally:
             lease.lose("its block has ended")
             stop.cancel()
-            with trio.move_on_after(REVOKE_SECONDS, shield=True):
+            with trio.move_on_after(REVOKE_SECONDS, shield=True) as waiting:
                 await self._revoke_with_retries(lease.id)
+            if waiting.cancelled_caught:  # after an outage, a new leader restarts the whole TTL
+                with suppress(RuntimeError):  # the client is closed: the lease will expire
+                    self._nursery.start_soon(
+                        self._revoke_with_retries, lease.id, BACKGROUND_TRY_SECONDS
+                    )
             self._lease_ends.pop(lease.id).set()
         if was_lost:
             raise lease.loss()
@@ -331,10 +337,12 @@ class Leases:
             await trio.sleep(LATE_SECONDS)
             await self._revoke_with_retries(lease_id)
 
-    async def _revoke_with_retries(self, lease_id: int) -> bool:
+    async def _revoke_with_retries(
+        self, lease_id: int, try_seconds: float = REVOKE_TRY_SECONDS
+    ) -> bool:
         """Revoke the lease at the first endpoint that answers soon; False if it does not exist."""
         while True:
-            with trio.move_on_after(REVOKE_TRY_SECONDS):
+            with trio.move_on_after(try_seconds):
                 try:
                     await self.revoke_lease(lease_id)
                     return True
