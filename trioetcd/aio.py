@@ -35,6 +35,7 @@ import trio
 
 from trioetcd.client import client as trio_client
 from trioetcd.client.background.work import BackgroundJob
+from trioetcd.client.base import BaseClient
 from trioetcd.client.bridge import proxies
 from trioetcd.client.bridge.asyncio_jobs import AsyncioCaller
 from trioetcd.client.bridge.asyncio_reads import with_direct_path
@@ -227,7 +228,10 @@ class Block:
         self._entered = entered = asyncio.get_running_loop().create_future()
         self._running.add_done_callback(lambda _: entered.cancel())  # if entering failed
         try:
-            return in_asyncio(await asyncio.shield(entered))
+            value = await asyncio.shield(entered)
+            if self._is_client and isinstance(value, BaseClient):
+                self._running.on_loop_end = value._jobs.cut_off  # Ctrl-C has interrupted the close
+            return in_asyncio(value)
         except BaseException as error:
             if not entered.done():
                 self._running.cancel()

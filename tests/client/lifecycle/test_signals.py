@@ -112,3 +112,42 @@ def test_is_lost_is_true_at_once_after_a_pause(server):
         process.send_signal(signal.SIGCONT)
         process.expect("the pause")
     assert "after [True, True, True]" in process.output, "an expired lock seems to be held"
+
+
+STUCK = """
+import asyncio, signal, sys, time, trio, trioetcd
+signal.signal(signal.SIGINT, signal.default_int_handler)
+workers = []
+
+def work(job):
+    print("working")
+    while workers[0].is_running:
+        time.sleep(0.02)
+    print("in grace")
+    time.sleep(600)
+
+async def main(library, open_client):
+    async with open_client(sys.argv[1]) as client:
+        workers.append(client.queue("jobs").run_worker(work, grace=600))
+        await library.sleep(600)
+
+if sys.argv[2] == "asyncio":
+    asyncio.run(main(asyncio, trioetcd.aio.open_client))
+else:
+    trio.run(main, trio, trioetcd.open_client)
+"""
+
+
+@pytest.mark.parametrize("kind", ["trio", "asyncio"])
+def test_repeated_ctrl_c_keeps_a_threads_claim_and_counts_no_attempt(server, kind):
+    queue = server.client.queue("jobs")
+    queue.put("item")
+    with started("-c", STUCK, server.url, kind) as process:
+        for line in ("working", "in grace", "is still running"):
+            process.expect(line)
+            process.send_signal(signal.SIGINT)
+        process.expect("kill the process" if kind == "trio" else "KeyboardInterrupt")
+    [lease] = server.client.leases()
+    server.client.revoke_lease(lease)
+    with queue.take() as job:
+        assert job.attempt == 1

@@ -28,6 +28,7 @@ from trioetcd.wire.support.tasks import background_tasks
 if TYPE_CHECKING:
     from datetime import timedelta
 
+PROMPT_SECONDS = 0.1  # for a function that was cut off to end, before the work prepares for an exit
 UNWIND_SECONDS = 0.5  # for a function that was cut off to end, before it counts as overrunning
 SETTLE_SECONDS = 5.0  # to record results after the grace period; otherwise the claims expire
 
@@ -163,7 +164,7 @@ class Work:
         self.is_cut_off = True
         for scope in self._calls:
             scope.cancel()
-        with trio.move_on_after(UNWIND_SECONDS):
+        with trio.move_on_after(PROMPT_SECONDS):
             await self._wait_for_calls()
         if self._calls:
             await self._prepare_for_exit()
@@ -172,15 +173,20 @@ class Work:
         main.cancel()
 
     async def _prepare_for_exit(self) -> None:
+        """Record the interruption first, because a further Ctrl-C may end the process."""
+        unwound_at = trio.current_time() + UNWIND_SECONDS - PROMPT_SECONDS
+        with trio.move_on_after(SETTLE_SECONDS):
+            await self.on_overrun()
+        with trio.move_on_at(unwound_at):
+            await self._wait_for_calls()
         for name in self._calls.values():
             log.warning(
                 "%s is still running at a shutdown (`grace` is %g s).  It keeps its claim until "
                 "its function returns, and is cut off if the process exits first",
                 *(name, self._grace_seconds),
             )
-        with trio.move_on_after(SETTLE_SECONDS):
-            await self.on_overrun()
-        self.drained.set()
+        if self._calls:
+            self.drained.set()
 
     async def _wait_for_calls(self) -> None:
         while self._calls:
@@ -283,5 +289,18 @@ class BackgroundJobs:
             try:
                 await drain(works)
             finally:
-                for work in works:
-                    await work.ended.wait()
+                await _wait_despite_ctrl_c(works)
+
+
+async def _wait_despite_ctrl_c(works: Collection[Work]) -> None:
+    """Trio cannot leave a running thread behind, so giving up would only lose the job's claim."""
+    interrupt: KeyboardInterrupt | None = None
+    for work in works:
+        while not work.ended.is_set():
+            try:
+                await work.ended.wait()
+            except KeyboardInterrupt as error:
+                interrupt = error
+                log.warning("waiting for %s to end; kill the process to stop it now", work.name)
+    if interrupt is not None:
+        raise interrupt

@@ -103,6 +103,7 @@ class Answer(asyncio.Future[T], PooledCall):
     """
 
     guest: Guest | None = None  # that runs for it
+    on_loop_end: Callable[[], object] | None = None  # if `asyncio.run` cancels it while ending
 
     def __init__(self, loop: asyncio.AbstractEventLoop, on_loss: Callable[[], object]) -> None:
         super().__init__(loop=loop)
@@ -113,6 +114,8 @@ class Answer(asyncio.Future[T], PooledCall):
             return False
         with Undisturbed():
             self.cancel_in_trio()
+            if self.on_loop_end is not None and is_paused(self.get_loop()):
+                self.on_loop_end()
         return True
 
     async def run(self, function: Callable[[], Awaitable[T]]) -> None:
