@@ -15,9 +15,9 @@ import trio
 
 from trioetcd.blocking.handles import start_thread
 from trioetcd.client.background.caller import JobCaller, JobFunction
-from trioetcd.client.background.work import Work
+from trioetcd.client.background.work import CutOff, Work
 from trioetcd.client.bridge import limits
-from trioetcd.client.bridge.thread import Mailbox, current_work, new_mailbox
+from trioetcd.client.bridge.thread import Mailbox, current_work, has_program_ended, new_mailbox
 from trioetcd.client.errors import LeaseLost
 from trioetcd.client.lease import Lease
 
@@ -95,6 +95,9 @@ class ThreadCaller(JobCaller):
                 raise TypeError(NOT_ASYNC)
         except Exception as error:
             call.error = error
+            # An exiting interpreter refuses new threads and futures, which is not the job's fault.
+            if has_program_ended.is_set() and self._work.is_stopping:
+                call.error = CutOff(f"the job raised {error!r} while the interpreter was exiting")
         finally:
             limits.leave(call)
 

@@ -218,6 +218,7 @@ _running = set[Loop[Any]]()
 @atexit.register
 def _drain_all() -> None:
     """Give the jobs of unclosed clients their grace, before `logging` closes its handlers."""
+    has_program_ended.set()
     for loop in tuple(_running):
         loop.begin_drain()
     for loop in tuple(_running):
@@ -247,7 +248,8 @@ def _after_fork() -> None:
 portability.after_fork(_after_fork)
 
 
-is_exiting = Event()  # set when the interpreter exits
+has_program_ended = Event()  # set when only exit handlers and daemon threads still run
+is_exiting = Event()  # set after the exit handlers
 current_work: ContextVar[Work] = ContextVar("current_work")  # the one that a thread runs jobs for
 current_call: ContextVar[Call] = ContextVar("current_call")  # the one that a Trio task runs for
 
