@@ -31,6 +31,7 @@ if TYPE_CHECKING:
         LeaseLost,
         MaybeApplied,
         NoAnswer,
+        NotAcquired,
         NotApplied,
         TLSSettings,
         open_client,
@@ -47,7 +48,7 @@ _HOMES = {
     **dict.fromkeys(
         (
             *("STM", "Client", "Compacted", "EtcdError", "LeaseLost", "MaybeApplied"),
-            *("NoAnswer", "NotApplied", "TLSSettings", "open_client"),
+            *("NoAnswer", "NotAcquired", "NotApplied", "TLSSettings", "open_client"),
         ),
         "trioetcd.client",
     ),
@@ -70,6 +71,7 @@ __all__ = [
     "Node",
     "NodeSettings",
     "NodeStopped",
+    "NotAcquired",
     "NotApplied",
     "StartError",
     "TLSSettings",
