@@ -158,7 +158,7 @@ def test_release_0_5_respects_delays_ids_and_hand_backs(etcd, v050, kind):
     started = threading.Event()
     with blocking.open_client(etcd.url) as client:
         getattr(client, kind)("jobs").run_worker(
-            lambda: (started.set(), client.queue("empty").get()), grace=0
+            lambda job: (started.set(), client.queue("empty").get()), grace=0
         )
         assert started.wait(60)
     assert v050(f"attempt({theirs})") == ["a", 2]

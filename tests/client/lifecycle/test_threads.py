@@ -84,7 +84,7 @@ import gevent.monkey
 gevent.monkey.patch_all()
 import sys, threading, time, trioetcd
 
-def work():
+def work(job):
     together.wait()
     time.sleep(0.2)
     print(gevent.get_hub() is hub)

@@ -250,6 +250,7 @@ class BackgroundJobs:
         grace: float | timedelta,
         concurrency: int = 1,
         key: bytes = b"",
+        needs_argument: bool = False,
     ) -> Work:
         """Run `main` in the background.  With a `key`, a recipe can find the work in `works`.
 
@@ -265,6 +266,8 @@ class BackgroundJobs:
             raise ValueError(f"`concurrency` must be an integer, 1 or more, not {concurrency!r}")
         seconds = inf if grace == inf else duration_seconds("grace", grace, minimum=0)
         caller = function if isinstance(function, JobCaller) else JobCaller(function)
+        if needs_argument:
+            caller.require_argument()
         work = Work(name, caller, self._lifetime, seconds, concurrency)
         self._nursery.start_soon(self._run, work, main)
         self.works[work] = key

@@ -163,7 +163,11 @@ class _Queue:
             await Dispatcher(self._client, self._keys, consumer, work, seconds, limit).run()
 
         name, jobs = f"the worker of the queue {shown(self._keys.name)!r}", self._client._jobs
-        return Worker(jobs.start(name, function, main, grace=grace, concurrency=concurrency))
+        return Worker(
+            jobs.start(
+                name, function, main, grace=grace, concurrency=concurrency, needs_argument=True
+            )
+        )
 
     async def dead_letters(
         self, *, limit: int = 0, after: DeadLetter | str | None = None

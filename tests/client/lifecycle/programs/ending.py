@@ -45,7 +45,7 @@ def is_shutting_down():
     return not all(handle.is_running for handle in handles)
 
 
-def overruns():
+def overruns(claim):
     say("job begun")
     told["release"].wait()
 
@@ -127,7 +127,7 @@ async def async_main(library, open_client):
         await library.sleep(5 * POLL_SECONDS)
         await client.put(b"finished/" + claim.key, "")
 
-    async def endless():
+    async def endless(claim):
         say("job begun")
         await library.sleep(TTL)
 

@@ -101,7 +101,7 @@ async def test_the_items_of_an_ordered_queue_are_claimed_one_by_one(local, autoj
 async def test_more_jobs_than_fit_into_a_transaction_can_end_together(local, autojump_clock):
     queue, release = local.queue("jobs"), trio.Event()
     await fill(queue, range(300))
-    queue.run_worker(release.wait, concurrency=300)
+    queue.run_worker(ignoring_job(release.wait), concurrency=300)
     await trio.sleep(1)
     assert (await queue.status()).running == 300
     release.set()
@@ -114,7 +114,7 @@ async def test_short_jobs_cost_one_transaction_for_each_batch(local, autojump_cl
     await fill(queue, range(160))
     before = (await local.get_prefix("jobs/")).revision
     for _ in range(2):
-        queue.run_worker(trio.lowlevel.checkpoint, concurrency=4)
+        queue.run_worker(ignoring_job(trio.lowlevel.checkpoint), concurrency=4)
     await trio.sleep(0.5)
     left = await local.get_prefix("jobs/")
     assert not left
@@ -250,7 +250,7 @@ def test_a_thread_keeps_its_item_beyond_the_grace_and_costs_no_attempt(etcd):
     queue, started, release = etcd.client.queue("jobs"), threading.Event(), threading.Event()
     queue.put("a")
     with blocking.open_client(etcd.url) as client:
-        client.queue("jobs").run_worker(lambda: (started.set(), release.wait(60)), grace=0)
+        client.queue("jobs").run_worker(lambda job: (started.set(), release.wait(60)), grace=0)
         assert started.wait(60)
     assert queue.status().running == 1
     for lease in etcd.client.leases():  # as if the process had exited
@@ -280,3 +280,23 @@ def test_the_asyncio_client_runs_both_kinds_of_function(etcd, is_async):
 
     assert asyncio.run(main()) == ["a", "b"]
     assert etcd.client.queue("jobs").status().waiting == etcd.client.count("jobs/") == 0
+
+
+def ignoring_job(function):
+    async def work(job):
+        await function()
+
+    return work
+
+
+async def test_a_workers_function_always_gets_the_job(local):
+    async def work(job=None):
+        await sent.send(job)
+
+    sent, received = trio.open_memory_channel(1)
+    queue = local.queue("jobs")
+    with pytest.raises(TypeError, match="must take the job"):
+        queue.run_worker(lambda: None)
+    await queue.put("item")
+    queue.run_worker(work)
+    assert (await received.receive()).text == "item"
