@@ -91,6 +91,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/client/recipes/clock.py": "the wall clock of schedules and retries",
         "trioetcd/client/background/durations.py": "the type of a duration handed in",
         "trioetcd/client/recipes/queue.py": "the type of a duration handed in",
+        "trioetcd/client/values.py": "the type of a duration handed in",
         "trioetcd/client/recipes/schedule/timetable.py": "the local date of a time handed in",
         "trioetcd/client/recipes/schedule/records.py": "the offset of a time zone handed in",
         "trioetcd/client/recipes/schedule/runs.py": "the type of a duration handed in",

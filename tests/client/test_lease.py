@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import math
 from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 
 import pytest
 import trio
 
 from tests.client.conftest import Outlet, cut_off, over_http2
-from trioetcd import Client, open_client, open_node
+from trioetcd import Client, op, open_client, open_node
 from trioetcd.client import Lease, LeaseLost
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
@@ -295,3 +296,20 @@ async def test_a_lock_that_is_left_in_an_outage_is_released_after_it(autojump_cl
         await outlet.plug(served)
         async with direct.lock("l", wait=15) as lock:
             assert await direct.leases() == [lock.lease.id]
+
+
+async def test_a_ttl_may_be_a_timedelta():
+    ttl = timedelta(minutes=10)
+    async with open_node() as node, node.client() as client:
+        await client.put("a", "", ttl=ttl)
+        await client.txn(then=[op.put("b", "", ttl=ttl)])
+        await client.grant_lease(ttl)
+        await client.queue("q").put("item")
+        async with (
+            client.lock("l", ttl=ttl),
+            client.presence("p", ttl=ttl),
+            client.barrier("h").held(ttl=ttl),
+            client.queue("q").take(ttl=ttl),
+        ):
+            granted = [(await client.time_to_live(one)).granted for one in await client.leases()]
+    assert sorted(granted) == [600] * 5 + [630]  # the two keys share a lease

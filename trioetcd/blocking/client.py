@@ -545,12 +545,17 @@ class Opened(Proxy):
         trio_client.timeout_seconds(seconds)
         return type(self)(lambda: self._portal, view=lambda: self._target.with_timeout(seconds))
 
-    def lock(self, name: Data, *, ttl: float = DEFAULT_TTL, wait: float = inf) -> Lock:
+    def lock(self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf) -> Lock:
         """A lock, for `with` or for `acquire` and `release`.  See `trioetcd.Client.lock`."""
         return self.leadership(name, ttl=ttl, wait=wait)
 
     def leadership(
-        self, name: Data, value: Value = b"", *, ttl: float = DEFAULT_TTL, wait: float = inf
+        self,
+        name: Data,
+        value: Value = b"",
+        *,
+        ttl: float | timedelta = DEFAULT_TTL,
+        wait: float = inf,
     ) -> Lock:
         """A lock whose `value` others can see.  See `trioetcd.Client.leadership`."""
 

@@ -97,7 +97,7 @@ class Auth:
 
 class Barrier:
     """A barrier at which programs `wait` for as long as another program holds it."""
-    def held(self, *, ttl: float = 30) -> AbstractContextManager[Lease]:
+    def held(self, *, ttl: float | timedelta = 30) -> AbstractContextManager[Lease]:
         """Hold the barrier for the duration of the `with` block.
 
         The barrier is released however the block ends.  If the program crashes, it is released
@@ -294,7 +294,7 @@ class Client:
         also omits `lease_id`.  For a very large number of keys, use `pages`.  The errors are the
         same as for `get`.
         """
-    def grant_lease(self, ttl: float, lease_id: int = 0) -> GrantedLease:
+    def grant_lease(self, ttl: float | timedelta, lease_id: int = 0) -> GrantedLease:
         """Grant a lease that the client does not keep alive.
 
             lease = client.grant_lease(3600)
@@ -313,10 +313,10 @@ class Client:
     def leader(self, name: Data) -> KeyValue | None:
         """Return the key and value of an election's current leader, or None if there is none."""
     def leadership(
-        self, name: Data, value: Value = b"", *, ttl: float = 60, wait: float = ...
+        self, name: Data, value: Value = b"", *, ttl: float | timedelta = 60, wait: float = ...
     ) -> Lock:
         """A lock whose `value` others can see.  See `trioetcd.Client.leadership`."""
-    def lease(self, ttl: float) -> AbstractContextManager[Lease]:
+    def lease(self, ttl: float | timedelta) -> AbstractContextManager[Lease]:
         """Grant a lease, keep it alive during the `with` block, and then revoke it.
 
             with client.lease(ttl=10) as lease:
@@ -332,7 +332,7 @@ class Client:
         """
     def leases(self) -> list[int]:
         """Return the ids of all leases."""
-    def lock(self, name: Data, *, ttl: float = 60, wait: float = ...) -> Lock:
+    def lock(self, name: Data, *, ttl: float | timedelta = 60, wait: float = ...) -> Lock:
         """A lock, for `with` or for `acquire` and `release`.  See `trioetcd.Client.lock`."""
     def log_in(self) -> None:
         """Authenticate now, instead of with the first call.
@@ -365,7 +365,7 @@ class Client:
             Compacted: the revision was compacted during the iteration.
         """
     def presence(
-        self, name: Data, value: Value = b"", *, ttl: float = 10
+        self, name: Data, value: Value = b"", *, ttl: float | timedelta = 10
     ) -> AbstractContextManager[Presence]:
         """Keep a key in the store for the duration of the `with` block.
 
@@ -407,7 +407,7 @@ class Client:
         *,
         lease: AnyLease | None = None,
         lease_id: int = 0,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         previous: bool = False,
     ) -> Put:
         """Write a key.  A number is stored as text.
@@ -496,7 +496,7 @@ class Client:
         cron: str | None = None,
         timezone: str | tzinfo | None = None,
         offset: float | timedelta = 0,
-        ttl: float = 10,
+        ttl: float | timedelta = 10,
         clock: Callable[[], float] | None = None,
         max_lateness: float | timedelta | None = None,
         grace: float | timedelta = 0,
@@ -532,7 +532,7 @@ class Client:
         cron: str | None = None,
         timezone: str | tzinfo | None = None,
         offset: float | timedelta = 0,
-        ttl: float = 10,
+        ttl: float | timedelta = 10,
         clock: Callable[[], float] | None = None,
         max_lateness: float | timedelta | None = None,
     ) -> Schedule:
@@ -614,7 +614,7 @@ class Client:
             Conflict: all `attempts` conflicted with other writers.
             MaybeApplied: it is not known whether the writes were applied.
         """
-    def terms(self, name: Data, value: Value = b"", *, ttl: float = 60) -> Terms:
+    def terms(self, name: Data, value: Value = b"", *, ttl: float | timedelta = 60) -> Terms:
         """Campaign for a leadership again and again, as a long-running program needs to.
 
             for term in client.terms("scheduler", "node-1", ttl=10):
@@ -760,7 +760,9 @@ class Cluster:
 
 class DoubleBarrier:
     """A barrier that `count` programs enter together and leave together."""
-    def inside(self, *, ttl: float = 30, wait: float = ...) -> AbstractContextManager[Lease]:
+    def inside(
+        self, *, ttl: float | timedelta = 30, wait: float = ...
+    ) -> AbstractContextManager[Lease]:
         """Enter the `with` block together with the other programs, and leave it together.
 
         The block begins when all `count` programs have arrived.  At its end, each program waits
@@ -1243,7 +1245,7 @@ class STM:
         *,
         lease: AnyLease | None = None,
         lease_id: int = 0,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
     ) -> None:
         """Write a key when the transaction commits.  `ttl` works as in `Client.put`."""
     def text(self, key: Data, default: str = "") -> str:

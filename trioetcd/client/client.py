@@ -31,7 +31,7 @@ from trioetcd.client.transport.channels import ServerChannel
 from trioetcd.client.transport.credentials import Credentials, GivenToken
 from trioetcd.client.transport.endpoints import Endpoints, Retry
 from trioetcd.client.transport.urls import User, addresses_and_user
-from trioetcd.client.values import Data, KeyValue, Value, to_bytes
+from trioetcd.client.values import Data, KeyValue, Value, to_bytes, to_seconds
 from trioetcd.trio_internals import keep_clock_running
 from trioetcd.wire.grpc.client.channel import Backoff, Channel, ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
@@ -148,7 +148,7 @@ class Client(BaseClient):
         await self._endpoints.metadata()
 
     def lock(
-        self, name: Data, *, ttl: float = DEFAULT_TTL, wait: float = inf
+        self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
     ) -> AbstractAsyncContextManager[Hold]:
         """Acquire a lock, and hold it for the duration of the `async with` block.
 
@@ -166,10 +166,15 @@ class Client(BaseClient):
             NoAnswer: no server responded.
             RuntimeError: this task already holds the lock, and would wait for itself.
         """
-        return self._locks.hold(name, b"", ttl, wait)
+        return self._locks.hold(name, b"", to_seconds(ttl), wait)
 
     def leadership(
-        self, name: Data, value: Value = b"", *, ttl: float = DEFAULT_TTL, wait: float = inf
+        self,
+        name: Data,
+        value: Value = b"",
+        *,
+        ttl: float | timedelta = DEFAULT_TTL,
+        wait: float = inf,
     ) -> AbstractAsyncContextManager[Hold]:
         """Wait to be elected, and remain the leader for the duration of the `async with` block.
 
@@ -181,9 +186,11 @@ class Client(BaseClient):
         `observe` to learn who leads.  The other arguments and the errors are the same as for
         `lock`.
         """
-        return self._locks.hold(name, value, ttl, wait)
+        return self._locks.hold(name, value, to_seconds(ttl), wait)
 
-    def terms(self, name: Data, value: Value = b"", *, ttl: float = DEFAULT_TTL) -> Terms:
+    def terms(
+        self, name: Data, value: Value = b"", *, ttl: float | timedelta = DEFAULT_TTL
+    ) -> Terms:
         """Campaign for a leadership again and again, as a long-running program needs to.
 
             async for term in client.terms("scheduler", "node-1", ttl=10):
@@ -206,7 +213,7 @@ class Client(BaseClient):
         """
         from trioetcd.client.recipes.lock import Terms
 
-        return Terms(self._endpoints, self._locks, name, value, ttl)
+        return Terms(self._endpoints, self._locks, name, value, to_seconds(ttl))
 
     def schedule(
         self,
@@ -216,7 +223,7 @@ class Client(BaseClient):
         cron: str | None = None,
         timezone: str | tzinfo | None = None,
         offset: float | timedelta = 0,
-        ttl: float = PRESENCE_TTL,
+        ttl: float | timedelta = PRESENCE_TTL,
         clock: Callable[[], float] | None = None,
         max_lateness: float | timedelta | None = None,
     ) -> Schedule:
@@ -256,7 +263,16 @@ class Client(BaseClient):
         from trioetcd.client.recipes.schedule.runs import Schedule
 
         return Schedule(
-            self, self._locks, name, every, offset, ttl, clock, cron, timezone, max_lateness
+            self,
+            self._locks,
+            name,
+            every,
+            offset,
+            to_seconds(ttl),
+            clock,
+            cron,
+            timezone,
+            max_lateness,
         )
 
     def run_on_schedule(
@@ -268,7 +284,7 @@ class Client(BaseClient):
         cron: str | None = None,
         timezone: str | tzinfo | None = None,
         offset: float | timedelta = 0,
-        ttl: float = PRESENCE_TTL,
+        ttl: float | timedelta = PRESENCE_TTL,
         clock: Callable[[], float] | None = None,
         max_lateness: float | timedelta | None = None,
         grace: float | timedelta = 0,
@@ -344,7 +360,7 @@ class Client(BaseClient):
         return self._locks.observe(name)
 
     def presence(
-        self, name: Data, value: Value = b"", *, ttl: float = PRESENCE_TTL
+        self, name: Data, value: Value = b"", *, ttl: float | timedelta = PRESENCE_TTL
     ) -> AbstractAsyncContextManager[Presence]:
         """Keep a key in the store for the duration of the `async with` block.
 
@@ -366,7 +382,7 @@ class Client(BaseClient):
         from trioetcd.client.recipes.presence import open_presence
 
         what = f"the presence {shown(to_bytes(name))!r}"
-        return RequiredBlock(what, lambda: open_presence(self, name, value, ttl))
+        return RequiredBlock(what, lambda: open_presence(self, name, value, to_seconds(ttl)))
 
     def barrier(self, name: Data) -> Barrier:
         """Return a barrier, at which programs wait for as long as another program holds it.

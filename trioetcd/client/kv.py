@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 import trio
 
@@ -48,6 +48,9 @@ from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.etcdserverpb import PutResponse, RangeRequest, RangeResponse
+
+if TYPE_CHECKING:
+    from datetime import timedelta
 
 PAGE_KEYS = 1000
 ONE_BYTE = 127  # the largest length that protobuf writes in one byte
@@ -207,7 +210,7 @@ class KV:
         *,
         lease: AnyLease | None = None,
         lease_id: int = 0,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
         previous: bool = False,
     ) -> Put:
         """Write a key.  A number is stored as text.
@@ -235,7 +238,7 @@ class KV:
         if ttl is not None:
             if lease_id:
                 raise ValueError("give either `ttl` or a lease")
-            return await self._put_with_ttl(key, value, ttl, previous)
+            return await self._put_with_ttl(key, value, key_ttl(ttl), previous)
         if lease_id or previous or len(key) > ONE_BYTE or len(value) > ONE_BYTE:
             message = etcdserverpb.PutRequest(
                 key=key, value=value, lease=lease_id, prev_kv=previous
@@ -250,7 +253,7 @@ class KV:
     async def _put_with_ttl(self, key: bytes, value: bytes, ttl: float, previous: bool) -> Put:
         return await self._lease_pool.write(
             self._endpoints,
-            [key_ttl(ttl)],
+            [ttl],
             lambda leases: self.put(key, value, lease_id=leases[ttl], previous=previous),
         )
 

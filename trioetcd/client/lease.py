@@ -15,19 +15,22 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from math import ceil, inf
 from operator import attrgetter
-from typing import NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 import trio
 
 from trioetcd.client.errors import LeaseLost, MaybeApplied, NotApplied
 from trioetcd.client.transport.endpoints import LOCAL, READ, WRITE, Endpoints, decoded, may_repeat
 from trioetcd.client.transport.lifetime import Lifetime
-from trioetcd.client.values import AnyLease, lease_id_of
+from trioetcd.client.values import AnyLease, lease_id_of, to_seconds
 from trioetcd.wire.errors import EtcdError, LeaseNotFound, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support import portability
+
+if TYPE_CHECKING:
+    from datetime import timedelta
 
 MARGIN = 0.1  # part of the TTL by which the block is cancelled before the lease can expire
 KEEP_ALIVES = 3  # within each TTL
@@ -64,8 +67,9 @@ class GrantedLease(NamedTuple):
     ttl: int  # The TTL in seconds.  The server may grant more than was requested.
 
 
-def lease_seconds(ttl: float) -> int:
+def lease_seconds(ttl: float | timedelta) -> int:
     """The TTL of a lease that is kept alive, rounded up as servers need it.  Raises ValueError."""
+    ttl = to_seconds(ttl)
     if not isinstance(ttl, int | float) or not 1 <= ttl < inf:
         raise ValueError(f"a TTL must be a number of seconds, 1 or more, not {ttl!r}")
     return ceil(ttl)
@@ -250,7 +254,7 @@ class Leases:
         self._lease_ends: dict[int, trio.Event] = {}  # by id; set after the lease's revoke
 
     @asynccontextmanager
-    async def lease(self, ttl: float) -> AsyncIterator[Lease]:
+    async def lease(self, ttl: float | timedelta) -> AsyncIterator[Lease]:
         """Grant a lease, keep it alive during the `async with` block, and then revoke it.
 
             async with client.lease(ttl=10) as lease:
@@ -397,7 +401,7 @@ class Leases:
             tries.cancel()
         is_over.set()
 
-    async def grant_lease(self, ttl: float, lease_id: int = 0) -> GrantedLease:
+    async def grant_lease(self, ttl: float | timedelta, lease_id: int = 0) -> GrantedLease:
         """Grant a lease that the client does not keep alive.
 
             lease = await client.grant_lease(3600)
@@ -409,7 +413,7 @@ class Leases:
         Raises:
             LeaseExists: a lease with this `lease_id` already exists.
         """
-        request = etcdserverpb.LeaseGrantRequest(TTL=ceil(ttl), ID=lease_id)
+        request = etcdserverpb.LeaseGrantRequest(TTL=ceil(to_seconds(ttl)), ID=lease_id)
         granted = await self._endpoints.call(
             _GRANT, request.SerializeToString(), etcdserverpb.LeaseGrantResponse, WRITE
         )

@@ -18,7 +18,7 @@ import warnings
 from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
-from typing import Literal, NamedTuple, TypeAlias, get_args
+from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias, get_args
 
 from trioetcd.client.values import (
     ALL,
@@ -35,6 +35,9 @@ from trioetcd.client.values import (
     value_bytes,
 )
 from trioetcd.wire.pb import etcdserverpb
+
+if TYPE_CHECKING:
+    from datetime import timedelta
 
 Operation: TypeAlias = "etcdserverpb.RequestOp | Decision | ExpiringPut"
 AnyCondition: TypeAlias = "Condition | Combination"
@@ -247,7 +250,7 @@ def put(
     *,
     lease: AnyLease | None = None,
     lease_id: int = 0,
-    ttl: float | None = None,
+    ttl: float | timedelta | None = None,
     previous: bool = False,
 ) -> Operation:
     """Return an operation that writes a key.  Its result is a `Put`.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from datetime import timedelta
 from math import inf
 from typing import NamedTuple, Protocol, SupportsIndex, TypeAlias, overload
 
@@ -108,8 +109,13 @@ def chosen_lease(lease: AnyLease | None, lease_id: int) -> int:
     return lease_id_of(lease)
 
 
-def key_ttl(ttl: float) -> float:
+def to_seconds(duration: float | timedelta) -> float:
+    return duration.total_seconds() if isinstance(duration, timedelta) else duration
+
+
+def key_ttl(ttl: float | timedelta) -> float:
     """Validate the `ttl` of a put.  Raises ValueError."""
+    ttl = to_seconds(ttl)
     if isinstance(ttl, bool) or not isinstance(ttl, int | float) or not 0 < ttl < inf:
         raise ValueError(f"a TTL must be a number of seconds above 0, not {ttl!r}")
     return ttl

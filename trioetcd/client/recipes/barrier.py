@@ -16,6 +16,7 @@ from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from math import inf
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -42,6 +43,9 @@ from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.txn import Txn, delete, get, get_prefix, key, keys, put
 from trioetcd.client.values import AnyLease, Data, KeyValue, prefix_range, to_bytes
 from trioetcd.wire.errors import NoAnswer
+
+if TYPE_CHECKING:
+    from datetime import timedelta
 
 DEFAULT_TTL = 30  # seconds after which the key of a crashed program expires
 
@@ -93,7 +97,7 @@ class Barrier:
             created = held[0].create_revision
             await until_deleted(self._client._endpoints, self._key, created, held.revision)
 
-    def held(self, *, ttl: float = DEFAULT_TTL) -> AbstractAsyncContextManager[Lease]:
+    def held(self, *, ttl: float | timedelta = DEFAULT_TTL) -> AbstractAsyncContextManager[Lease]:
         """Hold the barrier for the duration of the `async with` block.
 
         The barrier is released however the block ends.  If the program crashes, it is released
@@ -106,7 +110,7 @@ class Barrier:
         return RequiredBlock(f"the barrier {shown(self._key)!r}", lambda: self._held(ttl))
 
     @asynccontextmanager
-    async def _held(self, ttl: float) -> AsyncIterator[Lease]:
+    async def _held(self, ttl: float | timedelta) -> AsyncIterator[Lease]:
         async with self._client.lease(ttl) as lease:
             deadline = call_deadline(self._client)
             token = await create_key(self._client, self._key, b"", lease, deadline)
@@ -131,7 +135,7 @@ class DoubleBarrier:
         self._read_state = [get_prefix(self._waiters), get(self._ready)]
 
     def inside(
-        self, *, ttl: float = DEFAULT_TTL, wait: float = inf
+        self, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
     ) -> AbstractAsyncContextManager[Lease]:
         """Enter the `async with` block together with the other programs, and leave it together.
 
@@ -147,7 +151,7 @@ class DoubleBarrier:
         return RequiredBlock(f"the barrier {shown(self._name)!r}", lambda: self._inside(ttl, wait))
 
     @asynccontextmanager
-    async def _inside(self, ttl: float, wait: float) -> AsyncIterator[Lease]:
+    async def _inside(self, ttl: float | timedelta, wait: float) -> AsyncIterator[Lease]:
         deadline = until(wait)
         async with self._client.lease(ttl) as lease:
             own = self._waiters + b"%x" % lease.id

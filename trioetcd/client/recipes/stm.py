@@ -20,7 +20,7 @@ import inspect
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import Literal, TypeVar, get_args
+from typing import TYPE_CHECKING, Literal, TypeVar, get_args
 from weakref import WeakValueDictionary
 
 import trio
@@ -38,6 +38,9 @@ from trioetcd.client.values import (
     value_bytes,
 )
 from trioetcd.wire.errors import Compacted
+
+if TYPE_CHECKING:
+    from datetime import timedelta
 
 Isolation = Literal["serializable-snapshot", "serializable", "repeatable-reads", "read-committed"]
 """The isolation level of `Client.stm` decides when its function has to run again.
@@ -102,7 +105,7 @@ class STM:
         *,
         lease: AnyLease | None = None,
         lease_id: int = 0,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
     ) -> None:
         """Write a key when the transaction commits.  `ttl` works as in `Client.put`."""
         self._require_open()
