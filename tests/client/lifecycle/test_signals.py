@@ -40,7 +40,7 @@ def test_the_manuals_worker_drains_on_sigterm(server, kind):
 
 IMPATIENT = """
 import asyncio, signal, sys, time, trio, trioetcd
-url, kind = sys.argv[1:]
+url, kind, is_busy = sys.argv[1:]
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 def start(client, job):
@@ -57,6 +57,8 @@ async def main(library, open_client):
         while True:
             await library.sleep(0.02)
             print("working" if handle.is_running else "in grace")
+            if is_busy == "True" and not handle.is_running:
+                time.sleep(0.5)  # so that the signal arrives in the job's own code
 
     async with open_client(url) as client:
         start(client, job)
@@ -73,9 +75,10 @@ else:
 """
 
 
+@pytest.mark.parametrize("is_busy", [False, True])
 @pytest.mark.parametrize("kind", CLIENTS)
-def test_a_second_ctrl_c_ends_the_grace_period(server, kind):
-    with started("-c", IMPATIENT, server.url, kind) as process:
+def test_a_second_ctrl_c_ends_the_grace_period(server, kind, is_busy):
+    with started("-c", IMPATIENT, server.url, kind, is_busy) as process:
         for line in ("working", "in grace"):
             process.expect(line)
             process.send_signal(signal.SIGINT)

@@ -60,7 +60,11 @@ class AsyncioCaller(JobCaller):
             await in_loop(
                 self.loop, partial(await_job, function, asyncio.CancelledError), self._protect
             )
-        except Exception:
+        except Exception as error:
+            # asyncio's own handler is not wrapped, and raises a second Ctrl-C in the running code.
+            if self._work.closing.is_set() and isinstance(error.__cause__, KeyboardInterrupt):
+                self._work.cut_off()
+                raise CutOff("Ctrl-C has interrupted the job") from error
             raise
         except (asyncio.CancelledError, KeyboardInterrupt, SystemExit, BaseExceptionGroup) as error:
             with trio.move_on_after(CLOSE_SECONDS):
