@@ -90,7 +90,6 @@ ALLOWED: dict[str, dict[str, str]] = {
         "wire/certificates/verification.py": "the type of a time handed in",
         "trioetcd/client/recipes/clock.py": "the wall clock of schedules and retries",
         "trioetcd/client/background/durations.py": "the type of a duration handed in",
-        "trioetcd/client/recipes/queue.py": "the type of a duration handed in",
         "trioetcd/client/values.py": "the type of a duration handed in",
         "trioetcd/client/recipes/schedule/timetable.py": "the local date of a time handed in",
         "trioetcd/client/recipes/schedule/records.py": "the offset of a time zone handed in",

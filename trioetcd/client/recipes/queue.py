@@ -22,7 +22,6 @@ from contextlib import (
     asynccontextmanager,
     suppress,
 )
-from datetime import timedelta
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, ClassVar
@@ -47,10 +46,11 @@ from trioetcd.client.recipes.queue_store.refusals import explained
 from trioetcd.client.recipes.queue_store.status import QueueStatus, read_status
 from trioetcd.client.recipes.queue_store.worker import Dispatcher, Worker
 from trioetcd.client.txn import Operation, delete, key
-from trioetcd.client.values import Data, Value, prefix_end, to_bytes
+from trioetcd.client.values import Data, Value, prefix_end, to_bytes, to_seconds
 from trioetcd.wire.errors import EtcdError
 
 if TYPE_CHECKING:
+    from datetime import timedelta
     from uuid import UUID
 
 DEFAULT_TTL = 30  # seconds after which a crashed worker's item goes to another worker
@@ -99,7 +99,7 @@ class _Queue:
             NotAcquired: no item became available within `wait` seconds.
             MaybeApplied: no server responded.  An item may have been removed, and is then lost.
         """
-        consumer = self._consumer(until(_seconds(wait)))
+        consumer = self._consumer(until(to_seconds(wait)))
         with self._explained():
             try:
                 return await self._remove_next(consumer)
@@ -124,7 +124,7 @@ class _Queue:
                 cancelled.
         """
         what = f"`take()` of the queue {shown(self._keys.name)!r}"
-        return RequiredBlock(what, partial(self._take, _seconds(ttl), _seconds(wait)))
+        return RequiredBlock(what, partial(self._take, to_seconds(ttl), to_seconds(wait)))
 
     def run_worker(
         self,
@@ -155,7 +155,7 @@ class _Queue:
         A thread cannot be cancelled.  It keeps its item and its slot until the function returns,
         also after `time_limit` or `grace`.
         """
-        seconds = lease_seconds(_seconds(ttl))
+        seconds = lease_seconds(ttl)
         limit = inf if time_limit is None else duration_seconds("time_limit", time_limit, 0.001)
 
         async def main(work: Work) -> None:
@@ -357,7 +357,3 @@ class PriorityQueue(_Queue):
         """Like `Queue.prepare_put`, with a priority."""
         with self._explained():
             return await self._producer.prepare(new_item(value, priority, delay, id))
-
-
-def _seconds(duration: float | timedelta) -> float:
-    return duration.total_seconds() if isinstance(duration, timedelta) else duration
