@@ -30,7 +30,7 @@ USERS = {
     "revoked": (NAMESPACE, NAMESPACE_END),
     "narrow": (NAMESPACE + b"a", b""),
 }
-FAULT_SECONDS, SETTLE_SECONDS = 15, 8
+FAULT_SECONDS, SETTLE_SECONDS = 10, 6
 LARGE = bytes(200_000)
 HELD_BYTES = 4 << 20  # for one client that reads nothing
 
@@ -133,6 +133,7 @@ class Subscriber:
             if number in self.open:
                 self.open.pop(number).compacted = response.compact_revision
         elif response.events:
+            require(all(one.kv.key in KEYS for one in response.events), "namespace", response)
             self.open[number].events += response.events
         else:
             self.progress += number == -1
@@ -177,7 +178,7 @@ async def write(world: World, history: History, caller: Caller, prefix: bytes) -
     while True:
         await trio.sleep(rng.expovariate(3))
         key, choice = prefix + rng.choice(KEYS), rng.random()
-        value = rng.randbytes(8) + (LARGE if rng.random() < 0.1 else b"")
+        value = rng.randbytes(8) + (LARGE if rng.random() < 0.06 else b"")
         with trio.move_on_after(5), suppress(EtcdError):
             if choice < 0.7:
                 await caller.call("KV.Put", key=key, value=value)
@@ -208,6 +209,7 @@ async def random_watches(world: World, root: Caller) -> None:
     async with background_tasks() as readers:
         for subscriber in subscribers:
             await readers.start(subscriber.read)
+        await direct[0].call("KV.Put", key=b"outside")
         async with background_tasks(partial(history.record, direct)):
             async with background_tasks(*(one.act for one in subscribers)) as load:
                 load.start_soon(world.cluster.disturb)
@@ -293,12 +295,16 @@ async def revocation(world: World, root: Caller) -> None:
         stream, response = await caller.watch(key=b"a")
         stream.cancel()
         require(response.canceled, "credentials", response)
-    await trio.sleep(0.5)
-    world.cluster.kill(world.current)
-    await trio.sleep(5)
-    revision = (await root.call("KV.Put", key=b"a")).header.revision
+    before = (await root.call("KV.Put", key=b"a")).header.revision
+    await revisions(revoked, 1, 1)  # as on a member, a running watch continues
+    world.cluster.cut("proxy", world.cluster.names)
+    direct = world.caller(world.current, root.metadata)
+    after = (await direct.call("KV.Put", key=NAMESPACE + b"a")).header.revision
+    world.cluster.lose_power(world.current)
+    world.cluster._network.disconnect("proxy", world.current)
+    world.cluster.heal()
     async with revoked, allowed:
-        require(await revisions(allowed, 1, 1) == [revision], "exact events")
+        require(await revisions(allowed, 3, 10) == [before, after], "exact events")
         require(await revisions(revoked, 1, 1) == [], "credentials", "after a failover")
 
 

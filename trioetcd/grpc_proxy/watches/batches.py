@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from trioetcd.actors.watch.encoding import cut, frame, frames
 from trioetcd.actors.watch.hub import FRAGMENT_BYTES
 from trioetcd.actors.watch.watcher import NO_DELETIONS, NO_PUTS, WITH_PREVIOUS
+from trioetcd.client.transport.endpoints import decoded
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb import mvccpb
 from trioetcd.wire.pb.varint import encode_length
@@ -83,17 +84,20 @@ class Reassembler:
     """Joins the slices of long messages (see `SlicingReader`) into responses of whole revisions."""
 
     def __init__(self) -> None:
-        self._held = pb.WatchResponse()
+        self._held: pb.WatchResponse | None = None
         self._bytes = 0
 
     def add(self, message: bytes) -> pb.WatchResponse | None:
-        """Return the response that this message or slice completes.  Raises DecodeError."""
-        response = self._held
-        response.fragment = False
-        response.MergeFromString(message)
+        """Return the response that this message or slice completes.  Raises EtcdError."""
+        response = decoded(pb.WatchResponse, message)
+        if self._held is not None:
+            self._held.fragment = False
+            self._held.MergeFrom(response)
+            response = self._held
+        self._held = response
         self._bytes += len(message)
         if not response.fragment:
-            self._held, self._bytes = pb.WatchResponse(), 0
+            self._held, self._bytes = None, 0
             return response
         if self._bytes < RESPONSE_BYTES:
             return None

@@ -1,6 +1,6 @@
 """Compare trioetcd's gRPC proxy with Go's, in turn and in front of the same member.
 
-    TRIOETCD_EXTRA_ETCD=/path/to/etcd python scripts/bench_proxy.py
+    TRIOETCD_EXTRA_ETCD=/path/to/etcd python scripts/bench/grpc_proxy.py
 
 Prints the median rate, and the proxy's CPU time for one call or event.  The shapes `put` and `get`
 are `connections x calls in flight`, and need h2load.  `watch` is `connections x watches on each`.
@@ -18,7 +18,7 @@ from statistics import median
 
 import trio
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from contextlib import closing
 
