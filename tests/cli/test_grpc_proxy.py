@@ -37,7 +37,9 @@ def test_wrong_flags_are_refused_by_name(flags: str, message: str, capsys):
 @pytest.mark.parametrize("name", ["etcd", "trioetcd"])
 def test_the_command_exists_under_both_names(name: str, capsys):
     assert main(["grpc-proxy", "start", "--help"], name) == 0
-    assert f" {name} grpc-proxy start [flags]" in capsys.readouterr().out
+    text = capsys.readouterr().out
+    assert f" {name} grpc-proxy start [flags]" in text
+    assert "(default [127.0.0.1:2379])" in text
 
 
 @pytest.mark.slow

@@ -223,12 +223,15 @@ def label(name: str, flag: Flag) -> str:
     return f"  -{flag.short}, --{name}" if flag.short else f"      --{name}"
 
 
-def usage(flags: Flags) -> str:
-    """One line for each flag, sorted by name, as cobra prints them."""
+def usage(flags: Flags, *, all_defaults: bool = False) -> str:
+    """One line for each flag, sorted by name, as cobra prints them.
+
+    Without `all_defaults`, only the defaults of strings are shown, as in etcdctl.
+    """
     lines = []
     for name, flag in sorted(flags.items()):
-        is_text = flag.default and flag.type == "string"
-        default = f" (default {flag.shown_default})" if is_text else ""
+        is_shown = flag.default and (all_defaults or flag.type == "string")
+        default = f" (default {flag.shown_default})" if is_shown else ""
         lines.append((f"{label(name, flag)} {flag.type}".rstrip(), flag.help + default))
     width = max(len(start) for start, _ in lines) + 3
     return "".join(f"{start.ljust(width)}{text}\n" for start, text in lines)

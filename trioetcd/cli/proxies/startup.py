@@ -39,7 +39,7 @@ def run_start(
     flags: Flags, start: Callable[[Parsed], Awaitable[None]], arguments: Sequence[str], program: str
 ) -> int:
     """Run a program whose only command is `start`, and return its exit status."""
-    text = f"Usage:\n  {program} start [flags]\n\nFlags:\n{usage(flags)}"
+    text = f"Usage:\n  {program} start [flags]\n\nFlags:\n{usage(flags, all_defaults=True)}"
     try:
         parsed = parse_flags(flags, arguments)
         if parsed.all_arguments != ["start"]:
