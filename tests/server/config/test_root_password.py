@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.config.root_password import check_may_bootstrap
 from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import ConfigError, UsageError
 
@@ -33,6 +34,7 @@ def test_every_source_gives_the_password_and_none_shows_it(config_file):
         configured(*config_file, ETCD_ROOT_PASSWORD_FILE="pw"),
         configured(*config_file, ETCD_ROOT_PASSWORD=PASSWORD),
         configured(*config_file, FLAG, ETCD_ROOT_PASSWORD=PASSWORD),
+        configured(*config_file, ETCD_ROOT_PASSWORD=PASSWORD + "\n"),
         configured("--config-file=with.yaml"),
     ):
         assert config.node.root_password == PASSWORD
@@ -81,6 +83,22 @@ def test_white_space_is_kept_and_an_empty_variable_is_no_password_but_both_warn(
     assert (spaced.node.root_password, empty.node.root_password) == ("a ", "")
     assert "white space" in warnings(spaced)[0]
     assert "is empty" in warnings(empty)[0]
+
+
+@pytest.mark.parametrize(
+    "variables",
+    [
+        {"ETCD_ROOT_PASSWORD": ""},
+        {"ETCD_ROOT_PASSWORD_FILE": ""},
+        {"ALLOW_NONE_AUTHENTICATION": "no"},
+    ],
+)
+def test_no_cluster_is_bootstrapped_without_an_expected_password(variables):
+    with pytest.raises(ConfigError, match="would be open"):
+        check_may_bootstrap(NodeSettings(), variables)
+    check_may_bootstrap(NodeSettings(), variables | {"ALLOW_NONE_AUTHENTICATION": "yes"})
+    check_may_bootstrap(NodeSettings(root_password="a"), variables)
+    check_may_bootstrap(NodeSettings(join=("http://a:2379",)), variables)
 
 
 def test_a_member_joins_as_root_unless_it_has_another_login():

@@ -33,6 +33,7 @@ from trioetcd.cli.standard_streams import say
 from trioetcd.cli.text_lines import read_configuration
 from trioetcd.server.config.flags import USAGE, full_help
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.config.root_password import check_may_bootstrap
 from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import ConfigError, HelpAsked, UsageError, VersionAsked
 from trioetcd.server.discovery.errors import DiscoveryError
@@ -92,6 +93,8 @@ def serve(arguments: Sequence[str], program: str = "trioetcd serve") -> int:
     try:
         check_data_dir(config.node.data_dir or Path(), log)
         is_new = _is_new(config.node)
+        if is_new:
+            check_may_bootstrap(config.node, os.environ)
         searches = config.node.joins_itself or config.cluster.discovery.is_enabled
         if is_new and not searches:
             check_initial_cluster(config)

@@ -9,17 +9,18 @@ import codecs
 from collections.abc import Callable, Mapping
 
 from trioetcd.server.config.flag import variable
-from trioetcd.server.config.node_settings import check_root_password
+from trioetcd.server.config.node_settings import NodeSettings, check_root_password
 from trioetcd.server.config.sources import ROOT_PASSWORD, ConfigError, Given, Remark
 
 FILE_FLAG = "root-password-file"
+ALLOW_OPEN = "ALLOW_NONE_AUTHENTICATION"  # a variable of Bitnami's image
 
 
 def find_root_password(
     given: Given, environment: Mapping[str, str], read_contents: Callable[[str], str | bytes]
 ) -> str:
     """Return the password, or "" if there is none.  Raises ConfigError."""
-    password, path = environment.get(ROOT_PASSWORD, ""), given.get(FILE_FLAG)
+    password, path = environment.get(ROOT_PASSWORD, "").strip("\r\n"), given.get(FILE_FLAG)
     try:
         if path:
             from_file = _only_line(read_contents(path))
@@ -33,12 +34,27 @@ def find_root_password(
     except ValueError as error:
         source = f"--{FILE_FLAG} {path}" if path else ROOT_PASSWORD
         raise ConfigError(f"{source}: {error}") from None
-    is_named = given.is_set(FILE_FLAG) or environment.keys() & {ROOT_PASSWORD, variable(FILE_FLAG)}
-    if is_named and not password:
+    if not password and (given.is_set(FILE_FLAG) or _expects_password(environment)):
         given.remarks.append(Remark("the root password is empty, and enables no authentication"))
     elif password != password.strip():
         given.remarks.append(Remark("the root password begins or ends with white space"))
     return password
+
+
+def check_may_bootstrap(settings: NodeSettings, environment: Mapping[str, str]) -> None:
+    """Raise ConfigError if a member without data could begin an open cluster by mistake."""
+    is_joining = settings.join or settings.joins or settings.replica
+    if _expects_password(environment) and not (settings.root_password or is_joining):
+        raise ConfigError(
+            f"the root password is empty, so a new cluster would be open: set {ROOT_PASSWORD} or "
+            f"{variable(FILE_FLAG)}, or allow an open cluster with {ALLOW_OPEN}=yes"
+        )
+
+
+def _expects_password(environment: Mapping[str, str]) -> bool:
+    if choice := environment.get(ALLOW_OPEN):
+        return choice.lower() not in ("yes", "true", "1")
+    return ROOT_PASSWORD in environment or variable(FILE_FLAG) in environment
 
 
 def _only_line(contents: str | bytes) -> str:
