@@ -47,6 +47,12 @@ def test_the_defaults_limit_disruptions_and_reclaim_space():
 
 
 @pytest.mark.slow
+def test_a_retention_in_days_and_a_variable_without_a_conflict_are_accepted():
+    found = render("autoCompactionRetention=7d,extraEnv[0].name=ETCD_AUTO_COMPACTION_MODE")
+    assert "--auto-compaction-retention=168h" in container_of(found["StatefulSet/etcd"])["command"]
+
+
+@pytest.mark.slow
 def test_with_cert_manager_and_an_existing_password_nothing_is_generated():
     values = "auth.existingSecret=a,tls.client.enabled=true"
     issuers = "tls.peer.issuerRef.name=a,tls.client.issuerRef.name=b"
@@ -93,6 +99,8 @@ def test_a_bucket_is_the_destination_of_the_members_and_the_source_of_a_restore(
         ("backup.bucket=/tmp", "schema"),
         (f"auth.rootPassword={'é' * 37}", "72 bytes"),
         ("auth.rootPassword=a,auth.existingSecret=b", "not both"),
+        ("auth.enabled=false,auth.existingSecret=a", "no effect"),
+        ("extraEnv[0].name=ETCD_AUTO_COMPACTION_RETENTION", "into extraArgs"),
         ("tls.client.existingSecret=a", "tls.client.enabled"),
         ("metrics.prometheusRule.enabled=true", "podMonitor"),
         ("restore.bucket=s3://a", "need restore.enabled"),

@@ -302,3 +302,32 @@ def test_a_release_of_another_etcd_chart_is_not_upgraded(release):
     release.api("statefulsets", "POST", old)
     with pytest.raises(Failed, match="from another chart"):
         release.set()
+
+
+def test_a_failed_restore_is_repeated_and_a_rollback_to_it_is_undone(release):
+    release.set("restore.enabled=true,restore.existingClaim=wrong,auth.rootPassword=a")
+    claim = release.claim("data-etcd-0")
+    release.api("jobs/etcd-restore?propagationPolicy=Background", "DELETE")
+    with pytest.raises(Failed, match="has not succeeded"):
+        release.set("restore.enabled=false")
+    release.set("restore.existingClaim=right")
+    release.api("jobs/etcd-restore/status", "PATCH", {"status": {"succeeded": 1}})
+    release.set("restore.enabled=false")
+    release.helm("rollback", "etcd", 2)
+    with pytest.raises(Failed, match="`helm rollback` to a later revision"):
+        release.set("restore.enabled=false")
+    release.helm("rollback", "etcd", 3)
+    release.set("replicaCount=5")
+    with pytest.raises(Failed, match="does not overwrite"):
+        release.set("restore.enabled=true")
+    assert release.claim("data-etcd-0") == claim
+
+
+def test_values_that_an_existing_cluster_would_not_follow_are_refused(release):
+    release.set("auth.enabled=false")
+    with pytest.raises(Failed, match="etcdctl auth enable"):
+        release.set("auth.enabled=true,auth.rootPassword=a")
+    release.set("auth.enabled=true,auth.rootPassword=a,auth.alreadyEnabled=true")
+    release.helm("uninstall", "etcd")
+    with pytest.raises(Failed, match="was made for clusterDomain"):
+        release.set("clusterDomain=other")

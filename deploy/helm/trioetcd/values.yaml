@@ -24,6 +24,7 @@ auth:
   rootPassword: "" # By default, a password is generated.
   existingSecret: "" # A Secret with the password, instead of rootPassword.
   existingSecretKey: password
+  alreadyEnabled: false # Confirms that you have run `auth enable` in a cluster that began open.
 
 # Each certificate comes from an existing Secret with tls.crt, tls.key and ca.crt, or from an issuer
 # of cert-manager, such as {name: my-ca, kind: ClusterIssuer}.  With neither, it is generated.
@@ -88,7 +89,7 @@ metrics:
 podDisruptionBudget:
   enabled: true
 
-# With "required", a pod waits rather than share a node with another member.
+# With "required", a pod waits rather than share a node, so three members need three nodes.
 spreadOverNodes: preferred
 nodeAffinity: {}
 nodeSelector: {}

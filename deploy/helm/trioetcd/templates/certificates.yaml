@@ -55,6 +55,7 @@ kind: Secret
 metadata: {{- include "trioetcd.metadata" (list $ (printf "-%s-%s" $port $suffix)) | nindent 2 }}
   annotations:
     helm.sh/resource-policy: keep
+    trioetcd/cluster-domain: {{ quote $.Values.clusterDomain }}
 type: kubernetes.io/tls
 data: {{- toYaml $data | nindent 2 }}
 {{- end }}

@@ -19,6 +19,16 @@
 {{- if and (not $client.enabled) (or $client.existingSecret $client.issuerRef $client.requireCertificate) }}
 {{- fail "The values under tls.client need tls.client.enabled=true." }}
 {{- end }}
+{{- if and (not .Values.auth.enabled) (or .Values.auth.rootPassword .Values.auth.existingSecret) }}
+{{- fail "A root password has no effect without auth.enabled=true." }}
+{{- end }}
+{{- $members := include (print .Template.BasePath "/statefulset.yaml") . }}
+{{- range .Values.extraEnv }}
+{{- $flag := trimPrefix "ETCD_" .name | lower | replace "_" "-" }}
+{{- if and (hasPrefix "ETCD_" .name) (regexMatch (printf `- "?--%s[="\n]` $flag) $members) }}
+{{- fail (printf "A member would not start with both %s in extraEnv and the chart's flag --%s. Put --%s=VALUE into extraArgs instead, which overrides that flag." .name $flag $flag) }}
+{{- end }}
+{{- end }}
 {{- if and .Values.metrics.prometheusRule.enabled (not .Values.metrics.podMonitor.enabled) }}
 {{- fail "The alert rules need metrics.podMonitor.enabled=true." }}
 {{- end }}
@@ -34,6 +44,21 @@
 {{- end }}
 {{- else if and (eq (dig "labels" "app.kubernetes.io/name" "" .metadata) "etcd") (eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name) }}
 {{- fail (printf "This release runs the StatefulSet %s from another chart, whose data an upgrade would leave behind. Restore a snapshot into a new release; see docs/operate/bitnami.md." .metadata.name) }}
+{{- end }}
+{{- end }}
+
+{{- if and $running .Values.auth.enabled (not .Values.auth.alreadyEnabled) }}
+{{- if not (toJson $running.spec.template | contains "--root-password-file") }}
+{{- $etcdctl := include "trioetcd.etcdctl" . | trimSuffix " --user root" }}
+{{- fail (printf "The chart cannot enable authentication in an existing cluster. Run `%s user add root` and `%s auth enable`. Then repeat this command with that password, and with auth.alreadyEnabled=true." $etcdctl $etcdctl) }}
+{{- end }}
+{{- end }}
+
+{{- /* Volumes and generated certificates outlive a release, and contain the members' addresses. */}}
+{{- range $kept, $kind := dict (printf "data-%s-0" $name) "PersistentVolumeClaim" (print $name "-peer-tls") "Secret" (print $name "-client-tls") "Secret" }}
+{{- $domain := lookup "v1" $kind $namespace $kept | dig "metadata" "annotations" "trioetcd/cluster-domain" $.Values.clusterDomain }}
+{{- if ne $domain $.Values.clusterDomain }}
+{{- fail (printf "The members' addresses cannot change: the %s %s was made for clusterDomain=%s. Keep that value, or install a release with another name." $kind $kept $domain) }}
 {{- end }}
 {{- end }}
 
@@ -59,12 +84,12 @@
 {{- end }}
 
 {{- $job := lookup "batch/v1" "Job" $namespace (print $name "-restore") }}
-{{- $startOver := printf "run `helm -n %s uninstall %s` if the release exists, delete the claims data-%s-N with their data, and install it with restore.enabled=true." $namespace .Release.Name $name }}
-{{- if and $restore.enabled (or $running $claims) (not $job) }}
-{{- fail (print "A restore does not overwrite a cluster. Restore into a new release, or " $startOver) }}
+{{- $isRestoring := lookup "v1" "Service" $namespace (print $name "-headless") | dig "metadata" "annotations" "trioetcd/restoring" "" }}
+{{- if and $restore.enabled (or $running $claims) (not $isRestoring) }}
+{{- fail "A restore does not overwrite a cluster or its volumes. Restore into a release with another name." }}
 {{- end }}
-{{- if and $job (not $restore.enabled) (not $job.status.succeeded) }}
-{{- fail (printf "The Job %s-restore has not succeeded, so the members would start without data. Wait for it. If it has failed, read its log, %s" $name $startOver) }}
+{{- if and $isRestoring (not $restore.enabled) (not (dig "status" "succeeded" 0 $job)) }}
+{{- fail (printf "The Job %s-restore has not succeeded, so the members could start without data. If it is running, wait for it. If it has failed, read its log, delete the Job, and upgrade with corrected values and restore.enabled=true. If you have rolled back to the restore, the data are intact: run `helm rollback` to a later revision." $name) }}
 {{- end }}
 {{- if and (not (or $restore.enabled $running $claims)) (values $restore | compact) }}
 {{- fail "The values under restore need restore.enabled=true. Without it, the members would start without data." }}

@@ -25,6 +25,7 @@ metadata:
     helm.sh/resource-policy: keep
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     argocd.argoproj.io/compare-options: IgnoreExtraneous
+    trioetcd/cluster-domain: {{ quote $.Values.clusterDomain }}
 spec: {{- include "trioetcd.claim" . | nindent 2 }}
 ---
 apiVersion: batch/v1

@@ -13,6 +13,10 @@ spec:
 apiVersion: v1
 kind: Service
 metadata: {{- include "trioetcd.metadata" (list . "-headless") | nindent 2 }}
+  {{- if .Values.restore.enabled }}
+  annotations:
+    trioetcd/restoring: "true" # tells the next upgrade of the restore, even if its Job was deleted
+  {{- end }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true # members have to find each other before they are ready

@@ -73,7 +73,7 @@ spec:
             - --root-password-file=/etc/etcd/root/password
             {{- end }}
             {{- with .Values.autoCompactionRetention }}
-            - --auto-compaction-retention={{ . }}
+            - --auto-compaction-retention={{ if hasSuffix "d" (toString .) }}{{ trimSuffix "d" . | atoi | mul 24 }}h{{ else }}{{ . }}{{ end }}
             {{- end }}
             {{- if .Values.autoReclaim }}
             - --auto-reclaim
@@ -158,6 +158,9 @@ spec:
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim
-      metadata: {name: data}
+      metadata:
+        name: data
+        annotations:
+          trioetcd/cluster-domain: {{ quote $.Values.clusterDomain }}
       spec: {{- include "trioetcd.claim" . | nindent 8 }}
 {{- end }}
