@@ -24,6 +24,7 @@ import trio.testing
 from trioetcd.wire.support import portability
 
 STUCK_SECONDS = 1.0  # if the loop has not run for this long, a further exception is raised in place
+BUSY_PASSES = 16  # of Trio's loop between two looks; each costs a few percent of a local call
 EXITS = (SystemExit, KeyboardInterrupt)
 _SIGNALS = tuple(signal.Signals)
 _FRAGILE_PACKAGES = {"trio", "asyncio", "trioetcd"}
@@ -153,8 +154,15 @@ def _package_of(handler: object) -> str:
 
 
 class _Rescan(trio.abc.Instrument):
+    """Looks for new handlers before the loop sleeps, and now and then while it is busy."""
+
+    _passes = 0
+
     def before_io_wait(self, timeout: float) -> None:
-        update_handlers()
+        self._passes += 1
+        if timeout or self._passes >= BUSY_PASSES:
+            self._passes = 0
+            update_handlers()
 
 
 _rescan = _Rescan()
