@@ -197,6 +197,22 @@ async def test_concurrent_reads_agree(client, isolation, monkeypatch):
     assert await client.stm(read_all, isolation=isolation) == {None}
 
 
+async def test_a_cancellation_does_not_let_the_compaction_of_an_attempt_escape(client):
+    async def function(stm):
+        await stm.get("a")
+        await client.compact((await client.put("b", "")).revision)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(trio.sleep_forever)
+            try:
+                await stm.get("b")
+            finally:
+                scope.cancel()
+
+    with trio.CancelScope() as scope:
+        await client.stm(function)
+    assert scope.cancelled_caught
+
+
 async def test_the_function_runs_again_if_its_revision_is_compacted(client):
     async def copy(stm: STM) -> None:
         if not (value := await stm.text("a")):

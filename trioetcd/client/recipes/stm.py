@@ -254,6 +254,10 @@ async def run_stm(
             except Exception:
                 if not stm._is_compacted:
                     raise
+            except BaseExceptionGroup as group:  # the function's tasks were also cancelled
+                if stm._is_compacted and (interruptions := group.split(Exception)[1]):
+                    raise interruptions from None
+                raise
             finally:
                 stm._has_ended = True
             if stm._is_compacted:  # whether the function has raised, wrapped or ignored the error
