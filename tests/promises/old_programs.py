@@ -9,6 +9,7 @@ import re
 import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 from tests.architecture.source import ROOT
@@ -16,6 +17,17 @@ from tests.promises.history import unpack
 
 OF_THE_RELEASE = ("README.md", "docs", "examples", "tests/examples", "tests/docs")
 OF_TODAY = (".venv", "scripts", "trioetcd", "actors", "wire", "conftest.py", "pyproject.toml")
+# By release: a page, the output that it shows, and the output that the upgrade page announces.
+DELIBERATE = {
+    "dc8c2036": [
+        (
+            "docs/library/recipes.md",
+            "the value of 'limits/connections' is no valid int",
+            "Limits.connections: the value of 'limits/connections' is not a valid int: "
+            "expected a whole number",
+        )
+    ],
+}
 
 
 def run_tests_of(release: str, clone: Path, *arguments: str) -> int:
@@ -25,12 +37,13 @@ def run_tests_of(release: str, clone: Path, *arguments: str) -> int:
     unpack(release, clone, *OF_THE_RELEASE)
     for name in OF_TODAY:
         (clone / name).symlink_to(ROOT / name)
-    options = ["-q", "-m", "", "--tb=short", f"--basetemp={clone / 'tmp'}"]
-    done = subprocess.run(
-        [sys.executable, "-m", "pytest", *options, *arguments],
-        cwd=clone,
-        capture_output=True,
-        text=True,
-    )
+    for page, shown, printed in DELIBERATE.get(release, ()):
+        text = (clone / page).read_text()
+        assert text.count(shown) == 1
+        (clone / page).write_text(text.replace(shown, printed))
+    with tempfile.TemporaryDirectory() as short_path:  # for Unix sockets
+        options = ["-q", "-m", "", "--tb=short", f"--basetemp={short_path}"]
+        command = [sys.executable, "-m", "pytest", *options, *arguments]
+        done = subprocess.run(command, cwd=clone, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
     return sum(map(int, re.findall(r"(\d+) passed", done.stdout.splitlines()[-1])))
