@@ -78,7 +78,7 @@ class PausableProcess(Process):
             runner: Any = _run.GLOBAL_RUN_CONTEXT.runner
             runner.runq.extend(self._woken)
             for scope, deadline in self._overdue.items():
-                runner.deadlines.add(deadline, scope)
+                heapq.heappush(runner.deadlines._heap, (deadline, id(scope), scope))
             self._woken.clear()
             self._overdue.clear()
 
@@ -116,7 +116,7 @@ def processes() -> Iterator[None]:
     """`with`: make Trio's scheduler respect the pauses of processes."""
     run: Any = _run
     reschedule = run.Runner.reschedule
-    expire = run.Deadlines.expire
+    expire, prune = run.Deadlines.expire, run.Deadlines._prune
 
     def wake(runner: Any, task: trio.lowlevel.Task, *value: Any) -> None:
         process = task.context.get(current_process)
@@ -131,11 +131,17 @@ def processes() -> Iterator[None]:
             _set_aside(deadlines, now)
         return bool(expire(deadlines, now))
 
+    def prune_if_complete(deadlines: Any) -> None:
+        """Trio checks its count of deadlines here, which includes those that are set aside."""
+        if not any(process._overdue for process in _still):
+            prune(deadlines)
+
     _still.clear()
     with ExitStack() as stack:
         for patched in (
             patch.object(run.Runner, "reschedule", wake),
             patch.object(run.Deadlines, "expire", pass_deadlines),
+            patch.object(run.Deadlines, "_prune", prune_if_complete),
         ):
             stack.enter_context(patched)
         yield
@@ -151,9 +157,8 @@ def _set_aside(deadlines: Any, now: float) -> None:
         )
         if process not in _still:
             others.append(entry)
-        elif scope not in process._overdue:  # Trio may have an entry twice
+        else:
             process._overdue[scope] = deadline
-            deadlines.remove(deadline, scope)
     for entry in others:
         heapq.heappush(deadlines._heap, entry)
 
