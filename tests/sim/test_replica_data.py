@@ -32,6 +32,7 @@ from trioetcd.server.healing import request_digests
 from trioetcd.server.healing.identity import write_identity
 from trioetcd.server.peer import catch_up
 from trioetcd.server.peer.protocol import STANDING, Introduction
+from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.startup import inspection, join_request
 from trioetcd.server.storage.data_directory import Paths
 from trioetcd.testing.trace import TraceLog
@@ -197,7 +198,7 @@ async def set_back(cluster: Cluster, old: list, later_puts: int) -> None:
     for voter, copy in zip(cluster.voters, old, strict=True):
         await kill(voter)
         voter.disk, voter._engine = copy
-    await trio.sleep(5)  # the connections time out
+    await trio.sleep(PeerTimeouts(voter.settings.election_timeout).silence)
     cluster.observer._members = []
     for voter in cluster.voters:
         voter.boot()
