@@ -150,7 +150,8 @@ def test_a_partly_visible_transaction_is_detected(monkeypatch):
         store.has_unpublished = False
 
     monkeypatch.setattr(Store, "begin_unpublished", show_it)
-    with pytest.raises(Violation, match="at a revision where there was"):
+    # Either a client or the observer is the first to see a part of a transaction.
+    with pytest.raises(Violation, match=r"at a revision where there was|^PutAll.*; the log has \("):
         find(members=1, features=("small-steps",), pause=0.001)
 
 
