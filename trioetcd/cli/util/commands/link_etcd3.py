@@ -36,7 +36,7 @@ def _create(invocation: Invocation, path: Path) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     write_file(invocation.disk, str(path), f"{path}.tmp", [SOURCE])
     path.chmod(0o644)  # the programs may run as other users
-    invocation.print(f"{path} -> trioetcd.compat.etcd3\n")
+    invocation.print(f"created {path}\n")
 
 
 def _remove(invocation: Invocation, path: Path) -> None:
