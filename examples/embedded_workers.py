@@ -2,8 +2,7 @@
 
 export FOUNDERS=a=http://127.0.0.1:7001,b=http://127.0.0.1:7002,c=http://127.0.0.1:7003
 python embedded_workers.py a http://127.0.0.1:7001  # and b, c; any further name joins
-SIGTERM stops a process, and SIGUSR1 takes it out of the cluster for good.
-"""
+SIGTERM stops a process, and SIGUSR1 takes it out of the cluster for good."""
 
 import math
 import os
