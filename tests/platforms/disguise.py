@@ -13,6 +13,7 @@ import os
 import runpy
 import socket
 import sys
+import time
 
 LINUX_ONLY = {
     "os": {"fdatasync", "posix_fallocate", "posix_fadvise", "copy_file_range", "sched_getaffinity"},
@@ -59,6 +60,7 @@ def disguise(platform: str) -> None:
     if platform == "darwin":
         added["fcntl"] = {"F_FULLFSYNC": F_FULLFSYNC, "fcntl": darwin_fcntl}
         added["socket"] = {"TCP_KEEPALIVE": socket.TCP_KEEPIDLE}
+        added["time"] = {"CLOCK_UPTIME_RAW": time.CLOCK_MONOTONIC}
     tables = [LINUX_ONLY, UNIX_ONLY] if platform == "win32" else [LINUX_ONLY]
     real_import = builtins.__import__
 
