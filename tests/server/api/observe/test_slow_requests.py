@@ -101,7 +101,7 @@ async def test_a_put_through_a_follower_that_takes_long_is_logged_there(autojump
         follower = next(one for one in cluster.running if one is not leader)
         assert follower.node is not None
         log = Remembering()
-        follower.node.parts.slow._log = log
+        follower.node.parts.slow.log = log
         follower.node.parts.slow.request_seconds = -1.0
         await follower.caller.put(b"a", b"1")
         await follower.caller.get(b"a")
