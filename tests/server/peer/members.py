@@ -328,6 +328,7 @@ class Breakable(trio.abc.Stream):
         self._inner = inner
         self.is_frozen = False
         self.bytes_per_second = math.inf  # that it reads
+        self._next_read = 0.0
         self.reset = inner.reset
         self.peer_name = inner.peer_name
 
@@ -342,11 +343,12 @@ class Breakable(trio.abc.Stream):
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         if self.is_frozen:
             await trio.sleep_forever()
+        if self.bytes_per_second < math.inf:  # first, so that a cancellation loses no data
+            await trio.sleep_until(self._next_read)
         data = await self._inner.receive_some(max_bytes)
         if self.is_frozen:
             await trio.sleep_forever()
-        if self.bytes_per_second < math.inf:
-            await trio.sleep(len(data) / self.bytes_per_second)
+        self._next_read = trio.current_time() + len(data) / self.bytes_per_second
         return data
 
     async def aclose(self) -> None:
