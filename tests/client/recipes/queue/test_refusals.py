@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from tests.client.recipes.queue.conftest import both_kinds, crash, drain, fail, finish
-from trioetcd import NodeSettings, open_client, open_node
+from trioetcd import LeaseLost, NodeSettings, open_client, open_node
 from trioetcd.errors import NoSpace, PermissionDenied, QuotaExceeded
 from trioetcd.wire.support.tasks import background_tasks
 
@@ -105,6 +105,27 @@ async def test_a_full_database_names_the_way_out_and_accepts_what_frees_space():
             await finish(queue)
         assert "trioetcd ctl reclaim" in str(caught.value)
         assert [len(await queue.get(wait=1)) for _ in range(puts)] == [100_000] * puts
+
+
+@pytest.mark.parametrize("is_crash", [False, True])
+async def test_an_attempt_that_ends_in_a_full_database_still_counts(autojump_clock, is_crash):
+    async with open_node(NodeSettings(quota_bytes=1 << 20)) as node, node.client() as client:
+        await client.queue("jobs").put("a")
+        with pytest.raises((NoSpace, LeaseLost)):  # noqa: PT012
+            async with client.queue("jobs").take() as job:
+                try:
+                    while True:
+                        await client.put("filler", bytes(100_000))
+                finally:
+                    if is_crash:
+                        job.lease.lose("killed")
+        with pytest.raises(NoSpace):
+            await finish(client.queue("jobs"))
+        await client.compact((await client.delete("filler")).revision, physical=True)
+        for alarm in await client.maintenance.alarms():
+            await client.maintenance.disarm(alarm)
+        async with node.client() as other:
+            assert (await finish(other.queue("jobs"))).attempt == 2
 
 
 ROLES = {

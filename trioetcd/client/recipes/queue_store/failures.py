@@ -35,7 +35,7 @@ from trioetcd.client.recipes.queue_store.search import View
 from trioetcd.client.recipes.settle import settle
 from trioetcd.client.txn import Condition, Operation, delete, get, key, put
 from trioetcd.client.values import KeyValue
-from trioetcd.wire.errors import EtcdError, PermissionDenied
+from trioetcd.wire.errors import EtcdError, NoSpace, PermissionDenied
 
 MAX_DOUBLINGS = 64  # of the delay, so that the number cannot overflow
 REFUSED_LETTER_SECONDS = 1.0  # at least, until a refused dead letter is written again
@@ -129,7 +129,10 @@ class Failures:
         """Settle the attempt of a job that has raised, unless its claim is lost."""
         failure = Failure(self._ended(attempt, wall_clock(), describe_failure(error)), token)
         is_ours = key(claim_key(item_key)).create_revision == token
-        await self._settle(item_key, failure, [is_ours])
+        try:
+            await self._settle(item_key, failure, [is_ours])
+        except NoSpace:  # the record stays, and the attempt is settled later like a crash
+            await self._write([is_ours], [delete(claim_key(item_key))])
 
     async def settle_abandoned(self, view: View) -> bool:
         """Settle the attempts of crashed workers, and return whether the view is outdated."""
@@ -250,7 +253,8 @@ class Failures:
         try:
             return await self._write(when, *choices)
         except EtcdError as error:
-            if not asks_too_much(error):
+            # In a full database no worker can claim, so dropping the record would help nobody.
+            if not asks_too_much(error) or isinstance(error, NoSpace):
                 raise
         self._memory.unrecorded[item_key.removeprefix(self._keys.items)] = failure
         return await self._write(when, [*_release(item_key), reserve], _release(item_key))
