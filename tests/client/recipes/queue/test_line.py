@@ -141,6 +141,19 @@ async def test_any_number_of_frozen_workers_delay_an_item_only_briefly(
         assert done == ["a", "b"]
 
 
+async def test_a_sole_consumer_keeps_the_order_behind_the_ticket_of_its_killed_predecessor(
+    local, autojump_clock, nursery
+):
+    async def produce():
+        await trio.sleep(0.1)
+        for text in "ab":
+            await local.queue("jobs").put(text)
+
+    await local.put("__claims/jobs/~ticket-dead", 1, lease=await local.grant_lease(LINE_TTL))
+    nursery.start_soon(produce)
+    assert await drain(local.queue("jobs"), wait=0.5) == ["a", "b"]
+
+
 async def test_idle_workers_write_nothing_and_leave_nothing_behind(local, autojump_clock):
     async with background_tasks() as nursery:
         for _ in range(5):

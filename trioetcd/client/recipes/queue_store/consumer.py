@@ -83,6 +83,7 @@ class Consumer:
         self._search = QueueSearch(client, keys, memory, is_ordered=policy.is_ordered)
         self._next_due = inf
         self._has_next_view = False  # a claim has looked ahead
+        self._missed: Sequence[Item] = ()  # by a failed claim, until the next view
         self._outage_rounds = 0
         self._has_written = False  # in a way that may have left the queue unused
         # After a refusal, the consumer claims one item, without a ticket, and from the reserve.
@@ -177,6 +178,8 @@ class Consumer:
     def _observe(self, listings: Sequence[Listing], revision: int) -> View:
         view = self._view = View(self._keys, listings, revision)
         self._ticket.observe(view)
+        self._memory.has_rivals |= not all(view.shows_free(item.key) for item in self._missed)
+        self._missed = ()
         self.outcomes.restores_reserve = not view.has_reserve and view.length > 1
         self._memory.has_responded, self._outage_rounds = True, 0
         return view
@@ -199,7 +202,8 @@ class Consumer:
         self._next_due = found.next_due
         if ahead and found.items[ahead:] and not self._policy.is_ordered:
             self._note_contention()
-            return found.items[ahead:]
+            # A sole consumer keeps the order, even behind a ticket that a crash has left.
+            return found.items[ahead:] if self._memory.has_rivals else found.items[:wanted]
         # A caller that cannot wait competes with the workers ahead, which may be dead.
         return found.items[:wanted] if not ahead or now >= self._deadline else []
 
@@ -308,6 +312,7 @@ class Consumer:
     def _note_result(self, items: Sequence[Item], are_taken: bool) -> None:
         if not are_taken:
             self._note_contention()
+            self._missed = items
             return
         self._is_frugal = False
         self._ticket.note_removal()

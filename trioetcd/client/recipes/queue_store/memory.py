@@ -31,6 +31,7 @@ class QueueMemory:
     last_stamp: int = 0  # the time in the latest stamp
     head_keys: int = 1  # how many keys at the head of the queue the latest search needed
     contended_until: float = -inf  # Trio time until which workers join the line before they claim
+    has_rivals: bool = False  # another consumer has taken an item that this client wanted
     line_lease: int = 0  # 0 if unknown
     line_renewed_at: float = -inf  # Trio time
     line_checked: tuple[int, float] = (0, -inf)  # a revision, and its Trio time

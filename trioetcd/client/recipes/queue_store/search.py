@@ -55,6 +55,10 @@ class View:
             if item_key not in self.held
         }
 
+    def shows_free(self, item_key: bytes) -> bool:
+        """Whether the item is among the first of the queue, and has no claim."""
+        return item_key not in self.held and any(kv.key == item_key for kv in chain(*self.heads))
+
     def missing(self, item_keys: Iterable[bytes]) -> list[bytes]:
         """Those of the keys that have certainly left the queue."""
         if any(head.more for head in self.heads):
