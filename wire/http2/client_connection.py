@@ -64,7 +64,7 @@ class ClientConnection(Generic[H]):
         self.streams: dict[int, ClientStream[H]] = {}
         self.max_streams = MAX_STREAM_ID  # until the server says otherwise
         self.is_ready = False  # the server's first SETTINGS are in effect
-        self.is_accepting = True  # False: no new streams, GOAWAY has arrived or all ids are used
+        self.is_accepting = True  # False: no new streams, as after GOAWAY or the last id
         self.goaway: Goaway | None = None
         self.output_bytes = 0
         # Totals of what has arrived, which show that the server is alive.

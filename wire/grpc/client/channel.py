@@ -1,4 +1,4 @@
-"""A channel to one server: makes calls on one connection at a time, and connects when needed.
+"""A channel to one server: begins calls on one connection at a time, and connects when needed.
 
     async with open_channel(network, address, rng, log) as channel:
         answer = await channel.unary("/etcdserverpb.KV/Put", request)
@@ -124,7 +124,8 @@ class Channel:
         self._headers = RequestHeaders(
             scheme, options.authority or address.authority, options.user_agent
         )
-        self._connection: ChannelConnection | None = None
+        self._connection: ChannelConnection | None = None  # for new calls
+        self._running: list[ChannelConnection] = []  # also those that only finish their calls
         self._failure = ""  # why the last attempt failed; empty after the pause
         self._failure_kind: type[Unavailable] = Unreachable
         self._failures = 0  # in a row
@@ -135,7 +136,7 @@ class Channel:
     @property
     def open_calls(self) -> int:
         """Number of open calls."""
-        return 0 if self._connection is None else len(self._connection.protocol.streams)
+        return sum(len(connection.protocol.streams) for connection in self._running)
 
     @property
     def is_ready(self) -> bool:
@@ -357,7 +358,9 @@ class Channel:
 
     @trio.lowlevel.enable_ki_protection
     async def _run_connection(self, connection: ChannelConnection) -> None:
+        self._running.append(connection)
         await connection.run()
+        self._running.remove(connection)
         if TOO_MANY_PINGS in connection.goaway_text:
             self._keep_alive = self._keep_alive._replace(interval=2 * self._keep_alive.interval)
         if self._connection is connection:
@@ -383,6 +386,6 @@ class Channel:
     def close(self) -> None:
         """Accept no more calls, and end the open ones with ChannelClosed."""
         self._closed = True
-        if self._connection is not None:
-            self._connection.close(CLOSED)
+        for connection in self._running:
+            connection.close(CLOSED)
         self._changed.unpark_all()

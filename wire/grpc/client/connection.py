@@ -106,7 +106,7 @@ class ChannelConnection:
 
     @property
     def is_accepting(self) -> bool:
-        """Whether new calls may begin, now or later; False after GOAWAY."""
+        """Whether new calls may begin, now or later; False after GOAWAY, for example."""
         return self.protocol.is_accepting
 
     @property
@@ -160,7 +160,20 @@ class ChannelConnection:
         """Begin a streaming call with a timeout of `seconds`; there must be a slot for it."""
         client_call = ClientStreamingCall(self)
         self.open(client_call, (path, metadata), seconds, None)
+        if self._is_taken_by_streams():
+            self.protocol.is_accepting = False  # the channel opens another connection
+            self._wake_waiting_calls()
         return client_call
+
+    def _is_taken_by_streams(self) -> bool:
+        """Whether streaming calls, which may never end, hold most of the slots.
+
+        Proxies allow about a hundred calls, and watches must not keep a lease from being renewed.
+        """
+        calls, half = self.protocol.streams.values(), self.protocol.max_streams // 2
+        if len(calls) <= half:
+            return False
+        return sum(isinstance(call, ClientStreamingCall) for call in calls) > half
 
     def open(
         self,
@@ -199,7 +212,7 @@ class ChannelConnection:
             self._wake_writer()
             self._wake_waiting_calls()
             if self._is_done:  # the reader may never wake again to see it
-                self.close(self.goaway_text)
+                self.close(self.goaway_text or CLOSED)
 
     def give_back(self, client_call: ClientStream[ResponseHeaders], count: int) -> None:
         self.protocol.give_back(client_call, count)
@@ -242,7 +255,7 @@ class ChannelConnection:
                         self._flush()
                 self._wake_waiting_calls()
                 if self._is_done:
-                    return self.goaway_text
+                    return self.goaway_text or CLOSED
         except trio.BrokenResourceError as error:
             return f"error reading from server: {handshake_words(error)}"
         except trio.ClosedResourceError:
@@ -254,8 +267,8 @@ class ChannelConnection:
 
     @property
     def _is_done(self) -> bool:
-        """Whether the server has sent GOAWAY, and answered all calls that it accepted."""
-        return self.protocol.goaway is not None and not self.protocol.streams
+        """Whether no further call may begin, and all calls have ended."""
+        return not self.protocol.is_accepting and not self.protocol.streams
 
     @property
     def goaway_text(self) -> str:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import h2.settings
 import pytest
+import trio
 
 from tests.wire.grpc.client.scripted import METHOD, WINDOW, Clock, scene
-from trioetcd.wire.grpc.client.errors import ChannelClosed
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.grpc.client.errors import CLOSED, ChannelClosed
 from trioetcd.wire.http2.client_connection import OUTPUT_BYTES
 
 MAX_STREAMS = h2.settings.SettingCodes.MAX_CONCURRENT_STREAMS
@@ -27,6 +29,37 @@ async def test_no_more_calls_are_made_at_once_than_the_server_accepts():
                 await server.answer(request, request.message)
         await play.settled()
         assert [one.result for one in asked] == [b"%d" % n for n in range(6)]
+
+
+async def test_streams_do_not_take_all_slots_from_other_calls(autojump_clock: Clock):
+    async with scene(settings={MAX_STREAMS: 3}) as play:
+        with trio.fail_after(1):
+            play.nursery.start_soon(play.channel.connected)
+            await play.server.accept()
+            streams = [await play.channel.open_stream(METHOD) for _ in range(2)]
+            asked = play.ask(b"renewal")
+            second = await play.server.accept()
+            await second.answer(await second.request(), b"renewed")
+            await play.settled()
+        assert asked.result == b"renewed"
+        for stream in streams:
+            assert len(play.channel._running) == 2
+            stream.cancel()
+            await play.settled()
+        assert len(play.channel._running) == 1
+
+
+async def test_closing_a_channel_ends_the_streams_of_earlier_connections(autojump_clock: Clock):
+    async with scene(settings={MAX_STREAMS: 1}) as play:
+        with trio.fail_after(1):
+            play.nursery.start_soon(play.channel.connected)
+            await play.server.accept()
+            stream = await play.channel.open_stream(METHOD)
+            play.ask(b"")
+            await (await play.server.accept()).request()
+            play.channel.close()
+            with pytest.raises(EtcdError, match=CLOSED):
+                await stream.receive()
 
 
 async def test_a_cancelled_call_gives_its_slot_to_the_next():
