@@ -10,7 +10,7 @@ Source: etcd server/storage/mvcc/hash.go, index.go (Keep).
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left
 from collections.abc import Iterator
 from itertools import chain
 
@@ -97,8 +97,8 @@ class KVHash:
         if store.index is not self._index:
             self._begin()
         page = checked_rows(store.backend.scan(KEY, self._start, None, rows, SLICE_BYTES))
-        end = bisect_right(page, self.revision, key=_main_revision)
-        compacted = bisect_right(page, self.compact_revision, hi=end, key=_main_revision)
+        end = _rows_until(page, self.revision)
+        compacted = min(end, _rows_until(page, self.compact_revision))
         hashed = self._survivors(page[:compacted]) + page[compacted:end]
         data = b"".join(chain.from_iterable(hashed))
         self.value = google_crc32c.extend(self.value, data)
@@ -113,7 +113,7 @@ class KVHash:
         Such a row counts only if its key shows it at the hashed revision.  If no key at all is
         alive there, etcd leaves out only the deletions at the compact revision.
         """
-        latest = bisect_left(rows, self.compact_revision, key=_main_revision)
+        latest = _rows_until(rows, self.compact_revision - 1)
         rows = rows[:latest] + [row for row in rows[latest:] if not is_tombstone(row[0])]
         if rows and self._anything_alive is None:
             self._anything_alive = any(self._alive_keys())
@@ -134,8 +134,24 @@ class KVHash:
             start = keys[-1] + b"\0"
 
 
-def _main_revision(row: Row) -> int:
-    return parse_row_key(row[0])[0]
+def short_hash(store: Store, revision: int) -> Hash | None:
+    """Return the hash at a revision if it takes one step and does not depend on a compaction.
+
+    Raises:
+        Compacted, FutureRevision, MemberDamaged: see `KVHash`.
+    """
+    if store.compact_revision > store.finished_compaction or revision in store.compaction_hashes:
+        return None
+    likely_rows = len(store.index) + store.revision - store.compact_revision
+    if likely_rows > SLICE_ROWS or store.has_unpublished:
+        return None
+    run = KVHash(store, revision)
+    return None if run.step() else run.result
+
+
+def _rows_until(rows: list[Row], revision: int) -> int:
+    """Count the rows at or below a revision.  A row's key begins with its revision."""
+    return bisect_left(rows, (max(revision + 1, 0).to_bytes(8, "big"),))
 
 
 def backend_hash(buckets: Iterator[tuple[str, Iterator[tuple[bytes, bytes]]]]) -> Iterator[int]:

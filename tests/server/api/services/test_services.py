@@ -257,6 +257,23 @@ async def test_the_hash_is_etcds_and_survives_defragmentation(caller: Caller):
     assert isinstance(request, etcdserverpb.HashKVRequest)
 
 
+async def test_a_hash_in_one_step_equals_the_hash_in_a_task(caller: Caller, monkeypatch):
+    async def hashes():
+        requests = [etcdserverpb.HashKVRequest(revision=revision) for revision in range(-2, 9)]
+        response = etcdserverpb.HashKVResponse
+        return [await maintenance(caller, "HashKV", request, response) for request in requests]
+
+    for key in b"a b a c b".split():
+        await caller.put(key, b"value")
+    for revision in (3, 4, 6):
+        in_one_step = await hashes()
+        with monkeypatch.context() as patch:
+            patch.setattr("trioetcd.server.api.services.maintenance.short_hash", lambda *_: None)
+            assert await hashes() == in_one_step
+        request = etcdserverpb.CompactionRequest(revision=revision, physical=True)
+        await caller.call("/etcdserverpb.KV/Compact", request, etcdserverpb.CompactionResponse)
+
+
 async def test_leadership_stays_where_it_is_or_is_refused(caller: Caller, node: Node):
     async def move(target: int):
         request = etcdserverpb.MoveLeaderRequest(targetID=target)

@@ -46,8 +46,8 @@ def _rules() -> dict[str, Rule]:
             Rule.ROOT: "MemberAdd MemberRemove MemberUpdate MemberPromote",
         },
         "/etcdserverpb.Maintenance/": {
-            Rule.OWN: "Alarm Status",
-            Rule.ROOT: "Defragment Hash HashKV Snapshot MoveLeader Downgrade",
+            Rule.OWN: "Alarm Status HashKV",
+            Rule.ROOT: "Defragment Hash Snapshot MoveLeader Downgrade",
         },
         "/etcdserverpb.Auth/": {
             Rule.OPEN: "Authenticate",

@@ -148,16 +148,21 @@ class Reads:
         Raises:
             RequestTimeout, Stopped.
         """
-        status = self.raft.status
-        if not status.is_leader or self.has_applied(status.commit_index):
+        if not self.is_lagging_leader:
             return
         try:
             with trio.fail_after(self.timeout):
-                await self.apply_actor.wait_applied(status.commit_index)
+                await self.apply_actor.wait_applied(self.raft.status.commit_index)
         except trio.TooSlowError:
             raise RequestTimeout from None
         except ActorStopped:
             raise Stopped from None
+
+    @property
+    def is_lagging_leader(self) -> bool:
+        """Whether `leader_applied` would wait."""
+        status = self.raft.status
+        return status.is_leader and not self.has_applied(status.commit_index)
 
     def has_applied(self, index: int) -> bool:
         return index <= self.apply_actor.applier.store.backend.applied_index

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import closing
+from functools import partial
 
 import trio
 
@@ -19,13 +20,13 @@ from trioetcd.actors.backend.engine import Snapshot
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.versions import can_downgrade, downgrade_version, is_below
-from trioetcd.actors.mvcc.hash import KVHash, backend_hash
+from trioetcd.actors.mvcc.hash import KVHash, backend_hash, short_hash
 from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.actors.mvcc.store import Hash, Store
 from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.api.pipeline.admission import Quota
-from trioetcd.server.api.pipeline.clients import Client, FairLimiter
+from trioetcd.server.api.pipeline.clients import READ_SECONDS, Client, FairLimiter
 from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
 from trioetcd.server.api.pipeline.permissions import Permissions
@@ -101,9 +102,9 @@ class MaintenanceService:
     def register(self, registry: Registry) -> None:
         self._dispatcher.register(registry, f"{_SERVICE}/Alarm", self.alarm)
         self._dispatcher.register(registry, f"{_SERVICE}/Status", self.status)
+        self._dispatcher.register(registry, f"{_SERVICE}/HashKV", self.hash_kv)
         registry.unary(f"{_SERVICE}/Defragment", self.defragment)
         registry.unary(f"{_SERVICE}/Hash", self.hash)
-        registry.unary(f"{_SERVICE}/HashKV", self.hash_kv)
         registry.unary(f"{_SERVICE}/MoveLeader", self.move_leader)
 
     def _header(self) -> bytes:
@@ -167,9 +168,20 @@ class MaintenanceService:
         self._log.info("finished defragment")
         return b""
 
-    async def hash_kv(self, call: UnaryCall) -> bytes:
+    def hash_kv(self, call: UnaryCall, batch: Batch) -> None:
+        """Hash a small store in this step, like a short range, and any other in a task."""
+        self._permissions.auth.require_root(batch.user(call))
+        revision = parse_flat(etcdserverpb.HashKVRequest, call).revision
+        began = trio.current_time()
+        must_wait = began - batch.began > READ_SECONDS or self._reads.is_lagging_leader
+        if must_wait or (found := short_hash(self._store, revision)) is None:
+            self._dispatcher.finish_in_task(call, partial(self._long_hash_kv, revision))
+            return
+        self.revision_hashes.note(trio.current_time() - began)
+        call.reply(self._hash_response(found))
+
+    async def _long_hash_kv(self, revision: int, call: UnaryCall) -> bytes:
         """Like `hash_kv_of`, but a recent compaction's revision keeps the hash it had before."""
-        revision = parse(etcdserverpb.HashKVRequest, call).revision
         await self._reads.leader_applied()
         store, client = self._store, self._reads.clients.of(call.context)
         with self._apply_actor.pins.pinned(0):
