@@ -14,8 +14,8 @@ from trioetcd.wire.support.timing import LongSteps, long_steps
 
 # For `gc.set_threshold`.  With thousands of busy connections, a full collection stops the event
 # loop for up to a second, so it waits for a million new objects (100 MB).  Collections of the
-# youngest objects take milliseconds.
-COLLECTOR_THRESHOLDS = (2000, 5, 100)
+# youngest objects take milliseconds, and are rare enough that most short connections see none.
+COLLECTOR_THRESHOLDS = (10_000, 0, 50)
 
 
 def spare_collector() -> None:

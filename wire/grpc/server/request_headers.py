@@ -33,7 +33,7 @@ TOO_SHORT = 20e-6  # seconds; a call with less time is answered with DeadlineExc
 KNOWN_HEADS = 64  # cached per connection; a client with more different headers gains little
 
 _TIMEOUT, _LENGTH = b"grpc-timeout", b"content-length"
-_name_of = itemgetter(0)
+_name_of, _value_of = itemgetter(0), itemgetter(1)
 
 
 class CallBatch:
@@ -222,27 +222,21 @@ def fields_of(headers: Headers) -> dict[bytes, bytes] | None:
 
     Field names and values are checked as golang.org/x/net checks them.
     """
-    found: dict[bytes, bytes] = {}
-    regular = False
-    for name, value in headers:
-        if name[:1] == b":":
-            if regular or name in found or name not in _PSEUDO:
-                return None
-        else:
-            regular = True
-            if not name or not _NAME_BYTES.issuperset(name):
-                return None
-            if name == b"content-length" and not _is_length(value, found.get(name, value)):
-                return None
-        if not _BAD_BYTES.isdisjoint(value):
-            return None
-        found[name] = value
-    return found
+    found = dict(headers)
+    pseudo = len(_PSEUDO.intersection(found))  # these come first, and once each
+    names = list(map(_name_of, headers[pseudo:]))
+    if not all(names) or b"".join(names).translate(None, _NAME_BYTES):
+        return None
+    if b"".join(map(_value_of, headers)).translate(None, _VALUE_BYTES):
+        return None
+    return found if _LENGTH not in found or _has_one_length(headers) else None
 
 
-def _is_length(value: bytes, before: bytes) -> bool:
-    """Whether a content-length is a number, and agrees with an earlier one."""
-    return value.isdigit() and len(value) <= _LENGTH_DIGITS and int(value) == int(before)
+def _has_one_length(headers: Headers) -> bool:
+    """Whether each content-length is the same number."""
+    values = [value for name, value in headers if name == _LENGTH]
+    are_numbers = all(value.isdigit() and len(value) <= _LENGTH_DIGITS for value in values)
+    return are_numbers and len(set(map(int, values))) == 1
 
 
 def are_trailers(headers: Headers) -> bool:
@@ -289,5 +283,5 @@ _OF_CONNECTIONS = frozenset(
     b"connection keep-alive proxy-connection transfer-encoding upgrade".split()
 )
 _PSEUDO = frozenset({b":method", b":scheme", b":path", b":authority"})
-_NAME_BYTES = frozenset(b"abcdefghijklmnopqrstuvwxyz0123456789-_.!#$%&'*+^`|~")
-_BAD_BYTES = frozenset({*range(0x20), 0x7F} - {ord("\t")})  # control characters
+_NAME_BYTES = b"abcdefghijklmnopqrstuvwxyz0123456789-_.!#$%&'*+^`|~"
+_VALUE_BYTES = bytes((ord("\t"), *range(0x20, 0x7F), *range(0x80, 0x100)))  # no control characters
