@@ -72,7 +72,7 @@ class MemberReplacer:
         if member.settings.founders:  # it joins and is promoted by itself
             member.replace_disk(member.settings)
             member.may_exit_as_removed = True  # see "outdated answer" in scenario.py
-            await self._until_serving(member)
+            await self._until_serving(member, not_as=old)
             member.may_exit_as_removed = False
             serves()
             return
@@ -96,8 +96,8 @@ class MemberReplacer:
         await self._insist(PROMOTE, request, member, done=MemberNotLearner)
         self._trace.note("operator", f"has replaced {member.name}")
 
-    async def _until_serving(self, member: FaultyMember) -> None:
-        while member.node is None:
+    async def _until_serving(self, member: FaultyMember, not_as: int = 0) -> None:
+        while member.node is None or member.node.member_id == not_as:
             if not member.is_up:
                 await trio.sleep(RETRY_SECONDS)
                 member.boot()
