@@ -54,8 +54,11 @@ async def in_loop(
     function: Callable[[], Awaitable[T]],
     on_task: Callable[[asyncio.Task[T]], object] = lambda _: None,
 ) -> T:
-    """Run an async function in an asyncio task, called from Trio.  `on_task` gets the new task."""
-    ended = trio.Event()
+    """Run an async function in an asyncio task, called from Trio.  `on_task` gets the new task.
+
+    If the function returns before a cancellation has reached its task, the result counts.
+    """
+    ended, is_interrupted = trio.Event(), False
     tasks: list[asyncio.Future[T]] = []
 
     async def run() -> T:
@@ -71,16 +74,21 @@ async def in_loop(
             on_task(task)
         tasks[0].add_done_callback(lambda _: ended.set())
 
+    def cancel() -> None:
+        nonlocal is_interrupted
+        is_interrupted = tasks[0].cancel()
+
     loop.call_soon(begin)
     try:
         await ended.wait()
     except trio.Cancelled:
         if not loop.is_closed():
-            loop.call_soon(lambda: tasks[0].cancel())
+            loop.call_soon(cancel)
         if not is_paused(loop):
             with trio.CancelScope(shield=True):
                 await ended.wait()
-        raise
+        if is_interrupted or not ended.is_set() or tasks[0].cancelled() or tasks[0].exception():
+            raise
     return tasks[0].result()
 
 
