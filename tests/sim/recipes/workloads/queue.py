@@ -153,10 +153,12 @@ class Queue(Workload):
         self._items[job.value].is_finished = not holder.is_revoked
 
     async def _deploy_workers(self, program: Program, queue) -> None:
-        """Run a worker, and often replace it in the middle of a burst."""
+        """Run a worker, and often replace it in the middle of a burst or of a job."""
+        job_begins = trio.lowlevel.ParkingLot()
 
         async def run(job) -> None:
             item = self._items[job.value]
+            job_begins.unpark()
             try:
                 with self.world.reporting():
                     item.worker = await self._job(program, job)
@@ -166,10 +168,13 @@ class Queue(Workload):
                     item.worker = None
 
         async def shut_down_later() -> None:
-            await self.world.next_burst.wait()
-            while self.rng.random() < 0.5:
+            if self.rng.random() < 0.5:
+                await job_begins.park()
+            else:
                 await self.world.next_burst.wait()
-            await trio.sleep(0.2 * self.rng.random())
+                while self.rng.random() < 0.5:
+                    await self.world.next_burst.wait()
+                await trio.sleep(0.2 * self.rng.random())
             work.shut_down()  # as the closing of its client would
             await work.ended.wait()
 
@@ -189,6 +194,7 @@ class Queue(Workload):
         item.attempts.append(job.attempt)
         await item.exclusion.work(holder)
         if job.attempt < 4 and self.rng.random() < 0.25:
+            await program.sleep(ROUNDING)  # a failure at the moment of a cut-off may not count
             item.failed_at = trio.current_time()
             item.failed_token = item.failed_token or job.token
             raise JobFailed

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
+from itertools import pairwise
 from math import inf
 
 import trio
@@ -74,7 +75,7 @@ class Steering(Workload):
             await program.sleep(0.5)
         is_last = self.world.is_calm
         method = "resume" if is_last else self.rng.choice(("pause", "resume", "run_now", "run_now"))
-        await program.sleep(self.rng.choice((0, 0, self.rng.random())))
+        await program.sleep(self.rng.choice((0, self.rng.uniform(0, 2 * MAX_LATENESS))))
         call = Call(method, trio.current_time(), self.store.revision)
         self._calls.append(call)
         program.note(f"{self.name}: calls {method}")
@@ -178,12 +179,18 @@ class Steering(Workload):
     async def check(self) -> None:
         if unserved := self._unserved():
             raise LostJob(f"steering: no run has served {unserved}")
-        requests = [call.began for call in self._calls if call.method == "run_now"]
-        claims = sorted(run.claimed for run in self._runs if run.is_requested)
-        for count, claimed in enumerate(claims, 1):
-            if sum(began < claimed for began in requests) < count:
-                raise RepeatedJob(f"steering: requests after {requests} caused runs at {claims}")
+        self._check_requested_runs()
         await self._check_records()
+
+    def _check_requested_runs(self) -> None:
+        """Each needs a request of its own, which the previous one cannot have served already."""
+        requests = [call for call in self._calls if call.method == "run_now"]
+        claims = sorted(run.claimed for run in self._runs if run.is_requested)
+        for previous, claimed in pairwise([0, *claims]):
+            causes = [one for one in requests if one.began < claimed and one.returned >= previous]
+            if not causes:
+                raise RepeatedJob(f"steering: no request explains the run at {claimed} of {claims}")
+            requests.remove(min(causes, key=lambda call: call.returned))
 
     async def _check_records(self) -> None:
         begun = list(self._runs)
@@ -209,8 +216,10 @@ class Steering(Workload):
             case "failed":
                 is_true = run is not None and run.outcome == "failed"
                 is_true = is_true and (run.error in record.error or "quota" in record.error)
+            case "skipped" if record.is_requested:
+                raise LostJob(f"steering: a requested run has become {record}")
             case "skipped":
-                is_true = run is None and self._max_lateness and not record.is_requested
+                is_true = run is None and self._max_lateness
             case "interrupted" if record.duration is None:
                 if not self._troubled(LOSES_RECORDS, record.started):
                     raise LostJob(f"steering: a healthy worker has abandoned {record}")
