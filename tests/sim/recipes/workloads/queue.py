@@ -54,7 +54,7 @@ class Queue(Workload):
         self._max_attempts = self.rng.choice((None, 1, 3))
         self._has_priorities = self.rng.random() < 0.25
         self._uses_get = self.rng.random() < 0.25
-        self._is_ordered = self.rng.random() < 0.3
+        self._is_ordered = self._max_attempts != 1 and self.rng.random() < 0.6  # needs retries
         self._worker_chance = self.rng.choice((0, 0.5, 1))  # that a program uses `run_worker`
         self._items: dict[bytes, Item] = {}
         self._unanswered_gets = 0  # each may have removed an item
@@ -73,10 +73,15 @@ class Queue(Workload):
         consume = partial(self.endlessly, program, partial(self._take, program, queue))
         if self.rng.random() < self._worker_chance:
             consume = partial(self._deploy_workers, program, queue)
-        await program.together(
-            partial(self.in_bursts, program, partial(self._produce, program, queue), 1),
-            consume,
-        )
+        round_ = partial(self._produce, program, queue)
+
+        async def produce() -> None:
+            for _ in range(2):  # before the episodes, which excuse wrong counts and orders
+                await program.sleep(RETRY_DELAY * self.rng.random())
+                await self.attempt(program, round_)
+            await self.in_bursts(program, round_, 1)
+
+        await program.together(produce, consume)
 
     async def _produce(self, program: Program, queue) -> None:
         is_transaction, since = self.rng.random() < 0.25, self.store.revision
@@ -222,11 +227,12 @@ class Queue(Workload):
         for key, other in self._queued(job.token).items():
             is_claimed = b"__claims/" + key in self.store.at(job.token)
             awaits_retry = 0 < other.failed_token < job.token and not is_claimed
-            if awaits_retry and other.priority <= item.priority and not self._was_troubled(other):
+            is_excused = self._was_troubled(other, Trouble.ANY & ~Trouble.CANCELLED)
+            if awaits_retry and other.priority <= item.priority and not is_excused:
                 raise WrongJob(f"queue: {item} has overtaken the failed {other}")
 
-    def _was_troubled(self, item: Item) -> bool:
-        return any(one.had(Trouble.ANY, item.put_at) for one in self.world.programs)
+    def _was_troubled(self, item: Item, trouble: Trouble = Trouble.ANY) -> bool:
+        return any(one.had(trouble, item.put_at) for one in self.world.programs)
 
     def unfinished(self) -> Iterator[str]:
         yield from super().unfinished()

@@ -24,6 +24,7 @@ from tests.sim.recipes.world import BEAT_SECONDS, TTL, World
 EVERY = BEAT_SECONDS
 MAX_LATENESS = 0.6
 CLAIM_SECONDS = 0.03  # about as long as a worker takes to claim a period
+WITHDRAW_SECONDS = 1.5  # to claim a period and to give it back, even if requests are lost
 START_SECONDS = 0.05  # from the decision to run a job until its function begins
 SERVE_SECONDS = 4 * EVERY  # within which a request is served once the faults have ended
 LOSES_RECORDS = Trouble.OUT_OF_TOUCH | Trouble.REVOKED | Trouble.FULL
@@ -102,12 +103,15 @@ class Steering(Workload):
         if not self.world.has_fault("cancellation") or isinstance(program, AsyncioProgram):
             yield
             return
-        next_period = (trio.current_time() // EVERY + 1) * EVERY
-        delay = self.rng.choice((inf, self.rng.uniform(0, CLAIM_SECONDS)))
-        scope = trio.CancelScope()
+        next_period = (trio.current_time() // EVERY + 1) * EVERY if self._runs else 0
+        delay = self.rng.choice((inf, CLAIM_SECONDS, self.rng.uniform(0, CLAIM_SECONDS)))
+        scope, running = trio.CancelScope(), self.name.encode() + b"/running"
 
         async def cancel() -> None:
-            await trio.sleep_until(next_period + delay)
+            await trio.sleep_until(inf if delay == inf else next_period)
+            with trio.move_on_after(delay):  # or as soon as the claim is stored
+                while not self.store.now(running):  # noqa: ASYNC110
+                    await trio.sleep(CLAIM_SECONDS / 100)
             if not self.world.is_calm:
                 self.world.note_fault("cancellation", program.name)
                 with program.suffering(Trouble.CANCELLED):
@@ -153,8 +157,8 @@ class Steering(Workload):
                 is_paused = False
         return is_paused
 
-    def _troubled(self, trouble: Trouble, since: float) -> bool:
-        return any(worker.had(trouble, since) for worker in self._workers)
+    def _troubled(self, trouble: Trouble, since: float, until: float = inf) -> bool:
+        return any(worker.had(trouble, since, until) for worker in self._workers)
 
     def _unserved(self) -> list[Call]:
         """A fault of a worker may end a run before its function begins."""
@@ -221,7 +225,8 @@ class Steering(Workload):
             case "skipped":
                 is_true = run is None and self._max_lateness
             case "interrupted" if record.duration is None:
-                if not self._troubled(LOSES_RECORDS, record.started):
+                until = inf if run else record.started + WITHDRAW_SECONDS
+                if not self._troubled(LOSES_RECORDS, record.started, until):
                     raise LostJob(f"steering: a healthy worker has abandoned {record}")
                 is_true = True
             case "interrupted":
