@@ -265,12 +265,14 @@ class H2Server(H2Endpoint):
         new.incoming_buffer = FrameBuffer()
         new._closed_streams = SizeLimitDict(size_limit=self.MAX_CLOSED_STREAMS)
         new._inbound_flow_control_window_manager = WindowManager(self._window)
-        new._frame_dispatch_table = _FrameHandlers(self._frame_dispatch_table, new)
+        handlers = self._frame_dispatch_table.items()
+        new._frame_dispatch_table = {kind: getattr(new, one.__name__) for kind, one in handlers}
         return new
 
     def end(self) -> None:
         """Break reference cycles, for which the garbage collector would stop the event loop."""
-        del self._frame_dispatch_table, self.decoder
+        self._frame_dispatch_table.clear()
+        del self.decoder
 
     # -- For the fast path
 
@@ -361,18 +363,6 @@ class H2Client(H2Endpoint):
             self.decoder.decode(frame.data, raw=True)  # it may change HPACK's table
             return [], []
         return super()._receive_headers_frame(frame)
-
-
-class _FrameHandlers(dict[Any, Any]):
-    """The frame handlers of a copied connection.  Few are ever used, so each is bound on demand."""
-
-    __slots__ = ("_connection", "_original")
-
-    def __init__(self, original: dict[Any, Any], connection: H2Server) -> None:
-        self._original, self._connection = original, connection
-
-    def __missing__(self, kind: type) -> Any:
-        return getattr(self._connection, self._original[kind].__name__)
 
 
 def _unshared(settings: Settings) -> Settings:
