@@ -369,7 +369,10 @@ async def test_calls_continue_during_a_scrape():
 
 
 @pytest.mark.slow
-async def test_long_steps_show_by_kind(mock_clock):
+@pytest.mark.parametrize("is_large", [False, True], ids=["in one step", "in slices"])
+async def test_long_steps_show_by_kind(mock_clock, monkeypatch, is_large):
+    if is_large:
+        monkeypatch.setattr("trioetcd.actors.mvcc.hash.SLICE_ROWS", -1)
     async with open_node(NodeSettings()) as node:
         rows = node.parts.store.backend
         scan = rows.scan

@@ -56,7 +56,7 @@ from trioetcd.wire.grpc.server.service import Context, Registry, UnaryCall
 from trioetcd.wire.pb import etcdserverpb, membershippb
 from trioetcd.wire.pb.pool import word_of
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.support.timing import Histogram, doubling
+from trioetcd.wire.support.timing import Histogram, doubling, long_steps
 from trioetcd.wire.version import STORAGE_VERSION as STORAGE_RELEASE
 
 _SERVICE = "/etcdserverpb.Maintenance"
@@ -174,7 +174,9 @@ class MaintenanceService:
         revision = parse_flat(etcdserverpb.HashKVRequest, call).revision
         began = trio.current_time()
         must_wait = began - batch.began > READ_SECONDS or self._reads.is_lagging_leader
-        if must_wait or (found := short_hash(self._store, revision)) is None:
+        found = None if must_wait else short_hash(self._store, revision)
+        long_steps().ended("reads", began)
+        if found is None:
             self._dispatcher.finish_in_task(call, partial(self._long_hash_kv, revision))
             return
         self.revision_hashes.note(trio.current_time() - began)
