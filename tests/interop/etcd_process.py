@@ -219,6 +219,9 @@ class EtcdProcess:
                 if READY in self.log[-1]:
                     ready.set()
         await process.wait()
+        if any(line.startswith("panic: ") for line in self.log):
+            # The test itself sees only a broken connection.
+            print(self._failed("has crashed"), file=sys.stderr)
         ready.set()
 
     def _failed(self, how: str) -> EtcdFailed:
