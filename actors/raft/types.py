@@ -132,7 +132,7 @@ class MessageType(IntEnum):
     HEARTBEAT = 3
     # F: returns `context`, knows `commit`, has applied `index`. With `reject` it has no room for
     # entries, but for a snapshot of fewer than `hint` bytes; etcd and trioetcd before 0.4 ignore
-    # both.
+    # both. `log_term` may be IDLE.
     HEARTBEAT_REPLY = 4
     SNAPSHOT = 5  # L: `snapshot` instead of entries that are compacted
     VOTE = 6  # C: the log ends at (index, log_term); `context` may be TRANSFER
@@ -169,6 +169,9 @@ REPAIR = 1
 HEALING = 2
 # `hint` of a replica's READ_INDEX to a follower, and of the reply, whose `index` is the log's last
 LAST_INDEX = 1
+# `log_term` of a HEARTBEAT_REPLY whose sender would accept entries, and has none left to store.
+# etcd and trioetcd before 0.6 neither send nor read it.
+IDLE = 1
 
 
 @dataclass(slots=True)

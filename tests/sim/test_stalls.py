@@ -1,4 +1,4 @@
-"""A member whose disk hangs, or that is short of CPU, disturbs the others as little as possible."""
+"""A member that is stuck, or short of CPU, disturbs the others as little as possible."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from tests.sim.member import FaultyMember
 from tests.sim.test_join import writing
 from tests.sim.test_repair import followers
 from trioetcd.actors.apply import actor as apply_actor
+from trioetcd.actors.raft.types import MessageType
+from trioetcd.server.peer.link import PeerLink
 from trioetcd.wire.errors import EtcdError
 
 pytestmark = pytest.mark.slow
@@ -95,6 +97,64 @@ def test_a_leader_stays_if_no_other_voter_can_apply_either():
         assert cluster.observer.elections == 1
 
     run_scenario(4, play)
+
+
+@pytest.fixture
+def lose_entries(monkeypatch):
+    """Returns a function that makes a leader's entries for some followers vanish on their way."""
+    routes, send = set(), PeerLink.send
+
+    def lossy_send(link, message):
+        if message.type is not MessageType.APPEND or (message.sender, message.to) not in routes:
+            send(link, message)
+
+    def lose(leader: FaultyMember, receivers: list[FaultyMember]) -> None:
+        routes.update((leader.node.member_id, one.node.member_id) for one in receivers)
+
+    monkeypatch.setattr(PeerLink, "send", lossy_send)
+    return lose
+
+
+@pytest.mark.parametrize(("members", "cut_off"), [(3, 2), (5, 3), (5, 4)])
+def test_a_leader_whose_entries_reach_no_quorum_hands_over(members, cut_off, lose_entries):
+    async def play(cluster: Cluster) -> None:
+        await trio.sleep(2)
+        leader, waiting = await cluster.leader(), (await followers(cluster))[:cut_off]
+        lose_entries(leader, waiting)
+        await write_for(13, cluster, leader)
+        assert await cluster.leader() in waiting
+        async with writing(cluster) as times:
+            await trio.sleep(20)
+        assert longest_gap(times) < 1
+        assert cluster.observer.elections == 2
+
+    run_scenario(5, play, members)
+
+
+@pytest.mark.parametrize("other_is_down", [False, True])
+def test_a_leader_stays_if_the_voters_without_entries_are_no_quorum(other_is_down, lose_entries):
+    async def play(cluster: Cluster) -> None:
+        await trio.sleep(2)
+        leader, (waiting, other) = await cluster.leader(), await followers(cluster)
+        lose_entries(leader, [waiting])
+        if other_is_down:
+            other.pause(30)
+        await write_for(25, cluster, leader)
+        assert cluster.observer.elections == 1
+        assert await cluster.leader() is leader
+
+    run_scenario(6, play)
+
+
+def test_a_leader_stays_if_its_entries_wait_for_the_disks_of_the_followers():
+    async def play(cluster: Cluster) -> None:
+        await trio.sleep(2)
+        for follower in await followers(cluster):
+            follower.hang_disk(30)
+        await write_for(40, cluster, await cluster.leader())
+        assert cluster.observer.elections == 1
+
+    run_scenario(7, play)
 
 
 @pytest.mark.parametrize(("seed", "pause"), [(1, 1.3), (2, 1.3), (3, 1.3), (4, 2.0), (5, 3.0)])

@@ -9,6 +9,7 @@ from trioetcd.actors.raft.core.context import RaftContext
 from trioetcd.actors.raft.core.errors import NoLeader, TransferRefused
 from trioetcd.actors.raft.core.replica_reads import ReplicaReads
 from trioetcd.actors.raft.types import (
+    IDLE,
     LAST_INDEX,
     NO_NODE,
     NO_REPLY,
@@ -164,6 +165,11 @@ class Follower:
         self._told_to_campaign = False  # the transfer has failed: the leader is still there
         self.postpone_election(now)
 
+    @property
+    def _accepts_entries(self) -> bool:
+        raft = self._raft
+        return raft.has_room and raft.log.unapplied_bytes <= raft.config.max_unapplied_bytes
+
     def _append(self, message: Message) -> None:
         """Append the leader's entries and answer once they are on disk.
 
@@ -171,9 +177,7 @@ class Follower:
         """
         raft, log = self._raft, self._raft.log
         if message.entries and not (
-            raft.has_room
-            and log.unapplied_bytes <= raft.config.max_unapplied_bytes
-            and raft.config.has_room_for(message.entries)
+            self._accepts_entries and raft.config.has_room_for(message.entries)
         ):
             return  # like a lost message: the leader repeats it after a heartbeat
         reply = Message(MessageType.APPEND_REPLY, message.sender, term=raft.term)
@@ -212,6 +216,7 @@ class Follower:
                 message.sender,
                 term=self._raft.term,
                 index=self._raft.log.applied,
+                log_term=IDLE if self._accepts_entries and not self._raft.log.oldest_write else 0,
                 commit=self._raft.log.safe_commit,
                 reject=not self._raft.has_room,
                 hint=self._raft.snapshot_room,

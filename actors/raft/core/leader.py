@@ -9,7 +9,7 @@ Source: Raft thesis §3.5, §3.6, §3.10, §6.2, §6.4; etcd-io/raft raft.go (st
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from trioetcd.actors.raft.core.configuration import Vote
 from trioetcd.actors.raft.core.context import RaftContext
@@ -20,11 +20,11 @@ from trioetcd.actors.raft.core.errors import (
     RaftRefusal,
     TooManyUncommitted,
 )
-from trioetcd.actors.raft.core.log import Log
 from trioetcd.actors.raft.core.progress import Progress
 from trioetcd.actors.raft.core.read_rounds import LeaderReads
 from trioetcd.actors.raft.core.replication import AppendBatching, CommitDelay, Replication
 from trioetcd.actors.raft.types import (
+    IDLE,
     NO_NODE,
     AnyConfChange,
     ConfChange,
@@ -49,6 +49,8 @@ STUCK_COMMIT_TIMEOUTS = 10
 # Election timeouts for which a leader may apply nothing, whatever the cause.  On a disk that is
 # merely slow, applying can wait for two commits of the database, with several syncs each.
 STUCK_APPLY_TIMEOUTS = 10
+# Election timeouts for which a quorum may wait for entries.  Their clients have timed out by then.
+STUCK_SEND_TIMEOUTS = 10
 
 # Globals are faster to look up than members of an enum.
 _PROPOSE, _APPEND_REPLY = MessageType.PROPOSE, MessageType.APPEND_REPLY
@@ -70,7 +72,6 @@ class Leader:
         self._heartbeat_at = now + raft.config.heartbeat_interval
         self._check_quorum_at = now + raft.config.election_timeout
         self._grace_given = False
-        self._stalls = StallDetector(raft.log)
         self._deferred = DeferredProposals(raft.config.max_uncommitted_bytes)
         self._commit_delay = CommitDelay(raft.config.commit_delay)
         self._batching = AppendBatching(raft.log, raft.config.cpus_are_busy)
@@ -85,6 +86,7 @@ class Leader:
         self._pending_conf_index = raft.log.last_index
         self.replication = Replication(raft)
         self._reads = LeaderReads(raft, self.replication)
+        self._stalls = StallDetector(raft, self.replication)
 
     # Time
 
@@ -134,11 +136,12 @@ class Leader:
             return
         self._grace_given = False
         self._check_quorum_at = now + config.election_timeout
-        heard = raft.configuration.vote_result(self.replication.take_recent_active())
+        active = self.replication.take_recent_active()
+        heard = raft.configuration.vote_result(active)
         if config.check_quorum and heard is not Vote.WON and not self._vote_lost_at:
             raft.terms.become_follower(raft.term, NO_NODE, now)
-        elif self._is_stalled():
-            self._hand_over(now)
+        elif successor := self._stalls.successor(active):
+            self._hand_over(now, successor)
 
     def resign(self, now: float) -> None:
         """Transfer the leadership; `wake` steps down if that fails."""
@@ -147,14 +150,10 @@ class Leader:
         else:
             self.transfer_leadership(self.replication.most_advanced_voter(), now)
 
-    def _is_stalled(self) -> bool:
-        is_voter = self._raft.configuration.is_voter
-        return self._stalls.check([one for peer, one in self.replication.peers if is_voter(peer)])
-
-    def _hand_over(self, now: float) -> None:
-        """Step down and have the most advanced voter elected at once."""
+    def _hand_over(self, now: float, successor: NodeID = NO_NODE) -> None:
+        """Step down and have `successor`, or else the most advanced voter, elected at once."""
         raft = self._raft
-        successor = self.replication.most_advanced_voter()
+        successor = successor or self.replication.most_advanced_voter()
         raft.send(Message(MessageType.TIMEOUT_NOW, successor, term=raft.term))
         raft.terms.become_follower(raft.term, NO_NODE, now)
 
@@ -380,6 +379,7 @@ class Leader:
     def _heartbeat_replied(self, progress: Progress, message: Message, now: float) -> None:
         self.replication.heartbeat_replied(progress)
         progress.has_room, progress.applied = not message.reject, message.index
+        progress.is_idle = message.log_term == IDLE
         if message.reject:
             self.replication.offer_snapshot(message.sender, message.hint, now)
         if message.context:
@@ -407,15 +407,25 @@ class StallDetector:
     buffers are full.  If the other voters are just as slow, another leader would do no better.
     """
 
-    def __init__(self, log: Log) -> None:
-        self._log = log
+    def __init__(self, raft: RaftContext, replication: Replication) -> None:
+        self._raft = raft
+        self._log = raft.log
+        self._replication = replication
+        self._late_message = _Repetitions()
         self._late_write = _Repetitions()
         self._late_entry = _Repetitions()
         self._earlier_commit = 0  # the commit index at the previous check
 
-    def check(self, voters: Sequence[Progress]) -> bool:
-        """Return whether the leader should hand over.  Call it once in each election timeout."""
-        return self._cannot_store(voters) or self._cannot_apply(voters)
+    def successor(self, active: Collection[NodeID]) -> NodeID:
+        """Return the voter to hand over to, or NO_NODE.  Call it once in each election timeout.
+
+        `active` are the members that have responded since the previous call.
+        """
+        is_voter = self._raft.configuration.is_voter
+        voters = [progress for peer, progress in self._replication.peers if is_voter(peer)]
+        if self._cannot_store(voters) or self._cannot_apply(voters):
+            return self._replication.most_advanced_voter()
+        return self._starved_voter(active)
 
     def _cannot_store(self, voters: Sequence[Progress]) -> bool:
         log = self._log
@@ -430,6 +440,23 @@ class StallDetector:
         # etcd and releases before 0.6 do not report what they have applied.
         other_keeps_up = any((voter.applied or voter.match) >= due for voter in voters)
         return checks >= STUCK_APPLY_TIMEOUTS and other_keeps_up
+
+    def _starved_voter(self, active: Collection[NodeID]) -> NodeID:
+        """Return a voter of a quorum that gets heartbeats but no entries, or NO_NODE.
+
+        Entries have connections of their own, and a path with a wrong MTU drops only large packets.
+        A voter that has the stuck entries is no successor: it may be unable to send them, too.
+        """
+        configuration, agreed = self._raft.configuration, self._replication.agreed_index()
+        waiting = {
+            peer: (progress.match, progress.commit)
+            for peer, progress in self._replication.peers
+            if peer in active and progress.is_idle and progress.match <= agreed < self._log.stable
+        }
+        is_quorum = configuration.vote_result(dict.fromkeys(waiting, True)) is Vote.WON
+        if self._late_message.count(agreed if is_quorum else None) < STUCK_SEND_TIMEOUTS:
+            return NO_NODE
+        return max(filter(configuration.is_voter, waiting), key=waiting.__getitem__)
 
 
 class _Repetitions:

@@ -67,6 +67,7 @@ class Progress:
         "commit",
         "has_room",
         "inflights",
+        "is_idle",
         "kept_from",
         "kept_until",
         "makes_quorum",
@@ -101,6 +102,7 @@ class Progress:
         self.probed_next = 0  # PROBE: `next` at the last probe that is not repeated whole
         self.needs_append = False  # send an APPEND even if it is empty: one may have been lost
         self.has_room = True  # on its disk, by its last answer to a heartbeat
+        self.is_idle = False  # by that answer, it would accept entries, and has none to store
         self.inflights = inflights
 
     @property
