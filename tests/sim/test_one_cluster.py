@@ -160,6 +160,31 @@ def test_a_former_majority_rejoins_the_cluster_that_has_outgrown_it(seed):
     scenario(play, seed, **FAST)
 
 
+@pytest.mark.parametrize("writes_apart", [1, 150])
+def test_a_former_majority_rejoins_although_its_third_member_was_replaced(writes_apart):
+    async def play(cluster: Cluster) -> None:
+        *kept, replaced = cluster.members
+        copies, replaced_id = {one: Image.of(one) for one in kept}, replaced.node.member_id
+        added = await grow(cluster, 3)
+        await damage(replaced)
+        await trio.sleep(8)
+        async with library(cluster, *added) as client:
+            await client.cluster.remove(replaced_id)
+        for member, copy in copies.items():
+            await put_back(member, copy)
+        cluster.network.cut(["m1", "m2"], [member.name for member in added])
+        await boot(*kept, pause=4)
+        for _ in range(writes_apart):
+            assert await accepts_write(cluster, kept[0])
+        cluster.network.heal()
+        with trio.fail_after(30):
+            await until(lambda: all(map(healings, kept)))
+        for member in kept:
+            assert await keys_at(cluster, member) == {*KEYS, *LATER}
+
+    scenario(play, **FAST)
+
+
 def test_forgotten_later_members_do_not_stop_a_majority_that_was_rolled_back():
     async def play(cluster: Cluster) -> None:
         copies = {member: Image.of(member) for member in cluster.members}

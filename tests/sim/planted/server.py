@@ -309,7 +309,7 @@ MEMBERS = [
         "member-stays-alone-after-rollback",
         SplitBrain,
         "trioetcd/server/healing/rollbacks.py",
-        "self._core.configuration.voters < theirs.voters",
+        "self._core.configuration.voters - theirs.removed < theirs.voters",
         "False",
         _focus("", "first-member-rollback"),
     ),

@@ -99,7 +99,7 @@ class PeerFilter:
 
     async def report_standing(self, request: bytes) -> bytes:
         """The RPC `STANDING`."""
-        return self.standing().encode()
+        return self.standing()._replace(removed=frozenset(self._membership.removed)).encode()
 
     async def require_same_history(self, caller: Introduction) -> None:
         """Raises EtcdError."""

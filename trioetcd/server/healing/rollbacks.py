@@ -1,7 +1,7 @@
 """Notices that this member runs on a copy from before its cluster grew, and makes it abstain.
 
 Inbox     none: `PeerFilter` reports the callers.
-Waits on  raft, for a linearizable read.
+Waits on  raft, for a linearizable read; other members.
 Restarts  yes: a caller that is refused connects again.
 
 The voters of such a copy can have a quorum that shares no member with the cluster's quorum, so Raft
@@ -13,13 +13,14 @@ linearizable read here, this member's quorum lacks a committed change.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import trio
 
 from trioetcd.actors.cluster.view import has_outgrown
 from trioetcd.actors.raft.types import NodeID
-from trioetcd.server.healing.standing import Standing
+from trioetcd.server.healing.standing import Standing, ask_standing
 from trioetcd.server.peer.dialing.link_settings import LISTEN_SECONDS, MAX_PAUSE
 from trioetcd.wire.errors import EtcdError, LogIncomplete, Refused, Status
 
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from trioetcd.actors.raft.actor import RaftActor
     from trioetcd.actors.raft.core.raft import Raft
     from trioetcd.server.api.pipeline.admission import CallFilter
+    from trioetcd.server.peer.links import Links
 
 _OTHER_VOTERS = (
     "the two members have different voters and different leaders; if this lasts, one of them runs "
@@ -43,6 +45,7 @@ class Rollbacks:
         raft: RaftActor,
         core: Raft,
         membership: Membership,
+        links: Links,
         gate: CallFilter,
         catch_up: Callable[[], Awaitable[object]],
     ) -> None:
@@ -50,6 +53,7 @@ class Rollbacks:
         self._raft = raft
         self._core = core
         self._membership = membership
+        self._links = links
         self._gate = gate
         self._catch_up = catch_up
         self._ahead: dict[NodeID, Standing] = {}  # callers that know more voters
@@ -108,7 +112,8 @@ class Rollbacks:
         """
         membership = self._membership
         return (
-            self._core.configuration.voters < theirs.voters
+            self._core.id in theirs.voters
+            and self._core.configuration.voters - theirs.removed < theirs.voters
             and not any(map(membership.is_removed, theirs.voters))
             and theirs.era >= membership.era
         )
@@ -140,9 +145,17 @@ class Rollbacks:
         self._diverged = {one: at for one, at in callers.items() if self._knows_more_voters(at)}
         own_side = self._core.configuration.voters - self._diverged.keys()
         for caller, theirs in self._diverged.items():
-            if self.is_later_state(theirs) and has_outgrown(theirs.voters, own_side):
+            is_outgrown = has_outgrown(theirs.voters, own_side & theirs.voters)
+            if is_outgrown and self.is_later_state(await self._with_removed(caller, theirs)):
                 await self._give_way(caller, is_alone=len(own_side) == 1)
                 return
+
+    async def _with_removed(self, caller: NodeID, theirs: Standing) -> Standing:
+        """Ask a caller that lacks one of this member's voters which members it has removed."""
+        if not self._core.configuration.voters <= theirs.voters:
+            with suppress(EtcdError):  # it is asked again when it next connects
+                return theirs._replace(removed=(await ask_standing(self._links, caller)).removed)
+        return theirs
 
     async def _give_way(self, caller: NodeID, *, is_alone: bool) -> None:
         reason = (

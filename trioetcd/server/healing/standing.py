@@ -32,9 +32,14 @@ class Standing(NamedTuple):
     has_listed_url: bool = False  # its own member list has a peer URL that it advertises
     voters: frozenset[NodeID] = frozenset()  # as it has applied them; 0.5 does not say
     era: int = 0  # see `Membership.era`
+    removed: frozenset[NodeID] = frozenset()  # only in the RPC: it could exceed a header's limit
 
     def encode(self) -> bytes:
-        lists = {"healed_at": list(self.healed_at.items()), "voters": sorted(self.voters)}
+        lists = {
+            "healed_at": list(self.healed_at.items()),
+            "voters": sorted(self.voters),
+            "removed": sorted(self.removed),
+        }
         fields = self._asdict() | lists
         return json.dumps(fields, separators=(",", ":")).encode()
 
@@ -60,6 +65,7 @@ class Standing(NamedTuple):
                 bool(fields.get("has_listed_url")),
                 frozenset(map(int, fields.get("voters", ()))),
                 int(fields.get("era", 0)),
+                frozenset(map(int, fields.get("removed", ()))),
             )
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
             raise Refused(Status.INVALID_ARGUMENT, "not the standing of a member") from None

@@ -365,7 +365,9 @@ class Components:
         self.origins = Origins(
             file, raft, core, self.membership, links, self.rivals, log, read_first
         )
-        self.rollbacks = Rollbacks(raft, core, self.membership, self.gate, self.reads.current)
+        self.rollbacks = Rollbacks(
+            raft, core, self.membership, links, self.gate, self.reads.current
+        )
         self.peer_filter = PeerFilter(
             file,
             self.origins,
