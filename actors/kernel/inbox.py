@@ -230,6 +230,10 @@ class Inbox:
         self._calls = self._packets = 0
         return messages
 
+    def discard(self, kind: type[Notice]) -> None:
+        """Drop the waiting notice of this type; for an actor that has just read the state."""
+        self._notices.pop(kind, []).clear()
+
     def drain(self) -> list[Any]:
         """Remove and return the waiting messages, oldest first; for an actor that stops."""
         self._receive_nowait()

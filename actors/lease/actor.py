@@ -213,6 +213,8 @@ async def run_lessor(
     """
     queue = LeaseQueue(checkpoint_interval=checkpoint_interval)
     queue.load(table.leases())
+    # The table has these changes already.  Repeating a grant would undo what `promote` adds.
+    lessor.inbox.discard(LeasesChanged)
     state = _State(lessor, queue, table, propose)
     with lessor.inbox:
         task_status.started(lessor)

@@ -138,6 +138,18 @@ async def test_an_expired_lease_is_revoked_through_the_log(log, autojump_clock):
         assert log.lessor.expired_total == 1
 
 
+async def test_leases_replayed_before_the_lessor_starts_get_the_time_of_a_new_leader(
+    log, autojump_clock
+):
+    """As in etcd, that is an election timeout more, and 750 leases expire in a second."""
+    for lease_id in range(1, 1501):
+        log.grant(lease_id, 10)
+    async with log.running() as lessor:
+        await trio.sleep(10 + ELECTION / 2)
+        assert log.revoked() == []
+        assert (await time_to_live(lessor, 1500)).remaining == 2
+
+
 @pytest.mark.parametrize("pause", [3.5, 30])
 async def test_renewals_that_waited_during_a_pause_of_the_member_count(log, pause, autojump_clock):
     async with log.running() as lessor:
