@@ -155,6 +155,7 @@ class Endpoint:
         # Peers are verified once, in a full handshake: no resumption, no renegotiation.
         context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
         context.set_options(SSL.OP_NO_TICKET | SSL.OP_NO_RENEGOTIATION)
+        context.set_mode(SSL.MODE_RELEASE_BUFFERS)  # else an idle connection keeps two of 16 KiB
         if self._checks_peer:
             defer_verification(context, is_server=self._is_server)
         if key_pair is not None:
