@@ -1,4 +1,4 @@
-"""State that the connections of one port share: I/O loop, draining, and turns for expensive steps.
+"""State that the connections of one port share: I/O loop, timers, draining, and turns.
 
 Setting up a connection for its first call is expensive, and so is closing it.  Thousands may do
 either in the same pass of the event loop, and all other clients would wait until that pass is over.
@@ -14,6 +14,7 @@ from contextlib import asynccontextmanager
 import trio
 
 from trioetcd.wire.port.io_loop import IOLoop, Poller
+from trioetcd.wire.port.timers import Timers
 from trioetcd.wire.support.tasks import outer_nursery
 
 # In one pass of the event loop; each takes a fraction of a millisecond.  They suffice to open and
@@ -30,6 +31,7 @@ class ConnectionLifecycle:
     def __init__(self, poller: Poller) -> None:
         self.draining = trio.Event()
         self.io = IOLoop(poller)
+        self.timers = Timers()
         self._callbacks: dict[Callable[[], object], None] = {}
         self._left: float = TURNS  # turns left in this pass
         self._waiting = trio.lowlevel.ParkingLot()
@@ -40,6 +42,7 @@ class ConnectionLifecycle:
         """Run the shared tasks until the block ends; connections need them while they drain."""
         async with outer_nursery() as nursery:
             nursery.start_soon(self._grant_turns)
+            nursery.start_soon(self.timers.run)
             await nursery.start(self.io.run)
             yield
 

@@ -170,8 +170,7 @@ class Port:
 
     async def _serve(self, stream: trio.abc.Stream) -> None:
         """Serve one connection.  Cancelling `run` does not cancel it, but sets its deadline."""
-        deadline = min(trio.current_time() + self._opening, self._drain_deadline)
-        with trio.CancelScope(shield=True, deadline=deadline) as scope:
+        with trio.CancelScope(shield=True, deadline=self._drain_deadline) as scope:
             self._scopes.add(scope)
             self.connections += 1
             try:
@@ -191,7 +190,6 @@ class Port:
                 if opened is None:
                     await self.lifecycle.turn()
                 else:
-                    scope.deadline = self._drain_deadline
                     await opened.serve(opened.stream, opened.peer, opened.initial, self.lifecycle)
             if gone.caught:
                 await self.lifecycle.turn()
@@ -207,11 +205,13 @@ class Port:
         self._close_oldest_silent()
         self._silent[scope] = stream
         self._half_open.add(scope)
+        timer = self.lifecycle.timers.call_at(trio.current_time() + self._opening, scope.cancel)
         try:
             if self.tls is None or (self._also_plain and await first_byte(stream) != TLS_HANDSHAKE):
                 return await self._sniff(stream, Peer(address), scope)
             return await self._open_tls(stream, address, self.tls, scope)
         finally:
+            self.lifecycle.timers.cancel(timer)
             self._half_open.discard(scope)
             self._silent.pop(scope, None)
 
@@ -252,10 +252,11 @@ class Port:
     ) -> Opened | None:
         """Detect the protocol from the first bytes: HTTP/2 begins with a fixed preface."""
         initial, source = b"", socket_input(stream)
-        receive = receiver_of(stream, self.lifecycle.io.wait_readable)
         while len(initial) < len(PREFACE) and PREFACE.startswith(initial):
             # The first bytes have usually arrived before the connection was accepted.
-            data = (source and source.read(READ_BYTES)) or bytes(await receive(READ_BYTES))
+            data = source.read(READ_BYTES) if source else None
+            if data is None:
+                data = bytes(await receiver_of(stream, self.lifecycle.io.wait_readable)(READ_BYTES))
             if not data:
                 return None
             self._silent.pop(scope, None)

@@ -4,8 +4,8 @@
   and submits complete calls to their handlers.  Reading never pauses; see `backlog.py`.
 - Output: `Connection.flush` writes all of it, without waiting.  If the socket does not accept
   everything, a task sends the remainder and flushes again.
-- A timer task expires overdue calls, pings a silent peer, reports a backlog, and starts the
-  shutdown when the port drains.  It is started when it is first needed.
+- One of the port's timers expires overdue calls, pings a silent peer, reports a backlog, and starts
+  the shutdown when the port drains.
 - Each call whose handler is a coroutine has a task of its own.
 
 Until a client has made its first call there is no `Connection`: see `idle_connection.py`.
@@ -76,7 +76,7 @@ async def serve_connection(
     connection = None
     try:
         idle = IdleConnection(stream, source, prefaces, lifecycle, policy.interval)
-        first = await idle.run(initial, OPENING_SECONDS)
+        first = await idle.run(initial or source.ahead(), OPENING_SECONDS)
         await lifecycle.turn()
         if first is None:
             return
@@ -144,34 +144,38 @@ class Connection:
         self._is_blocked = False  # our half is closed, or a task is using it: see `_block`
         self._is_closed = False
         self._has_failed = False  # GOAWAY for a connection fault is in the output
-        # Timer
-        self._next_sweep = math.inf  # Trio time of the next scan for overdue calls
-        self._wakes_at = math.inf
-        self._reports_at = math.inf  # Trio time of the next report of a backlog
-        self._timer_changed: trio.Event | None = None  # None until the timer's task is started
+        self._is_draining = False
+        self._timer = 0  # its number; see `Timers`
+        # In Trio's time:
+        self._wakes_at = math.inf  # the timer's deadline
+        self._sweeps_from = -math.inf  # the earliest next scan for overdue calls
+        self._reports_at = math.inf  # the next report of a backlog
+        self._opens_by = self._refilled_at + OPENING_SECONDS
+        self._closes_at = math.inf
 
     async def run(self, source: Input, first: FirstCall) -> None:
         """Serve the connection; cancel the nursery when it has closed."""
         self._streams.put(first.unsent)
         self._streams.is_idle = True
-        self._lifecycle.call_on_drain(self._wake_timer)
-        if self._lifecycle.is_draining or not self._protocol.is_open:
-            self._wake_timer()
+        self._lifecycle.call_on_drain(self._wake_now)
+        self._wake_by(self._now() if self._lifecycle.is_draining else self._next_deadline())
         try:
             await self._read(source, first.more)
         finally:  # from here on the nursery may close at any time, so `flush` must start no task
             self._is_closed = True
+            self._lifecycle.timers.cancel(self._timer)
         await self._lifecycle.turn()
         while len(self._streams.by_id) > CLOSED_STREAMS:
             for stream in list(islice(self._streams.by_id.values(), CLOSED_STREAMS)):
                 if not stream.is_closed:
                     stream.close()
             await trio.lowlevel.checkpoint()
-        self.nursery.cancel_scope.cancel()
+        if self.nursery.child_tasks:
+            self.nursery.cancel_scope.cancel()
 
     def release(self) -> None:
         """Cancel the open calls and break reference cycles, after the nursery has closed."""
-        self._lifecycle.forget_call(self._wake_timer)
+        self._lifecycle.forget_call(self._wake_now)
         self._streams.is_idle = False
         self.backlog.end()
         self._protocol.end()
@@ -184,11 +188,7 @@ class Connection:
         io = self._lifecycle.io
         with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
             try:
-                with trio.move_on_at(self._pings.next_check):
-                    await io.feed(source, self, initial)
-                    return
-                self._wake_timer()  # a ping may be due
-                await io.feed(source, self)
+                await io.feed(source, self, initial)
             except ConnectionFault as fault:
                 self._log.debug("connection fault", peer=self._peer.address, reason=fault.why)
                 self._protocol.send_goaway(fault.code, fault.why)
@@ -304,9 +304,9 @@ class Connection:
         backlog.report(sent, self._now)
         if self._reports_at == math.inf and (backlog.held or self._has_requests):
             self._reports_at = self._now() + REPORT_SECONDS
-            self._wake_timer()
-        elif self._streams.soonest < self._next_sweep:
-            self._wake_timer()
+            self._wake_by(self._reports_at)
+        if self._streams.soonest < self._wakes_at:
+            self._wake_by(self._next_sweep)
 
     @property
     def _has_requests(self) -> bool:
@@ -352,54 +352,68 @@ class Connection:
             self.nursery.cancel_scope.cancel()
 
     def _close_within(self, seconds: float) -> None:
-        scope = self.nursery.cancel_scope
-        scope.deadline = min(scope.deadline, self._now() + seconds)
+        self._closes_at = min(self._closes_at, self._now() + seconds)
+        self._wake_by(self._closes_at)
 
     # -- Timer
 
-    def _wake_timer(self) -> None:
-        """Notify the timer that it may have an earlier deadline."""
-        if self._timer_changed is not None:
-            self._timer_changed.set()
-        elif not self._is_closed:
-            self._timer_changed = trio.Event()
-            self.nursery.start_soon(self._run_timer)
+    def _wake_by(self, deadline: float) -> None:
+        """Have `_wake` called at this time or earlier."""
+        if deadline < self._wakes_at and not self._is_closed:
+            timers = self._lifecycle.timers
+            timers.cancel(self._timer)
+            self._wakes_at, self._timer = deadline, timers.call_at(deadline, self._wake)
 
-    async def _run_timer(self) -> None:
-        protocol, pings = self._protocol, self._pings
-        opens_by, is_draining = self._now() + OPENING_SECONDS, False
-        while True:
-            if self._lifecycle.is_draining and not is_draining:
-                is_draining = True
-                protocol.send_goaway()
-                for stream in list(self._streams.by_id.values()):
-                    stream.stop()
-            self._next_sweep = self._streams.soonest
-            self._timer_changed = trio.Event()
-            self._wakes_at = min(
-                self._next_sweep,
-                pings.next_check,
-                protocol.bandwidth_pings.deadline,
-                math.inf if protocol.is_open else opens_by,
-                self._reports_at,
-            )
-            with trio.move_on_at(self._wakes_at):
-                await self._timer_changed.wait()
-                continue
-            now = self._now()
-            if pings.is_dead(now) or (not protocol.is_open and now >= opens_by):
-                self.nursery.cancel_scope.cancel()
-            elif pings.should_ping(now):
-                self._streams.h2.ping(PING)
-                self._streams.put_h2()
-            if now >= self._reports_at:
-                self._reports_at = math.inf
-                self._check_input()
-                self._report(0)
-            self._acknowledge_bandwidth_pings(now)
-            if now >= self._next_sweep:
-                protocol.expire_calls(now)
-                await trio.sleep(SWEEP_SECONDS)
+    def _wake_now(self) -> None:
+        self._wake_by(self._now())
+
+    def _wake(self) -> None:
+        """Do what is due.  This runs in the port's task, so errors go to the nursery."""
+        now, self._wakes_at = self._now(), math.inf
+        if now >= self._close_deadline or self._pings.is_dead(now):
+            self.nursery.cancel_scope.cancel()
+            return
+        try:
+            self._handle_deadlines(now)
+        except Exception as error:
+            self._block(_raise, error)
+        else:
+            self._wake_by(self._next_deadline())
+
+    def _next_deadline(self) -> float:
+        return min(
+            self._next_sweep,
+            self._pings.next_check,
+            self._protocol.bandwidth_pings.deadline,
+            self._reports_at,
+            self._close_deadline,
+        )
+
+    @property
+    def _next_sweep(self) -> float:
+        return max(self._streams.soonest, self._sweeps_from)
+
+    @property
+    def _close_deadline(self) -> float:
+        return self._closes_at if self._protocol.is_open else min(self._closes_at, self._opens_by)
+
+    def _handle_deadlines(self, now: float) -> None:
+        if self._lifecycle.is_draining and not self._is_draining:
+            self._is_draining = True
+            self._protocol.send_goaway()
+            for stream in list(self._streams.by_id.values()):
+                stream.stop()
+        if self._pings.should_ping(now):
+            self._streams.h2.ping(PING)
+            self._streams.put_h2()
+        if now >= self._next_sweep:
+            self._protocol.expire_calls(now)
+            self._sweeps_from = self._now() + SWEEP_SECONDS
+        if now >= self._reports_at:
+            self._reports_at = math.inf
+            self._check_input()
+            self._report(0)
+        self._acknowledge_bandwidth_pings(now)
 
     def _acknowledge_bandwidth_pings(self, now: float) -> None:
         """Send the acknowledgements that are due, or set the timer for them."""
@@ -407,8 +421,8 @@ class Connection:
         answers = pings.take_acks(now, is_output_waiting=self._streams.send_queue.size > 0)
         if answers:
             self._streams.put(answers)
-        elif pings.deadline < self._wakes_at:
-            self._wake_timer()
+        else:
+            self._wake_by(pings.deadline)
 
 
 class _Discard:

@@ -142,7 +142,7 @@ class IdleConnection:
         self._unsent = b""  # of the response to the preface
         self._more = b""  # the first input that is no part of the preface
 
-    async def run(self, initial: bytes, opening: float) -> FirstCall | None:
+    async def run(self, initial: bytes | None, opening: float) -> FirstCall | None:
         """Respond to the client's preface; return its first call, or None if the connection closes.
 
         `initial` has been read already.  Preface and SETTINGS must arrive in `opening` seconds.
