@@ -109,7 +109,7 @@ def test_elections_because_of_slow_syncs_are_detected(monkeypatch):
     def shared_thread(*seams, **more) -> Seams:
         return replace(Seams(*seams, **more), file_worker=None)
 
-    monkeypatch.setattr(StallDetector, "check", is_stuck)
+    monkeypatch.setattr(StallDetector, "_cannot_store", is_stuck)
     monkeypatch.setattr("trioetcd.testing.member.Seams", shared_thread)
     monkeypatch.setattr("tests.sim.faults.disks.SYNC_SECONDS", (0.7,))
     with pytest.raises(Violation, match=r"syncs of 0.7 s have cost m\d the leadership"):
