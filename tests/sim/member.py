@@ -46,6 +46,7 @@ class FaultyMember(Member):
         self.sync_seconds = 0.0
         self.power_losses = 0
         self.logs_lost = 0  # how often a fault has replaced or damaged its log
+        self.flipped_bits = 0
         self._errors_at_boot = 0
         self._nodes: list[Node] = []  # of all boots that have served
         super().__init__(environment, settings, rng)
@@ -151,6 +152,7 @@ class FaultyMember(Member):
     def flip_bit(self, bucket: str) -> bool:
         """Damage a row of its database, which is in memory; returns False if there is none."""
         self._note(f"has a flipped bit in bucket {bucket}")
+        self.flipped_bits += 1
         return self._engine is not None and self._engine.flip_bit(bucket, self._rng)
 
     def pause(self, seconds: float) -> None:

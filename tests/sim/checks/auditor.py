@@ -8,11 +8,15 @@ from typing import Any
 from unittest.mock import patch
 
 from tests.sim.checks.acknowledgements import Acknowledgements
+from tests.sim.checks.durability import Durability
+from tests.sim.checks.log_matching import LogMatching
+from tests.sim.checks.quorums import Quorums
 from tests.sim.checks.raft_rules import RaftRules
 from tests.sim.checks.serializability import check_time
-from tests.sim.checks.violations import Divergence, Stall, Violation
+from tests.sim.checks.violations import Divergence, Stall, UnsafeStep, Violation
 from tests.sim.cluster import Cluster
 from trioetcd.actors.raft.core.raft import Raft
+from trioetcd.actors.raft.core.ready import Ready
 from trioetcd.server.node.components import Components
 
 
@@ -22,8 +26,7 @@ class Auditor:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self.acknowledgements = Acknowledgements(cluster)
-        self._rules = RaftRules(cluster.members, self._note)
-        self.finding: Violation | None = None  # the first one inside a member
+        self.finding: Violation | None = None  # inside a member; see `_note`
         self._states: dict[int, dict[str, object]] = {}  # by applied index
         cluster.notes.on_result = self.acknowledgements.add
 
@@ -44,13 +47,37 @@ class Auditor:
             applied(raft, index)
 
         with (
-            self._rules.checking(),
+            self._checking_steps(),
             patch.object(Raft, "applied", compare_and_continue),
             patch.object(Components, "__init__", build_and_compare),
         ):
             yield
         if self.finding is not None:
             raise self.finding
+
+    @contextmanager
+    def _checking_steps(self) -> Iterator[None]:
+        """Check all steps of raft in the block, except those with which a killed process ends."""
+        rules, quorums = RaftRules(self._note), Quorums(self._note)
+        checks = rules, quorums, LogMatching(self._note), Durability(self._note)
+        ready, read_index = Raft.ready, Raft.read_index
+
+        def checked_ready(raft: Raft) -> Ready | None:
+            result = ready(raft)
+            for member in self._cluster.members:
+                if member.is_current:
+                    for check in checks:
+                        check.check_step(member, raft, result)
+            return result
+
+        def noted_read_index(raft: Raft, now: float) -> int:
+            token = read_index(raft, now)
+            rules.note_read(raft, token)
+            quorums.note_read(raft, token)
+            return token
+
+        with patch.multiple(Raft, ready=checked_ready, read_index=noted_read_index):
+            yield
 
     def explain(self, error: Exception) -> Exception:
         """Return the violation of safety that came before a stall or a crash, or else the error."""
@@ -63,7 +90,9 @@ class Auditor:
         return self.finding or error
 
     def _note(self, violation: Violation) -> None:
-        if self.finding is None:
+        """Keep the first finding, but prefer the consequence of an unsafe step to the step."""
+        is_graver = isinstance(self.finding, UnsafeStep) and not isinstance(violation, UnsafeStep)
+        if self.finding is None or is_graver:
             self.finding = violation
             self._cluster.trace.note("auditor", repr(violation))
 

@@ -9,10 +9,8 @@ Source: Raft thesis, figures 3.1 and 3.2, §3.6.2, §6.4.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from unittest.mock import patch
 
 from tests.sim.checks.violations import (
     Divergence,
@@ -51,10 +49,7 @@ class _Process:
 class RaftRules:
     """What all members have promised, stored and committed."""
 
-    def __init__(
-        self, members: Sequence[FaultyMember], report: Callable[[Violation], None]
-    ) -> None:
-        self._members = members
+    def __init__(self, report: Callable[[Violation], None]) -> None:
         self._report = report
         self._processes: dict[Raft, _Process] = {}
         # By member and `logs_lost`: a member cannot keep the promises of a log that was destroyed.
@@ -65,37 +60,12 @@ class RaftRules:
         self._terms: dict[int, int] = {}  # of committed entries, by index
         self._committed = 0
 
-    @contextmanager
-    def checking(self) -> Iterator[None]:
-        """Check all steps during the block, except those with which a killed process ends."""
-        ready, read_index = Raft.ready, Raft.read_index
+    def note_read(self, raft: Raft, token: int) -> None:
+        self._reads[raft, token] = self._committed
 
-        def checked_ready(raft: Raft) -> Ready | None:
-            result = ready(raft)
-            for member in self._members:
-                if member.is_current:
-                    if raft not in self._processes:
-                        self._note_boot(raft, member)
-                    self._check_step(raft, result)
-            return result
-
-        def noted_read_index(raft: Raft, now: float) -> int:
-            token = read_index(raft, now)
-            self._reads[raft, token] = self._committed
-            return token
-
-        with patch.multiple(Raft, ready=checked_ready, read_index=noted_read_index):
-            yield
-
-    def _note_boot(self, raft: Raft, member: FaultyMember) -> None:
-        promises = self._promises[member, member.logs_lost]
-        self._processes[raft] = _Process(
-            member.name, promises, raft.log.committed, raft.configuration.voters
-        )
-        self._committed = max(self._committed, raft.log.committed)
-        self._check_restart(raft)
-
-    def _check_step(self, raft: Raft, ready: Ready | None) -> None:
+    def check_step(self, member: FaultyMember, raft: Raft, ready: Ready | None) -> None:
+        if raft not in self._processes:
+            self._note_boot(raft, member)
         process, log = self._processes[raft], raft.log
         stored = raft.id, log.term(log.stable)
         self._stored[stored] = max(self._stored[stored], log.stable)
@@ -111,6 +81,14 @@ class RaftRules:
         for token, index in ready.read_states:
             if index < (lowest := self._reads.pop((raft, token), 0)):
                 self._broken(UnsafeRead, raft, f"reads at entry {index} after {lowest} committed")
+
+    def _note_boot(self, raft: Raft, member: FaultyMember) -> None:
+        promises = self._promises[member, member.logs_lost]
+        self._processes[raft] = _Process(
+            member.name, promises, raft.log.committed, raft.configuration.voters
+        )
+        self._committed = max(self._committed, raft.log.committed)
+        self._check_restart(raft)
 
     def _note_promise(self, raft: Raft, message: Message) -> None:
         if message.type is MessageType.VOTE:

@@ -74,3 +74,34 @@ class UnsafeCommit(Violation):
 
 class UnsafeRead(Violation):
     """A read index is below an entry that was committed before the read began."""
+
+
+# Steps after which further faults could break one of those rules
+
+
+class UnsafeStep(Violation):
+    """A member has taken a risk that has had no graver consequence in this run."""
+
+
+class UnsyncedState(UnsafeStep):
+    """A member has relied on a vote or an entry that a power loss could still undo."""
+
+
+class SelfInflictedDamage(UnsafeStep):
+    """A member has to recover its log or its database, although no fault has damaged them."""
+
+
+class UnsafeElection(UnsafeStep):
+    """A member has voted for an older log, taken a vote back, or led without a majority's votes."""
+
+
+class UnconfirmedRead(UnsafeStep):
+    """A leader has given out a read index before a majority has confirmed that it still leads."""
+
+
+class LogMismatch(UnsafeStep):
+    """A member has kept, dropped, acknowledged or applied an entry against its leader's log."""
+
+
+class OverlappingChanges(UnsafeStep):
+    """A leader has appended a change of the membership while another one was not committed."""
