@@ -141,7 +141,7 @@ class MemberRunsTwice(Ending):
         new.boot()
         for one in (new, *others):
             await expect_writes(cluster, [one], 1, "with the new machine")
-        await self._split(cluster, [old, *others[::2]], [new, *others[1::2]])
+        await self._split(cluster, [old, *others[1::2]], [new, *others[::2]])
 
     async def _split(
         self, cluster: Cluster, old: list[FaultyMember], new: list[FaultyMember]

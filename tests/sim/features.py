@@ -6,6 +6,7 @@ switched on and never had anything to do is not reported as tested.
 
 from __future__ import annotations
 
+from collections import defaultdict, deque
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -28,7 +29,7 @@ from tests.sim.feature import Feature, Settings
 from tests.sim.member import FaultyMember
 from tests.sim.real_storage import MountedLMDB, data_directories
 from tests.sim.workloads.admin import WORKER, add_users, change_permissions, maintain
-from tests.sim.workloads.client import KEYS, UNRECORDED
+from tests.sim.workloads.client import KEYS, UNRECORDED, Client
 from tests.sim.workloads.locks import use_lock
 from tests.sim.workloads.quotas import use_quotas
 from tests.sim.workloads.rpc import ROOT, enable_auth
@@ -38,6 +39,9 @@ from trioetcd.actors.apply.applier import Applier
 from trioetcd.actors.backup.layout import History
 from trioetcd.actors.mvcc import change_feed, incremental_txn, store
 from trioetcd.actors.mvcc import txn as comparisons
+from trioetcd.actors.raft.core import progress
+from trioetcd.actors.raft.core.election import ELECTION_MESSAGES
+from trioetcd.actors.raft.types import Message, MessageType
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.watch import catchup
 from trioetcd.cli.util.archive_points import PointRequest, keys_at
@@ -47,6 +51,7 @@ from trioetcd.server.healing import origins
 from trioetcd.server.node import components
 from trioetcd.server.node.duties import reclaimer
 from trioetcd.server.offline.archive_replay import open_replay
+from trioetcd.server.peer.links import Links
 from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.testing.network import Route
 from trioetcd.testing.trace import Trace
@@ -120,7 +125,7 @@ class SmallSteps(Feature):
 
 
 class SmallBuffers(_ForAllCalls):
-    """One entry in a message, and watch streams that are often full."""
+    """One entry in a message, none in a repeated probe, and watch streams that are often full."""
 
     chance = 0.3
 
@@ -133,11 +138,44 @@ class SmallBuffers(_ForAllCalls):
                 return offer(*arguments)
 
         self._patch(components, "Config", partial(components.Config, max_message_entries=1))
+        self._patch(progress, "REPEATED_PROBE_BYTES", -1)
         self._patch(watch.StreamSink, "offer", offer_or_block)
         self._patch(change_feed, "LIMIT_BYTES", 4000)
         self._patch(change_feed, "FEW_CHANGES", 2)
         self._patch(catchup, "FIRST_CHANGES", 1)
         self._patch(catchup, "CHANGES_PER_STEP", 3)
+        return members
+
+
+class OldMessages(Feature):
+    """Raft's messages arrive again, and out of order.  A use is a repeated message.
+
+    Real connections reorder messages only when one replaces another, which is too rare here.
+    """
+
+    chance, voters = 0.3, 3
+    SHARE, KEPT = 0.2, 12  # of the messages that are followed by one of so many earlier ones
+    KINDS = ELECTION_MESSAGES | {
+        MessageType.APPEND,
+        MessageType.APPEND_REPLY,
+        MessageType.HEARTBEAT,
+        MessageType.HEARTBEAT_REPLY,
+    }
+
+    def configure(self, members: Settings) -> Settings:
+        send, sent = Links.send, defaultdict(partial(deque, maxlen=self.KEPT))
+
+        def send_and_repeat(links: Links, messages: list[Message]) -> None:
+            send(links, messages)
+            for message in messages:
+                if message.type in self.KINDS:
+                    earlier = sent[links, message.to]
+                    earlier.append(message)
+                    if self._rng.random() < self.SHARE:
+                        send(links, [self._rng.choice(earlier)])
+                        self.uses += 1
+
+        self._patch(Links, "send", send_and_repeat)
         return members
 
 
@@ -272,6 +310,28 @@ class Auth(Feature):
     async def work(self, cluster: Cluster) -> None:
         async with cluster.new_client() as root, cluster.new_client() as guest:
             await change_permissions(root, guest, self._count)
+
+
+class MemberUpdates(Feature):
+    """Two operators change the membership at the same time.  A use is an acknowledged change."""
+
+    chance = 0.15
+
+    async def work(self, cluster: Cluster) -> None:
+        async with cluster.new_client() as client:
+            client.user = client.user and ROOT
+            while True:
+                await trio.sleep(self._rng.expovariate(1))
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(self._update, client)
+                    nursery.start_soon(self._update, client)
+
+    async def _update(self, client: Client) -> None:
+        """Give a member the peer URLs that it has."""
+        with suppress(EtcdError):
+            member = self._rng.choice((await client.rpc("Cluster/MemberList")).members)
+            await client.rpc("Cluster/MemberUpdate", ID=member.ID, peerURLs=member.peerURLs)
+            self.uses += 1
 
 
 class Quotas(Feature):
@@ -466,6 +526,7 @@ FEATURES: dict[str, type[Feature]] = {
     "no-pre-vote": NoPreVote,
     "small-steps": SmallSteps,
     "small-buffers": SmallBuffers,
+    "old-messages": OldMessages,
     "distance": Distance,
     "short-log": ShortLog,
     "watches": Watches,
@@ -474,6 +535,7 @@ FEATURES: dict[str, type[Feature]] = {
     "compaction": Compaction,
     "maintenance": Maintenance,
     "auth": Auth,
+    "member-updates": MemberUpdates,
     "quotas": Quotas,
     "auto-reclaim": AutoReclaim,
     "backup": Backup,

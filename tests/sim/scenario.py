@@ -8,6 +8,7 @@ The exceptions in docs/guarantees.md are left out, and so are these cases:
 - a member that is being added is never part of the majority that has to serve;
 - outdated answer: an empty founder takes its old id from a member that has not yet applied its
   removal, and may exit before its next startup joins;
+- a member whose disk hangs while it is over its quota, so that the NOSPACE alarm stays;
 - restores from a snapshot or a backup, and `--force-new-cluster`.
 """
 
@@ -21,6 +22,7 @@ from tests.sim.faults import FAULTS
 from tests.sim.features import FEATURES
 
 AIMED = 0.6  # the share of seeds with a fault that waits for the worst moment
+SIZES = {1: 5, 3: 29, 4: 4, 5: 2}  # voters, with weights; only an even number shows half a quorum
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -37,7 +39,8 @@ class Scenario:
         rng = random.Random(f"scenario {seed}")
         kinds = [FAULTS[name] for name in self.faults or ()]
         given = [*kinds, *(FEATURES[name] for name in self.features or ())]
-        members = max([rng.choices((1, 3, 5), (3, 16, 1))[0], *(one.voters for one in given)])
+        [size] = rng.choices(list(SIZES), list(SIZES.values()))
+        members = max([size, *(one.voters for one in given)])
         drawn = {name for name, feature in FEATURES.items() if rng.random() < feature.chance}
         drawn = (drawn | {kind.needs for kind in kinds}) - {kind.excludes for kind in kinds}
         chosen = self._with_defaults(

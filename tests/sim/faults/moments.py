@@ -23,6 +23,7 @@ SYNC_SECONDS = (0.02, 0.06, 0.2)  # slow enough for other members to get ahead
 PAUSE_SECONDS = 0.1  # by which a pause is prolonged at a time
 MISSED_WRITES = 14  # more than a short log keeps, and than a new leader usually appends
 DELAY_SECONDS, OVERTAKING_WRITES = 0.15, 5
+HUNG_CHANCE, HUNG_SECONDS = 0.2, (2.5, 3.5)  # longer than the election of a successor
 CRASHES = (FaultyMember.lose_power, FaultyMember.kill)
 
 
@@ -31,7 +32,8 @@ async def lose_power_together(fault: Fault) -> None:
     cluster, rng = fault.cluster, fault.rng
     await _leader(fault)
     voters = rng.sample(cluster.voters, len(cluster.voters))
-    fast, slow = voters[: len(voters) // 2], voters[len(voters) // 2 :]
+    minority = (len(voters) - 1) // 2
+    fast, slow = voters[:minority], voters[minority:]
     for member in slow:
         member.slow_disk(rng.choice(SYNC_SECONDS))
     is_written = await write_through(cluster, fast or slow, rng.randint(2, 4), STEP_SECONDS)
@@ -48,7 +50,7 @@ async def depose_leader(fault: Fault) -> None:
     """Cut a leader off just after a commit, with a minority and the replicas, but not its clients.
 
     It appends entries that can never be committed.  When it returns with them, its successor may
-    just have crashed.
+    just have crashed, and their sync may still be under way.
     """
     cluster, rng, network = fault.cluster, fault.rng, fault.network
     leader = await _leader(fault)
@@ -63,6 +65,8 @@ async def depose_leader(fault: Fault) -> None:
         await at_once(lambda: status.commit_index > index, STEP_SECONDS)
         fault.note(f"cuts {inside} from {outside}")
         network.cut(inside, outside)
+        if rng.random() < HUNG_CHANCE:
+            leader.hang_disk(rng.uniform(*HUNG_SECONDS))
         for _ in range(MISSED_WRITES if successor_crashes else 2):
             nursery.start_soon(client.do, Put(rng.choice(KEYS), client.short_value()))
         await _elect_successor(fault, leader, majority)

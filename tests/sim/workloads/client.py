@@ -31,7 +31,7 @@ from tests.sim.checks.history import (
     WatchRecord,
     WriteResult,
 )
-from tests.sim.checks.violations import StaleRead
+from tests.sim.checks.violations import EarlyExpiry, StaleRead
 from tests.sim.workloads.locks import LockOwnership
 from tests.sim.workloads.rpc import Connection, User, describe
 from trioetcd.testing.trace import Trace
@@ -56,6 +56,7 @@ KEYS = tuple(b"key/%d" % number for number in range(5))
 RETRY_SECONDS = 0.1
 COMPACTIONS = 0.02  # of all that a client does
 READS_IN_TXNS = 0.25  # of all reads
+LATE_RENEWALS = 0.4  # of all renewals
 LEASED = b"lease/"  # in front of keys that go with a lease
 UNRECORDED = b"other/"  # in front of keys whose operations are not part of the history
 CERTAINLY_NOT = (
@@ -461,7 +462,7 @@ class Client:
 
     async def _keep(self, held: LeasedKey) -> None:
         for _ in range(self.rng.choice((0, 1, 1, 2, 3))):
-            await trio.sleep(self.rng.uniform(0.1, held.ttl))
+            await trio.sleep_until(self._next_renewal(held))
             asked = trio.current_time()
             try:
                 ttl = await self.renew(held.lease)
@@ -472,8 +473,22 @@ class Client:
                 return
             held.renewed.append((asked, trio.current_time()))
             self.notes.trace.note(self.name, f"lease {held.lease} has {ttl} s")
+            await self._try(self._expect_time_left(held))
         if self.rng.random() < 0.3:
             await self._try(self._revoke(held))
+
+    async def _expect_time_left(self, held: LeasedKey) -> None:
+        """Raises EarlyExpiry: the lease has less time than its last renewal has promised."""
+        left = (await self.rpc("Lease/LeaseTimeToLive", ID=held.lease)).TTL
+        promised = held.renewed[-1][0] + held.ttl - trio.current_time()
+        if promised > 0 and left < int(promised):
+            raise EarlyExpiry(f"{held} has {left} s left instead of {promised} s")
+
+    def _next_renewal(self, held: LeasedKey) -> float:
+        """Some renewals arrive after the lease has expired, and before it is revoked."""
+        if self.rng.random() < LATE_RENEWALS:
+            return self.rng.uniform(*held.renewed[-1]) + held.ttl
+        return trio.current_time() + self.rng.uniform(0.1, held.ttl)
 
     async def renew(self, lease: int) -> int:
         """Renew a lease and return its TTL in seconds; 0: it is gone.  Raises EtcdError."""
