@@ -6,13 +6,19 @@ from tests.sim.checks.violations import (
     EarlyExpiry,
     ForgottenState,
     IncompleteLeader,
+    LogMismatch,
     LostWrite,
     MissedEvent,
     MissedExpiry,
+    OverlappingChanges,
+    SelfInflictedDamage,
     SplitBrain,
     StaleRead,
     TwoLeaders,
+    UnconfirmedRead,
     UnsafeCommit,
+    UnsafeElection,
+    UnsyncedState,
     Violation,
     WrongEvent,
     WrongResult,
@@ -23,9 +29,12 @@ CORE = "actors/raft/core"
 PIPELINE = "trioetcd/server/api/pipeline"
 
 
-def _focus(faults: str = "", features: str = "", members: int = 3, pause: float = 1.0) -> str:
+def _focus(
+    faults: str = "", features: str = "", members: int = 3, pause: float = 1.0, seconds: float = 1.0
+) -> str:
     return (
-        f"--faults={faults} --features={features} --members={members} --pause={pause} --seconds=1"
+        f"--faults={faults} --features={features} --members={members} --pause={pause} "
+        f"--seconds={seconds}"
     )
 
 
@@ -65,6 +74,14 @@ READS = [
         "now + reads.timeout, reads.attempts + 1)",
         "now + reads.timeout, reads.attempts)",
         _focus("left-behind"),
+    ),
+    _bug(
+        "read-confirmed-by-old-heartbeat",
+        UnconfirmedRead,
+        f"{CORE}/read_rounds.py",
+        "self._returned[node] = number",
+        "self._returned[node] = self._last_number",
+        _focus("left-behind", "distance"),
     ),
 ]
 
@@ -165,6 +182,64 @@ RAFT = [
         "if True:",
         _focus("deposed-leader"),
     ),
+    _bug(
+        "vote-sent-before-sync",
+        UnsyncedState,
+        f"{CORE}/election.py",
+        "send = raft.send if pre else raft.send_after_write",
+        "send = raft.send",
+        _focus(),
+    ),
+    _bug(
+        "vote-cleared-by-stepping-down",
+        UnsafeElection,
+        f"{CORE}/raft.py",
+        "if term != raft.term:",
+        "if True:",
+        _focus("deposed-leader"),
+    ),
+    _bug(
+        "vote-for-shorter-log",
+        UnsafeElection,
+        f"{CORE}/log.py",
+        "return (term, index) >= (self.last_term, self.last_index)",
+        "return term >= self.last_term",
+        "",  # it needs an election that the older log loses, which no single fault aims at
+    ),
+    _bug(
+        "elected-by-half",
+        UnsafeElection,
+        f"{CORE}/configuration.py",
+        "quorum = len(voters) // 2 + 1",
+        "quorum = (len(voters) + 1) // 2",
+        _focus(members=4),
+    ),
+    _bug(
+        "old-message-truncates",
+        LogMismatch,
+        f"{CORE}/log.py",
+        "            else:\n                return True",
+        "            else:\n"
+        "                self._truncate(max(self.committed, index + len(entries)) + 1)\n"
+        "                return True",
+        _focus("", "old-messages,small-buffers", pause=0.1),
+    ),
+    _bug(
+        "follower-commits-unchecked-entries",
+        Divergence,
+        f"{CORE}/follower.py",
+        "min(message.commit, reply.index)",
+        "min(message.commit, log.last_index)",
+        _focus("deposed-leader", "small-buffers"),
+    ),
+    _bug(
+        "truncated-write-counts",
+        UnsyncedState,
+        f"{CORE}/log.py",
+        "write.last = min(write.last, index - 1)",
+        "pass",
+        _focus("deposed-leader"),
+    ),
 ]
 
 STORAGE = [
@@ -199,6 +274,31 @@ STORAGE = [
         "        self._writer.sync()\n",
         "",
         _focus("power-failure", members=1),
+    ),
+    _bug(
+        "segment-name-not-synced",
+        UnsyncedState,
+        "actors/wal/writer.py",
+        "self._disk.sync_directory(self.directory)\n        self._segments.append",
+        "self._segments.append",
+        _focus(members=1, pause=0.02),
+    ),
+    _bug(
+        "entry-applied-before-commit",
+        LogMismatch,
+        f"{CORE}/log.py",
+        "if self.applying >= self.committed:\n            return []\n"
+        "        last = min(self.safe_commit, self.stable)",
+        "last = self.stable",
+        _focus(),
+    ),
+    _bug(
+        "snapshot-ahead-of-database",
+        SelfInflictedDamage,
+        "actors/snapshot/actor.py",
+        "if await self.backend.flush() < index:",
+        "if False:",
+        _focus("power-failure", "short-log"),
     ),
 ]
 
@@ -258,6 +358,14 @@ LEASES = [
         "    queue.load(table.leases())\n",
         "",
         _focus("stop", "leases", members=1),
+    ),
+    _bug(
+        "lease-renewed-after-expiry",
+        EarlyExpiry,
+        "actors/lease/actor.py",
+        "self._defer(self.overdue, query)",
+        "query.settle(TimeLeft(*[queue.remaining(lease_id, now)[1]] * 2, []))",
+        _focus("", "leases", seconds=10),
     ),
 ]
 
@@ -320,6 +428,14 @@ MEMBERS = [
         "raise UnlistedURL",
         "pass",
         _focus("", "member-runs-twice"),
+    ),
+    _bug(
+        "member-changes-overlap",
+        OverlappingChanges,
+        f"{CORE}/leader.py",
+        "if self._pending_conf_index > self._raft.log.applied:",
+        "if False:",
+        _focus("", "member-updates", seconds=5),
     ),
 ]
 
