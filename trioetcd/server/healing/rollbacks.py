@@ -159,7 +159,8 @@ class Rollbacks:
 
     async def _give_way(self, caller: NodeID, *, is_alone: bool) -> None:
         reason = (
-            f"its data are an earlier copy, from before the cluster of member {caller:x} grew; "
+            "its data are an earlier copy, from before its cluster grew "
+            f"(member {caller:x} knows more voters); "
             "recovery discards the writes that it has accepted since it started from that copy"
         )
         self._gate.set_damage(reason, LogIncomplete)
