@@ -51,7 +51,8 @@ async def settle(
     Raises:
         NoAnswer: the deadline has passed, or the client was closed.  The error is `MaybeApplied`
             if any copy may have reached a server.
-        EtcdError: a server refused the write.
+        EtcdError: a server refused the write.  An earlier copy may still be applied if
+            `leaves_doubt` says so.
     """
     endpoints = client._endpoints
     doubt: MaybeApplied | None = None
@@ -68,6 +69,10 @@ async def settle(
                 if doubt is None or doubt is error:
                     raise
                 raise doubt from error
+        except EtcdError as refusal:
+            if doubt is None:
+                raise
+            raise refusal from doubt
         await trio.sleep_until(next_try)
     raise AssertionError("unreachable")
 
@@ -92,6 +97,11 @@ def call_deadline(client: KV) -> float:
     """The `deadline` for a write that should give up as soon as one of the client's calls would."""
     endpoints = client._endpoints
     return trio.current_time() + min(endpoints.retry.seconds, endpoints.timeout)
+
+
+def leaves_doubt(refusal: EtcdError) -> bool:
+    """Whether `settle` was refused after an earlier copy had got no response."""
+    return isinstance(refusal.__cause__, MaybeApplied)
 
 
 def is_client_closed(error: EtcdError) -> bool:

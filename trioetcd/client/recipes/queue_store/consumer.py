@@ -28,6 +28,7 @@ from trioetcd.client.recipes.queue_store.keys import (
     QueueKeys,
     attempt_key,
 )
+from trioetcd.client.recipes.queue_store.late_claims import LateClaims
 from trioetcd.client.recipes.queue_store.line import Ticket
 from trioetcd.client.recipes.queue_store.memory import QueueMemory
 from trioetcd.client.recipes.queue_store.outcomes import Outcomes
@@ -37,7 +38,7 @@ from trioetcd.client.recipes.queue_store.refusals import (
     release_reserve,
 )
 from trioetcd.client.recipes.queue_store.search import QueueSearch, View
-from trioetcd.client.recipes.settle import is_client_closed
+from trioetcd.client.recipes.settle import is_client_closed, leaves_doubt
 from trioetcd.client.transport.calls import is_resumable
 from trioetcd.client.txn import Condition, Key
 from trioetcd.client.values import KeyValue, Listing, prefix_end
@@ -80,6 +81,7 @@ class Consumer:
         self._policy = policy
         self._deadline = deadline
         self._ticket = Ticket(client, keys, memory)
+        self._late_claims = LateClaims()
         self._search = QueueSearch(client, keys, memory, is_ordered=policy.is_ordered)
         self._next_due = inf
         self._has_next_view = False  # a claim has looked ahead
@@ -135,6 +137,8 @@ class Consumer:
         lines_up = self._ticket.may_exist or trio.current_time() < self._memory.contended_until
         while True:
             view = await self._read_view(wanted if lines_up else 0)
+            if self._hand_back_late_claims():
+                continue
             if counts_attempts and await failures.settle_abandoned(view):
                 self._has_written = True
                 continue
@@ -184,10 +188,19 @@ class Consumer:
         self._memory.has_responded, self._outage_rounds = True, 0
         return view
 
+    def _hand_back_late_claims(self) -> bool:
+        """Return whether the view shows any.  The next view is then read after their release."""
+        arrived = self._late_claims.take_arrived(self._view)
+        for claim in arrived:
+            self.outcomes.hand_back(claim)
+        return bool(arrived)
+
     async def _items_seen_ahead(self, wanted: int) -> list[Item] | None:
         """The items from the view that the last claim has read, if nothing else needs a request."""
         has_view, self._has_next_view = self._has_next_view, False
         if not has_view or self._view.failures or self._memory.unrecorded:
+            return None
+        if self._hand_back_late_claims():
             return None
         if self._ticket.may_exist and not self._ticket.asks_for(wanted):
             return None
@@ -284,8 +297,13 @@ class Consumer:
             request.reads += self._search.reads()
         else:
             request.then += self._ticket.writes(0)
-        with self.outcomes.handing_back_if_unknown(request.claims):
-            done = await request.send(self._client, self._deadline)
+        try:
+            with self.outcomes.handing_back_if_unknown(request.claims):
+                done = await request.send(self._client, self._deadline)
+        except EtcdError as error:
+            if leaves_doubt(error):
+                self._late_claims.add(request.claims, items)
+            raise
         self._has_written = True
         self._note_result(items, done.succeeded)
         if not done.succeeded:
@@ -316,6 +334,7 @@ class Consumer:
             return
         self._is_frugal = False
         self._ticket.note_removal()
+        self._late_claims.forget([item.key for item in items])
         for item in items:
             self._memory.unrecorded.pop(item.key.removeprefix(self._keys.items), None)
             _warn_if_foreign(self._keys.name, item)

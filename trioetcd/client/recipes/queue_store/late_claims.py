@@ -1,0 +1,42 @@
+"""Remembers the claims that a consumer has given up on, and that may still reach the server.
+
+Repeating a claim settles it only if the server accepts the repetition.  If it refuses, as a full
+database does, the first copy can arrive later.  The item would then stay claimed, without a job,
+for as long as the worker's lease lives.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from trioetcd.client.recipes.queue_store.claims import Claim
+from trioetcd.client.recipes.queue_store.keys import Item
+from trioetcd.client.recipes.queue_store.search import View
+
+
+class LateClaims:
+    """The unsettled claims of one consumer."""
+
+    def __init__(self) -> None:
+        self._claims: dict[Claim, bytes] = {}  # with the key that the item had when it was claimed
+
+    def add(self, claims: Sequence[Claim], items: Sequence[Item]) -> None:
+        self._claims.update(zip(claims, (item.key for item in items), strict=True))
+
+    def forget(self, item_keys: Sequence[bytes]) -> None:
+        """These items were claimed again, or are gone, so no earlier claim of them can succeed."""
+        self._claims = {claim: key for claim, key in self._claims.items() if key not in item_keys}
+
+    def take_arrived(self, view: View) -> list[Claim]:
+        """Return the claims that the view shows, which the caller has to hand back."""
+        arrived = [claim for claim in self._claims if _is_recorded(claim, view)]
+        for claim in arrived:
+            del self._claims[claim]
+        if self._claims:
+            self.forget(view.missing(self._claims.values()))
+        return arrived
+
+
+def _is_recorded(claim: Claim, view: View) -> bool:
+    record = view.records.get(claim.item_key)
+    return record is not None and record.value == claim.attempt.encode().encode()
