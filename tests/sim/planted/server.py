@@ -112,7 +112,7 @@ RAFT = [
     ),
     _bug(
         "commit-counts-learners",
-        SplitBrain,
+        UnsafeCommit,
         f"{CORE}/replication.py",
         "return sorted((stable, one, other))[1]",
         "return sorted(progress.match for progress in self.progress.values())[-2]",
