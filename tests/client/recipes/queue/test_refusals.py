@@ -182,3 +182,28 @@ async def test_narrow_roles_keep_working_and_errors_name_the_prefixes(queue_of, 
         with pytest.raises(PermissionDenied) as caught:
             await finish(worker)
         assert "'app/__jobs/'" in str(caught.value)
+
+
+@pytest.mark.parametrize(("failures", "next_attempt"), [(0, 1), (2, 4)])
+async def test_a_shutdown_during_an_alarm_keeps_the_count_of_earlier_attempts(
+    autojump_clock, failures, next_attempt
+):
+    """A full database cannot lower the count, so only a first attempt can be taken back."""
+
+    async def work(job):
+        await trio.sleep_forever()
+
+    async with open_node(NodeSettings(quota_bytes=500_000)) as node, node.client() as client:
+        queue = client.queue("jobs", retry_delay=0)
+        await queue.put("a")
+        for _ in range(failures):
+            await fail(queue)
+        worker = queue.run_worker(work, grace=0)
+        await trio.sleep(1)
+        with pytest.raises(NoSpace):
+            await client.put("filler", bytes(600_000))
+        worker._work.shut_down()
+        await worker._work.ended.wait()
+        for alarm in await client.maintenance.alarms():
+            await client.maintenance.disarm(alarm)
+        assert (await finish(queue)).attempt == next_attempt

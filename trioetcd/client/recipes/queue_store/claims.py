@@ -82,12 +82,17 @@ class HandBack:
     keeps_claim: bool = False
 
     def operation(self, *, is_minimal: bool = False) -> Operation:
-        """The minimal form only deletes, so a full database accepts it."""
+        """The minimal form only deletes, so a full database accepts it.
+
+        It keeps a record that also counts earlier attempts, so the attempt then looks like a crash.
+        """
         item_key, attempt = self.claim
         claim, record = claim_key(item_key), attempt_key(item_key)
         # The record stays even after a first attempt, so that a late copy of the claim fails.
         previous = Attempt(attempt.number - 1, attempt.started, is_settled=True)
-        undo = delete(record) if is_minimal else put(record, previous.encode())
-        uncount = txn([key(record).value == attempt.encode()], [undo])
+        undo: list[Operation] = [put(record, previous.encode())]
+        if is_minimal:
+            undo = [] if previous.number else [delete(record)]
+        uncount = txn([key(record).value == attempt.encode()], undo)
         release = txn([key(claim).lease_id == attempt.lease_id], [delete(claim)])
         return uncount if self.keeps_claim else txn(then=[uncount, release])
