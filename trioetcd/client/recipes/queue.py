@@ -251,13 +251,18 @@ class _Queue:
     async def _claim_one(
         self, consumer: Consumer, item: Item, lease: Lease
     ) -> tuple[Claim, Job] | None:
-        """Claim this item or a later one.  Returns None if other workers have taken them all."""
+        """Claim this item or a later one.  Returns None if the lease is of no further use.
+
+        That is so if other workers have taken all items, or if a claim may still arrive under it.
+        """
         items = [item]
         try:
             while items:
                 if claimed := await consumer.claim(items, lease):
                     return claimed[0]
                 items = await consumer.look(1)
+                if consumer.late_claims:
+                    break
             return None
         finally:
             if consumer.outcomes:  # hand back before the lease ends, which would look like a crash

@@ -12,9 +12,10 @@ from trioetcd.client.recipes.clock import wall_clock
 from trioetcd.client.recipes.queue_store.claims import Claim, Job
 from trioetcd.client.recipes.queue_store.keys import Attempt, Item, claim_key
 from trioetcd.client.recipes.queue_store.search import View
-from trioetcd.client.recipes.settle import settle
+from trioetcd.client.recipes.settle import leaves_doubt, settle
 from trioetcd.client.txn import Condition, Operation, Txn, delete, get, key, put
 from trioetcd.client.values import KeyValue, Listing
+from trioetcd.wire.errors import EtcdError
 
 DOUBT_SECONDS = 5.0  # to learn the fate of an unanswered claim, even after the caller's deadline
 
@@ -32,6 +33,7 @@ class ClaimRequest:
         self.when = when
         self.then: list[Operation] = []
         self.claims: list[Claim] = []
+        self.may_arrive_late = False  # `send` has not succeeded, but an unanswered copy still may
         self._lease = lease
         now = wall_clock()
         for item in items:
@@ -52,10 +54,15 @@ class ClaimRequest:
         """If any copy of the transaction has succeeded, the result is true and has the `reads`."""
         deadline = max(deadline, trio.current_time() + DOUBT_SECONDS)
         then = self.then + self.reads
-        done, was_in_doubt = await settle(client, self.when, then, deadline=deadline)
+        try:
+            done, was_in_doubt = await settle(client, self.when, then, deadline=deadline)
+        except EtcdError as error:
+            self.may_arrive_late = leaves_doubt(error)
+            raise
         if not done.succeeded and was_in_doubt:
             is_ours = key(self._first_claim).lease_id == self._lease.id
             done, _ = await settle(client, [is_ours], self.reads, deadline=deadline)
+            self.may_arrive_late = not done.succeeded
         return done
 
     def jobs(self, done: Txn) -> list[tuple[Claim, Job]]:

@@ -38,7 +38,7 @@ from trioetcd.client.recipes.queue_store.refusals import (
     release_reserve,
 )
 from trioetcd.client.recipes.queue_store.search import QueueSearch, View
-from trioetcd.client.recipes.settle import is_client_closed, leaves_doubt
+from trioetcd.client.recipes.settle import is_client_closed
 from trioetcd.client.transport.calls import is_resumable
 from trioetcd.client.txn import Condition, Key
 from trioetcd.client.values import KeyValue, Listing, prefix_end
@@ -53,6 +53,7 @@ from trioetcd.wire.errors import (
 CLAIM_BATCH = 13  # items; a claim and an acknowledgement take up to 9 of etcd's 128 operations
 CONTENTION_SECONDS = 5.0  # after meeting other workers, in which a client lines up before it claims
 FULL_QUOTA_SECONDS = 1.0  # between claims that a quota refuses, unless a job ends earlier
+LATE_CLAIM_SECONDS = 1.0  # between looks while a claim may still arrive, which no watch would show
 CLEANUP_SECONDS = 2.0  # for the last writes of a cancelled call; otherwise the leases expire
 
 
@@ -73,6 +74,7 @@ class Consumer:
         deadline: float = inf,
     ) -> None:
         self.outcomes = Outcomes(client, keys)
+        self.late_claims = LateClaims()
         # The threads of jobs that are claimed together would start in any order.
         self.batch_size = 1 if policy.is_ordered else CLAIM_BATCH
         self._client = client
@@ -81,7 +83,6 @@ class Consumer:
         self._policy = policy
         self._deadline = deadline
         self._ticket = Ticket(client, keys, memory)
-        self._late_claims = LateClaims()
         self._search = QueueSearch(client, keys, memory, is_ordered=policy.is_ordered)
         self._next_due = inf
         self._has_next_view = False  # a claim has looked ahead
@@ -161,7 +162,8 @@ class Consumer:
         """Wait until another `look` may find items."""
         # Workers that wait for space take no tickets, whose removal would wake the others.
         self._is_frugal, self._awaits_space = self._awaits_space, False
-        await self._ticket.wait(self._view.revision, self._next_due)
+        with trio.move_on_after(LATE_CLAIM_SECONDS if self.late_claims else inf):
+            await self._ticket.wait(self._view.revision, self._next_due)
 
     async def _read_view(self, wanted: int) -> View:
         """Send the outcomes, make the ticket ask for `wanted` items, and read a view."""
@@ -190,7 +192,7 @@ class Consumer:
 
     def _hand_back_late_claims(self) -> bool:
         """Return whether the view shows any.  The next view is then read after their release."""
-        arrived = self._late_claims.take_arrived(self._view)
+        arrived = self.late_claims.take_arrived(self._view)
         for claim in arrived:
             self.outcomes.hand_back(claim)
         return bool(arrived)
@@ -300,10 +302,9 @@ class Consumer:
         try:
             with self.outcomes.handing_back_if_unknown(request.claims):
                 done = await request.send(self._client, self._deadline)
-        except EtcdError as error:
-            if leaves_doubt(error):
-                self._late_claims.add(request.claims, items)
-            raise
+        finally:
+            if request.may_arrive_late:
+                self.late_claims.add(request.claims, items)
         self._has_written = True
         self._note_result(items, done.succeeded)
         if not done.succeeded:
@@ -334,7 +335,7 @@ class Consumer:
             return
         self._is_frugal = False
         self._ticket.note_removal()
-        self._late_claims.forget([item.key for item in items])
+        self.late_claims.forget([item.key for item in items])
         for item in items:
             self._memory.unrecorded.pop(item.key.removeprefix(self._keys.items), None)
             _warn_if_foreign(self._keys.name, item)

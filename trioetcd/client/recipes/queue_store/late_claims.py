@@ -1,8 +1,8 @@
 """Remembers the claims that a consumer has given up on, and that may still reach the server.
 
-Repeating a claim settles it only if the server accepts the repetition.  If it refuses, as a full
-database does, the first copy can arrive later.  The item would then stay claimed, without a job,
-for as long as the worker's lease lives.
+Repeating an unanswered claim settles it only if the repetition succeeds.  A full database may
+refuse it, and a more urgent item makes it fail only until that item is gone.  The first copy can
+then still claim its items, which would have no job for as long as the worker's lease lives.
 """
 
 from __future__ import annotations
@@ -15,10 +15,13 @@ from trioetcd.client.recipes.queue_store.search import View
 
 
 class LateClaims:
-    """The unsettled claims of one consumer."""
+    """The unsettled claims of one consumer; true while there are any."""
 
     def __init__(self) -> None:
         self._claims: dict[Claim, bytes] = {}  # with the key that the item had when it was claimed
+
+    def __bool__(self) -> bool:
+        return bool(self._claims)
 
     def add(self, claims: Sequence[Claim], items: Sequence[Item]) -> None:
         self._claims.update(zip(claims, (item.key for item in items), strict=True))
