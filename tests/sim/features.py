@@ -224,6 +224,8 @@ class Watches(Feature):
 class Leases(Feature):
     """Leases that expire, with or without checkpoints.  A use is a granted lease."""
 
+    REVOKE_SECONDS = 0.05  # for the sync of the last revoke, so that a renewal arrives meanwhile
+
     def configure(self, members: Settings) -> Settings:
         self._patch(components, "CHECKPOINT_SECONDS", 1.0)
         return _changed(members, lease_checkpoints=self._rng.random() < 0.5)
@@ -244,6 +246,12 @@ class Leases(Feature):
 
     async def check(self, cluster: Cluster) -> None:
         self.uses = sum(bool(held.renewed) for held in cluster.notes.leases)
+        for member in cluster.members:
+            member.slow_disk(self.REVOKE_SECONDS)
+        async with cluster.new_client() as client:
+            await client.renew_at_expiry()
+        for member in cluster.members:
+            member.slow_disk(0.0)
 
 
 class Locks(Feature):

@@ -116,7 +116,7 @@ RAFT = [
         f"{CORE}/replication.py",
         "return sorted((stable, one, other))[1]",
         "return sorted(progress.match for progress in self.progress.values())[-2]",
-        _focus("deposed-leader", "replicas"),
+        _focus("", "replicas,distance", pause=0.1),
     ),
     _bug(
         "commit-of-earlier-term",
@@ -365,7 +365,7 @@ LEASES = [
         "actors/lease/actor.py",
         "self._defer(self.overdue, query)",
         "query.settle(TimeLeft(*[queue.remaining(lease_id, now)[1]] * 2, []))",
-        _focus("", "leases", seconds=10),
+        _focus("", "leases"),
     ),
 ]
 

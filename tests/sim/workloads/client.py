@@ -56,7 +56,6 @@ KEYS = tuple(b"key/%d" % number for number in range(5))
 RETRY_SECONDS = 0.1
 COMPACTIONS = 0.02  # of all that a client does
 READS_IN_TXNS = 0.25  # of all reads
-LATE_RENEWALS = 0.4  # of all renewals
 LEASED = b"lease/"  # in front of keys that go with a lease
 UNRECORDED = b"other/"  # in front of keys whose operations are not part of the history
 CERTAINLY_NOT = (
@@ -399,15 +398,10 @@ class Client:
     async def hold_leases(self) -> None:
         """Grant leases, keep each alive for a while and let it go, until cancelled."""
         for number in count(1):
-            ttl = self.rng.choice((2, 2, 3))
-            lease = self.number * 1000 + number
-            held = LeasedKey(lease, ttl, LEASED + b"%d" % lease)
-            asked = trio.current_time()
-            grant = etcdserverpb.LeaseGrantRequest(ID=lease, TTL=ttl).SerializeToString()
-            if not await self._try(self.call("/etcdserverpb.Lease/LeaseGrant", grant)):
+            held = await self._grant(number, self.rng.choice((2, 2, 3)))
+            if held is None:
                 continue
-            held.renewed.append((asked, trio.current_time()))
-            done = await self.do(Put(held.key, self.value(), lease))
+            done = await self.do(Put(held.key, self.value(), held.lease))
             self.notes.leases.append(held)
             if done is None:
                 continue
@@ -462,20 +456,38 @@ class Client:
 
     async def _keep(self, held: LeasedKey) -> None:
         for _ in range(self.rng.choice((0, 1, 1, 2, 3))):
-            await trio.sleep_until(self._next_renewal(held))
-            asked = trio.current_time()
-            try:
-                ttl = await self.renew(held.lease)
-            except EtcdError as error:
-                self.notes.trace.note(self.name, f"cannot renew {held.lease}: {error}")
-                continue
-            if ttl <= 0:
+            await trio.sleep(self.rng.uniform(0.1, held.ttl))
+            if not await self._renew_and_check(held):
                 return
+        if self.rng.random() < 0.3:
+            await self._try(self._revoke(held))
+
+    async def renew_at_expiry(self) -> None:
+        """Renew a lease when it has just expired.  Raises EarlyExpiry."""
+        if held := await self._grant(0, 2):
+            await trio.sleep(held.ttl)
+            await self._renew_and_check(held)
+
+    async def _grant(self, number: int, ttl: int) -> LeasedKey | None:
+        lease, asked = self.number * 1000 + number, trio.current_time()
+        grant = etcdserverpb.LeaseGrantRequest(ID=lease, TTL=ttl).SerializeToString()
+        if not await self._try(self.call("/etcdserverpb.Lease/LeaseGrant", grant)):
+            return None
+        return LeasedKey(lease, ttl, LEASED + b"%d" % lease, [(asked, trio.current_time())])
+
+    async def _renew_and_check(self, held: LeasedKey) -> bool:
+        """Return False if the lease is gone.  Raises EarlyExpiry."""
+        asked = trio.current_time()
+        try:
+            ttl = await self.renew(held.lease)
+        except EtcdError as error:
+            self.notes.trace.note(self.name, f"cannot renew {held.lease}: {error}")
+            return True
+        if ttl > 0:
             held.renewed.append((asked, trio.current_time()))
             self.notes.trace.note(self.name, f"lease {held.lease} has {ttl} s")
             await self._try(self._expect_time_left(held))
-        if self.rng.random() < 0.3:
-            await self._try(self._revoke(held))
+        return ttl > 0
 
     async def _expect_time_left(self, held: LeasedKey) -> None:
         """Raises EarlyExpiry: the lease has less time than its last renewal has promised."""
@@ -483,12 +495,6 @@ class Client:
         promised = held.renewed[-1][0] + held.ttl - trio.current_time()
         if promised > 0 and left < int(promised):
             raise EarlyExpiry(f"{held} has {left} s left instead of {promised} s")
-
-    def _next_renewal(self, held: LeasedKey) -> float:
-        """Some renewals arrive after the lease has expired, and before it is revoked."""
-        if self.rng.random() < LATE_RENEWALS:
-            return self.rng.uniform(*held.renewed[-1]) + held.ttl
-        return trio.current_time() + self.rng.uniform(0.1, held.ttl)
 
     async def renew(self, lease: int) -> int:
         """Renew a lease and return its TTL in seconds; 0: it is gone.  Raises EtcdError."""
