@@ -18,12 +18,12 @@ from tests.sim.checks.violations import (
     LostWrite,
     SplitBrain,
     TwoLeaders,
+    UnsyncedState,
     Violation,
 )
 from tests.sim.cluster import Cluster, run_scenario, simple_settings
 from tests.sim.scenario import Scenario
 from tests.sim.simulation import Outcome, simulate
-from trioetcd import StartError
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.core.leader import StallDetector
 from trioetcd.actors.raft.status import RaftStatus
@@ -92,10 +92,9 @@ def find(**scenario) -> None:
 
 
 def test_a_disk_that_ignores_syncs_is_detected(monkeypatch):
-    """The member refuses to start, because its other files show that the log was longer."""
     sync = _File.datasync
     monkeypatch.setattr(_File, "datasync", lambda file: "/wal" in file._path or sync(file))
-    with pytest.raises(StartError, match="util salvage"):
+    with pytest.raises(UnsyncedState, match="before the sync"):
         find(members=1, faults=("power-loss",))
 
 
