@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from trioetcd.client.recipes.queue_store.claims import Claim
-from trioetcd.client.recipes.queue_store.keys import Item
+from trioetcd.client.recipes.queue_store.keys import Attempt, Item
 from trioetcd.client.recipes.queue_store.search import View
 
 
@@ -42,4 +42,4 @@ class LateClaims:
 
 def _is_recorded(claim: Claim, view: View) -> bool:
     record = view.records.get(claim.item_key)
-    return record is not None and record.value == claim.attempt.encode().encode()
+    return record is not None and Attempt.decode(record) == claim.attempt
