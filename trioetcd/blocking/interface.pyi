@@ -14,9 +14,9 @@ from trioetcd.client.errors import InvalidSettings, LeaseLost
 from trioetcd.client.lease import GrantedLease, TimeToLive
 from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, Quota, SavedSnapshot
 from trioetcd.client.recipes.cache import Change
-from trioetcd.client.recipes.queue_store.failures import DeadLetter
-from trioetcd.client.recipes.queue_store.status import QueueStatus
-from trioetcd.client.recipes.queue_store.worker import Worker
+from trioetcd.client.recipes.queue.failures import DeadLetter
+from trioetcd.client.recipes.queue.status import QueueStatus
+from trioetcd.client.recipes.queue.worker import Worker
 from trioetcd.client.recipes.schedule.control import ScheduleStatus
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob
 from trioetcd.client.recipes.stm import Isolation

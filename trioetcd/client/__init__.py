@@ -72,11 +72,11 @@ if TYPE_CHECKING:
     from trioetcd.client.recipes.cache import Cache, Change
     from trioetcd.client.recipes.lock import Terms
     from trioetcd.client.recipes.presence import Presence
-    from trioetcd.client.recipes.queue import PriorityQueue, Queue
-    from trioetcd.client.recipes.queue_store.claims import Job
-    from trioetcd.client.recipes.queue_store.failures import DeadLetter
-    from trioetcd.client.recipes.queue_store.status import QueueStatus
-    from trioetcd.client.recipes.queue_store.worker import Worker
+    from trioetcd.client.recipes.queue.claims import Job
+    from trioetcd.client.recipes.queue.failures import DeadLetter
+    from trioetcd.client.recipes.queue.queues import PriorityQueue, Queue
+    from trioetcd.client.recipes.queue.status import QueueStatus
+    from trioetcd.client.recipes.queue.worker import Worker
     from trioetcd.client.recipes.schedule.control import ScheduleControl, ScheduleStatus
     from trioetcd.client.recipes.schedule.records import RunRecord
     from trioetcd.client.recipes.schedule.runs import Run, Schedule
@@ -88,12 +88,12 @@ _HOMES = {
     **dict.fromkeys(("Cache", "Change"), "recipes.cache"),
     **dict.fromkeys(("Cluster", "Member"), "cluster"),
     **dict.fromkeys(("Alarm", "KeysHash", "Maintenance", "MemberStatus"), "maintenance"),
-    "DeadLetter": "recipes.queue_store.failures",
+    "DeadLetter": "recipes.queue.failures",
     "Presence": "recipes.presence",
-    "Job": "recipes.queue_store.claims",
-    "QueueStatus": "recipes.queue_store.status",
-    "Worker": "recipes.queue_store.worker",
-    **dict.fromkeys(("PriorityQueue", "Queue"), "recipes.queue"),
+    "Job": "recipes.queue.claims",
+    "QueueStatus": "recipes.queue.status",
+    "Worker": "recipes.queue.worker",
+    **dict.fromkeys(("PriorityQueue", "Queue"), "recipes.queue.queues"),
     **dict.fromkeys(("Quota", "SavedSnapshot", "SnapshotChunks"), "maintenance"),
     **dict.fromkeys(("Run", "Schedule"), "recipes.schedule.runs"),
     "RunRecord": "recipes.schedule.records",

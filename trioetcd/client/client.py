@@ -51,8 +51,8 @@ if TYPE_CHECKING:  # loaded on first use
     from trioetcd.client.recipes.cache import Cache
     from trioetcd.client.recipes.lock import Terms
     from trioetcd.client.recipes.presence import Presence
-    from trioetcd.client.recipes.queue import PriorityQueue, Queue
-    from trioetcd.client.recipes.queue_store.memory import QueueMemories
+    from trioetcd.client.recipes.queue.memory import QueueMemories
+    from trioetcd.client.recipes.queue.queues import PriorityQueue, Queue
     from trioetcd.client.recipes.schedule.control import ScheduleControl, ScheduleStatus
     from trioetcd.client.recipes.schedule.runs import Schedule
     from trioetcd.client.recipes.settings import Settings
@@ -431,8 +431,8 @@ class Client(BaseClient):
 
         The store does not record these arguments, so give all workers the same values.
         """
-        from trioetcd.client.recipes.queue import Queue
-        from trioetcd.client.recipes.queue_store.failures import RetryPolicy
+        from trioetcd.client.recipes.queue.failures import RetryPolicy
+        from trioetcd.client.recipes.queue.queues import Queue
 
         policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay, ordered)
         return Queue(self, self._locks, name, self._endpoints.rng, policy, self._queue_memories)
@@ -453,8 +453,8 @@ class Client(BaseClient):
 
         The arguments are the same as for `queue`.
         """
-        from trioetcd.client.recipes.queue import PriorityQueue
-        from trioetcd.client.recipes.queue_store.failures import RetryPolicy
+        from trioetcd.client.recipes.queue.failures import RetryPolicy
+        from trioetcd.client.recipes.queue.queues import PriorityQueue
 
         policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay, ordered)
         return PriorityQueue(
@@ -470,7 +470,7 @@ class Client(BaseClient):
         The call reads only keys that begin with `__`, in this client's namespace.  If a queue's
         items all come from plain puts or older releases, it is found only while it has workers.
         """
-        from trioetcd.client.recipes.queue_store.status import queue_names
+        from trioetcd.client.recipes.queue.status import queue_names
 
         return await queue_names(self)
 

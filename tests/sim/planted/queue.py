@@ -7,7 +7,7 @@ FOCUS = "--members=1 --recipes=queue --recipe-faults="
 
 
 def _edit(module: str, old: str, new: str) -> list[Edit]:
-    return [Edit(f"trioetcd/client/recipes/queue_store/{module}.py", old, new)]
+    return [Edit(f"trioetcd/client/recipes/queue/{module}.py", old, new)]
 
 
 BUGS = [

@@ -3,7 +3,7 @@
 from tests.sim.planted.bug import Bug, Edit
 from tests.sim.recipes import violations
 
-CONSUMER = "recipes/queue_store/consumer.py"
+CONSUMER = "recipes/queue/consumer.py"
 
 
 def _edit(path: str, old: str, new: str) -> list[Edit]:
@@ -46,9 +46,7 @@ BUGS = [
     Bug(
         "queue-drops-a-failed-item",
         violations.LostJob,
-        _edit(
-            "recipes/queue_store/failures.py", "put(target, kv.value, lease_id=kv.lease_id), ", ""
-        ),
+        _edit("recipes/queue/failures.py", "put(target, kv.value, lease_id=kv.lease_id), ", ""),
         _focus("queue"),
     ),
     Bug(
@@ -67,7 +65,7 @@ BUGS = [
                 "self._deadline if self._memory",
                 "trio.current_time() + 5 if self._memory",
             ),
-            *_edit("recipes/queue_store/line.py", "LINE_TTL), suppress(*TRY_AGAIN)", "60)"),
+            *_edit("recipes/queue/line.py", "LINE_TTL), suppress(*TRY_AGAIN)", "60)"),
         ],
         _focus("queue", "outage,outage"),
     ),

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from trioetcd.client.errors import MaybeApplied
-from trioetcd.client.recipes.queue_store import claim_request
+from trioetcd.client.recipes.queue import claim_request
 from trioetcd.client.recipes.settle import settle
 from trioetcd.errors import LeaseNotFound, NoSpace, PermissionDenied, QuotaExceeded
 from trioetcd.wire.errors import Status

@@ -12,7 +12,7 @@ from tests.client.recipes.queue.conftest import drain, finish
 from trioetcd import MaybeApplied, op, open_node
 from trioetcd.client import NoAnswer
 from trioetcd.client.kv import KV
-from trioetcd.client.recipes.queue_store.line import LINE_TTL, Ticket
+from trioetcd.client.recipes.queue.line import LINE_TTL, Ticket
 from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.wire.errors import Status
 from trioetcd.wire.support.tasks import background_tasks

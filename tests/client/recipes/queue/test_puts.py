@@ -12,8 +12,8 @@ import trio
 from tests.client.recipes.queue.conftest import both_kinds, cancel, crash, drain, fail, finish
 from trioetcd import op
 from trioetcd.client import NotAcquired
-from trioetcd.client.recipes.queue_store import status
-from trioetcd.client.recipes.queue_store.consumer import Consumer
+from trioetcd.client.recipes.queue import status
+from trioetcd.client.recipes.queue.consumer import Consumer
 
 
 @both_kinds

@@ -13,8 +13,8 @@ from tests.client.recipes.queue.conftest import both_kinds, cancel, crash, fail,
 from trioetcd import LeaseLost, MaybeApplied, op
 from trioetcd.actors.mvcc.index import KeyIndex
 from trioetcd.client import NotAcquired
-from trioetcd.client.recipes.queue_store import search
-from trioetcd.client.recipes.queue_store.keys import claim_key
+from trioetcd.client.recipes.queue import search
+from trioetcd.client.recipes.queue.keys import claim_key
 from trioetcd.wire.errors import RequestTooLarge, Status
 from trioetcd.wire.support.tasks import background_tasks
 

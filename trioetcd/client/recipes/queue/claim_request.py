@@ -9,9 +9,9 @@ import trio
 from trioetcd.client.kv import KV
 from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.clock import wall_clock
-from trioetcd.client.recipes.queue_store.claims import Claim, Job
-from trioetcd.client.recipes.queue_store.keys import Attempt, Item, claim_key
-from trioetcd.client.recipes.queue_store.search import View
+from trioetcd.client.recipes.queue.claims import Claim, Job
+from trioetcd.client.recipes.queue.keys import Attempt, Item, claim_key
+from trioetcd.client.recipes.queue.search import View
 from trioetcd.client.recipes.settle import leaves_doubt, settle
 from trioetcd.client.txn import Condition, Operation, Txn, delete, get, key, put
 from trioetcd.client.values import KeyValue, Listing

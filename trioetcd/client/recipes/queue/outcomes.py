@@ -8,9 +8,9 @@ from contextlib import contextmanager
 import trio
 
 from trioetcd.client.base import BaseClient
-from trioetcd.client.recipes.queue_store.claims import Acknowledgement, Claim, HandBack, Job
-from trioetcd.client.recipes.queue_store.keys import QueueKeys
-from trioetcd.client.recipes.queue_store.refusals import (
+from trioetcd.client.recipes.queue.claims import Acknowledgement, Claim, HandBack, Job
+from trioetcd.client.recipes.queue.keys import QueueKeys
+from trioetcd.client.recipes.queue.refusals import (
     asks_too_much,
     keep_reserve,
     settle_first_accepted,

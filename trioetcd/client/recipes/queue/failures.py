@@ -16,22 +16,22 @@ from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import log, shown
 from trioetcd.client.recipes.causes import CRASHED, describe_failure
 from trioetcd.client.recipes.clock import wall_clock
-from trioetcd.client.recipes.queue_store.keys import (
+from trioetcd.client.recipes.queue.keys import (
     Attempt,
     Item,
     QueueKeys,
     attempt_key,
     claim_key,
 )
-from trioetcd.client.recipes.queue_store.memory import Failure, QueueMemory
-from trioetcd.client.recipes.queue_store.refusals import (
+from trioetcd.client.recipes.queue.memory import Failure, QueueMemory
+from trioetcd.client.recipes.queue.refusals import (
     asks_too_much,
     explanation,
     is_too_large,
     keep_reserve,
     settle_first_accepted,
 )
-from trioetcd.client.recipes.queue_store.search import View
+from trioetcd.client.recipes.queue.search import View
 from trioetcd.client.recipes.settle import settle
 from trioetcd.client.txn import Condition, Operation, delete, get, key, put
 from trioetcd.client.values import KeyValue

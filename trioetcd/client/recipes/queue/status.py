@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import shown
 from trioetcd.client.recipes.clock import wall_clock
-from trioetcd.client.recipes.queue_store.keys import Item, QueueKeys, put_time
-from trioetcd.client.recipes.queue_store.memory import QueueMemory
-from trioetcd.client.recipes.queue_store.producer import LOWEST
-from trioetcd.client.recipes.queue_store.search import QueueSearch, View
+from trioetcd.client.recipes.queue.keys import Item, QueueKeys, put_time
+from trioetcd.client.recipes.queue.memory import QueueMemory
+from trioetcd.client.recipes.queue.producer import LOWEST
+from trioetcd.client.recipes.queue.search import QueueSearch, View
 from trioetcd.client.txn import count_prefix, get_range
 from trioetcd.client.values import Listing, prefix_end
 from trioetcd.wire.errors import Compacted

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from trioetcd.client.lease import Lease
-from trioetcd.client.recipes.queue_store.keys import Attempt, QueueKeys, attempt_key, claim_key
+from trioetcd.client.recipes.queue.keys import Attempt, QueueKeys, attempt_key, claim_key
 from trioetcd.client.txn import Condition, Operation, Txn, delete, get, key, put, txn
 
 

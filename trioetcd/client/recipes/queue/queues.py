@@ -7,7 +7,7 @@
     async with jobs.take() as job: ...      # removed when the block has ended without an error
     jobs.run_worker(resize, concurrency=8)  # the same for every item, in the background
 
-Programs that use etcd's recipes in other languages can share the queue (see `queue_store`).  They
+Programs that use etcd's recipes in other languages can share the queue (see `keys`).  They
 do not know `take`, and may remove a value that a worker has taken.
 Source: etcd client/v3/experimental/recipes/queue.go, priority_queue.go, key.go.
 """
@@ -36,15 +36,15 @@ from trioetcd.client.errors import LeaseLost, MaybeApplied, shown
 from trioetcd.client.lease import Lease, lease_seconds
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import Locks, until
-from trioetcd.client.recipes.queue_store.claims import Claim, Job
-from trioetcd.client.recipes.queue_store.consumer import CLEANUP_SECONDS, Consumer
-from trioetcd.client.recipes.queue_store.failures import DeadLetter, RetryPolicy, dead_letter_of
-from trioetcd.client.recipes.queue_store.keys import Item, QueueKeys, claim_key
-from trioetcd.client.recipes.queue_store.memory import QueueMemories, recall
-from trioetcd.client.recipes.queue_store.producer import NewItem, Producer, new_item
-from trioetcd.client.recipes.queue_store.refusals import explained
-from trioetcd.client.recipes.queue_store.status import QueueStatus, read_status
-from trioetcd.client.recipes.queue_store.worker import Dispatcher, Worker
+from trioetcd.client.recipes.queue.claims import Claim, Job
+from trioetcd.client.recipes.queue.consumer import CLEANUP_SECONDS, Consumer
+from trioetcd.client.recipes.queue.failures import DeadLetter, RetryPolicy, dead_letter_of
+from trioetcd.client.recipes.queue.keys import Item, QueueKeys, claim_key
+from trioetcd.client.recipes.queue.memory import QueueMemories, recall
+from trioetcd.client.recipes.queue.producer import NewItem, Producer, new_item
+from trioetcd.client.recipes.queue.refusals import explained
+from trioetcd.client.recipes.queue.status import QueueStatus, read_status
+from trioetcd.client.recipes.queue.worker import Dispatcher, Worker
 from trioetcd.client.txn import Operation, delete, key
 from trioetcd.client.values import Data, Value, prefix_end, to_bytes, to_seconds
 from trioetcd.wire.errors import EtcdError

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 from trioetcd.client.errors import shown
 from trioetcd.client.kv import KV
-from trioetcd.client.recipes.queue_store.keys import QueueKeys
+from trioetcd.client.recipes.queue.keys import QueueKeys
 from trioetcd.client.recipes.settle import Settled, settle
 from trioetcd.client.txn import Condition, Operation, delete_prefix, key, put, txn
 from trioetcd.wire.errors import (

@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from trioetcd.client.base import BaseClient
 from trioetcd.client.recipes.clock import wall_clock
-from trioetcd.client.recipes.queue_store.keys import ATTEMPT, CLAIMS, Attempt, Item, QueueKeys
-from trioetcd.client.recipes.queue_store.memory import Failure, QueueMemory
+from trioetcd.client.recipes.queue.keys import ATTEMPT, CLAIMS, Attempt, Item, QueueKeys
+from trioetcd.client.recipes.queue.memory import Failure, QueueMemory
 from trioetcd.client.txn import Operation, get_prefix, get_range
 from trioetcd.client.values import KeyValue, Listing, prefix_end
 from trioetcd.wire.errors import Compacted

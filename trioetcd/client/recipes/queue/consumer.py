@@ -19,25 +19,25 @@ from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import LeaseLost, NotAcquired, log, shown
 from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.clock import wall_clock
-from trioetcd.client.recipes.queue_store.claim_request import ClaimRequest, movable
-from trioetcd.client.recipes.queue_store.claims import Claim, Job
-from trioetcd.client.recipes.queue_store.failures import Failures, RetryPolicy, is_unclaimed
-from trioetcd.client.recipes.queue_store.keys import (
+from trioetcd.client.recipes.queue.claim_request import ClaimRequest, movable
+from trioetcd.client.recipes.queue.claims import Claim, Job
+from trioetcd.client.recipes.queue.failures import Failures, RetryPolicy, is_unclaimed
+from trioetcd.client.recipes.queue.keys import (
     SEQUENCE,
     Item,
     QueueKeys,
     attempt_key,
 )
-from trioetcd.client.recipes.queue_store.late_claims import LateClaims
-from trioetcd.client.recipes.queue_store.line import Ticket
-from trioetcd.client.recipes.queue_store.memory import QueueMemory
-from trioetcd.client.recipes.queue_store.outcomes import Outcomes
-from trioetcd.client.recipes.queue_store.refusals import (
+from trioetcd.client.recipes.queue.late_claims import LateClaims
+from trioetcd.client.recipes.queue.line import Ticket
+from trioetcd.client.recipes.queue.memory import QueueMemory
+from trioetcd.client.recipes.queue.outcomes import Outcomes
+from trioetcd.client.recipes.queue.refusals import (
     asks_too_much,
     is_too_large,
     release_reserve,
 )
-from trioetcd.client.recipes.queue_store.search import QueueSearch, View
+from trioetcd.client.recipes.queue.search import QueueSearch, View
 from trioetcd.client.recipes.settle import is_client_closed
 from trioetcd.client.transport.calls import is_resumable
 from trioetcd.client.txn import Condition, Key

@@ -19,10 +19,10 @@ from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import log, shown
 from trioetcd.client.lease import TRY_AGAIN, Lease
 from trioetcd.client.recipes.leased_keys import until_deleted
-from trioetcd.client.recipes.queue_store.claims import Claim, Job
-from trioetcd.client.recipes.queue_store.consumer import Consumer
-from trioetcd.client.recipes.queue_store.keys import QueueKeys, claim_key
-from trioetcd.client.recipes.queue_store.refusals import explanation
+from trioetcd.client.recipes.queue.claims import Claim, Job
+from trioetcd.client.recipes.queue.consumer import Consumer
+from trioetcd.client.recipes.queue.keys import QueueKeys, claim_key
+from trioetcd.client.recipes.queue.refusals import explanation
 from trioetcd.wire.errors import EtcdError, LeaseNotFound
 from trioetcd.wire.support.tasks import background_tasks
 

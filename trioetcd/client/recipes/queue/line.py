@@ -20,9 +20,9 @@ import trio
 from trioetcd.client.base import BaseClient
 from trioetcd.client.lease import KEEP_ALIVES, TRY_AGAIN
 from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
-from trioetcd.client.recipes.queue_store.keys import QueueKeys
-from trioetcd.client.recipes.queue_store.memory import QueueMemory
-from trioetcd.client.recipes.queue_store.search import View
+from trioetcd.client.recipes.queue.keys import QueueKeys
+from trioetcd.client.recipes.queue.memory import QueueMemory
+from trioetcd.client.recipes.queue.search import View
 from trioetcd.client.txn import Operation, delete, put
 from trioetcd.client.values import KeyValue, prefix_range
 from trioetcd.client.watch import Watch, WatchRange

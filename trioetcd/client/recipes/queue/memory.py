@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import NamedTuple, TypeAlias
 
-from trioetcd.client.recipes.queue_store.keys import Attempt
+from trioetcd.client.recipes.queue.keys import Attempt
 from trioetcd.client.values import KeyValue
 
 REMEMBERED_QUEUES = 1024  # by one client, which forgets the least recently used

@@ -14,9 +14,9 @@ from trioetcd.client.background.durations import duration_seconds
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import NotApplied
 from trioetcd.client.recipes.clock import wall_clock
-from trioetcd.client.recipes.queue_store.keys import MICROSECONDS, SEQUENCE, QueueKeys, stamp
-from trioetcd.client.recipes.queue_store.memory import QueueMemory
-from trioetcd.client.recipes.queue_store.refusals import keep_reserve
+from trioetcd.client.recipes.queue.keys import MICROSECONDS, SEQUENCE, QueueKeys, stamp
+from trioetcd.client.recipes.queue.memory import QueueMemory
+from trioetcd.client.recipes.queue.refusals import keep_reserve
 from trioetcd.client.txn import Condition, Operation, get, get_prefix, key, put, txn
 from trioetcd.client.values import Data, Value, prefix_end, value_bytes
 from trioetcd.wire.errors import Compacted, NoAnswer, PermissionDenied, RequestTooLarge

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from trioetcd.client.recipes.queue_store.claims import Claim
-from trioetcd.client.recipes.queue_store.keys import Attempt, Item
-from trioetcd.client.recipes.queue_store.search import View
+from trioetcd.client.recipes.queue.claims import Claim
+from trioetcd.client.recipes.queue.keys import Attempt, Item
+from trioetcd.client.recipes.queue.search import View
 
 
 class LateClaims:

@@ -1,0 +1,1 @@
+"""Queues.  `queues` has the public classes, `consumer` the protocol, and `keys` the stored keys."""
