@@ -32,6 +32,7 @@ from trioetcd.wire.grpc.client.errors import UnansweredNotGRPC as UnansweredNotG
 from trioetcd.wire.grpc.client.errors import Unavailable as Unavailable
 from trioetcd.wire.grpc.client.errors import Unreachable as Unreachable
 from trioetcd.wire.grpc.client.errors import Unseen as Unseen
+from trioetcd.wire.grpc.client.failures import from_status as from_status
 from trioetcd.wire.net.network import BadURL as BadURL
 from trioetcd.wire.tls.factory import TLSError as TLSError
 

@@ -470,12 +470,6 @@ class UnknownHealthService(EtcdError):
     status, text = Status.NOT_FOUND, "unknown service"
 
 
-_UNANSWERED = {
-    Status.UNAVAILABLE,
-    Status.DEADLINE_EXCEEDED,
-    Status.CANCELLED,
-    Status.INTERNAL,
-}
 BY_TEXT: dict[str, type[EtcdError]] = {
     error.text: error
     for error in (
@@ -486,20 +480,3 @@ BY_TEXT: dict[str, type[EtcdError]] = {
     if error.text
 }
 BY_TEXT["auth: revision in header is old"] = AuthOldRevision  # the text in 3.5.0 and 3.5.1
-
-
-def from_status(status: Status, text: str) -> EtcdError:
-    """Return the error that a server has sent.
-
-    It is looked up by its text, because releases differ in the status of some errors.  If the
-    server has sent another status or text than the class has, the error's `__cause__` has those.
-    """
-    known = BY_TEXT.get(text)
-    if known is not None:
-        error = known()
-        if (status, text) != (known.status, known.text):
-            error.__cause__ = Refused(status, text)
-        return error
-    if text.startswith(QuotaExceeded.START):
-        return QuotaExceeded(text)
-    return (Unanswered if status in _UNANSWERED else Refused)(status, text)

@@ -8,7 +8,8 @@ import pytest
 
 from trioetcd import errors
 from trioetcd.client.errors import fate_of_write
-from trioetcd.wire.errors import Status, from_status
+from trioetcd.wire.errors import Status
+from trioetcd.wire.grpc.client.failures import from_status
 
 
 @pytest.mark.parametrize(

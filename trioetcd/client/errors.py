@@ -23,39 +23,27 @@ import logging
 
 from trioetcd.wire import errors as wire_errors
 from trioetcd.wire.errors import (
-    MEMBER_REFUSALS,
     Compacted,
     EtcdError,
     NoAnswer,
-    NotEnoughStartedMembers,
+    NoLeader,
     PermissionDenied,
     Refused,
     Status,
-    TooManyRequests,
-    UnhealthyCluster,
     UserEmpty,
 )
 from trioetcd.wire.grpc.client import errors as client_errors
+from trioetcd.wire.grpc.client.failures import Fate, classify
 from trioetcd.wire.net.network import BadURL
 from trioetcd.wire.tls.factory import TLSError
 
 log = logging.getLogger("trioetcd.client")  # for errors that have no caller to be raised to
 
-# Statuses with which a server may also answer writes that it has already proposed.
-UNDECIDED = {
-    Status.UNAVAILABLE,
-    Status.DEADLINE_EXCEEDED,
-    Status.CANCELLED,
-    Status.INTERNAL,
-    Status.UNKNOWN,
-}
-
-# Errors with such a status that are raised before a write is proposed.
-UNPROPOSED = (*MEMBER_REFUSALS, NotEnoughStartedMembers, TooManyRequests, UnhealthyCluster)
-
 
 class NotApplied(Refused, NoAnswer):
     """No server has seen the write, so it is safe to repeat."""
+
+    maybe_sent = False
 
     def __str__(self) -> str:
         return f"{self.text} (not applied)"
@@ -148,12 +136,11 @@ def maybe_applied(error: EtcdError) -> bool:
 
 def fate_of_write(error: EtcdError) -> EtcdError:
     """The error to raise for a write that failed with this one."""
-    if isinstance(error, UNPROPOSED):
-        return error
-    maybe_sent = getattr(error, "maybe_sent", None)
-    if maybe_sent is False:
+    fate = classify(error).fate
+    if fate is Fate.UNSEEN:
         return NotApplied(error.status, str(error))
-    if maybe_sent or error.status in UNDECIDED:
+    # Programs catch a write's "no leader" as MaybeApplied, which errs on the safe side.
+    if fate is Fate.UNKNOWN or isinstance(error, NoLeader):
         return MaybeApplied(error.status, str(error))
     return error
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Self
 import trio
 
 from trioetcd.client.lease import LeasePool
-from trioetcd.client.transport.calls import Streaming, is_resumable
+from trioetcd.client.transport.calls import Streaming
 from trioetcd.client.transport.credentials import STALE
 from trioetcd.client.transport.endpoints import LOCAL, READ, WRITE, Endpoints
 from trioetcd.client.transport.namespace import with_prefix
@@ -46,6 +46,7 @@ from trioetcd.client.values import (
 )
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
+from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.etcdserverpb import PutResponse, RangeRequest, RangeResponse
 
@@ -421,7 +422,7 @@ class Pages(Streaming):
             if error.status is Status.UNIMPLEMENTED:
                 self._endpoints.streams_ranges = False
             elif not (
-                is_resumable(error)
+                classify(error).is_transient
                 or isinstance(error, STALE)
                 or self._endpoints.passes_over(error, self._stream)
             ):

@@ -20,12 +20,13 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 import trio
 
 from trioetcd.client.errors import LeaseLost, MaybeApplied, NotApplied
-from trioetcd.client.transport.endpoints import LOCAL, READ, WRITE, Endpoints, decoded, may_repeat
+from trioetcd.client.transport.endpoints import LOCAL, READ, WRITE, Endpoints, decoded
 from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.values import AnyLease, lease_id_of, to_seconds
 from trioetcd.wire.errors import EtcdError, LeaseNotFound, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.errors import ChannelClosed
+from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support import portability
 
@@ -310,9 +311,8 @@ class Leases:
             except NotApplied:
                 raise
             except EtcdError as error:
-                is_transient = isinstance(error, MaybeApplied) or may_repeat(error, False)
                 is_last = tries == retry.rounds - 1 or trio.current_time() >= until
-                if is_last or not is_transient:
+                if is_last or not classify(error).is_transient:
                     raise
             await trio.sleep(retry.pause(tries, rng))
         raise AssertionError("unreachable")

@@ -25,13 +25,14 @@ import trio
 
 from trioetcd.client.errors import CallTimeout, WatchCompacted
 from trioetcd.client.kv import KV
-from trioetcd.client.transport.calls import Streaming, is_resumable, retry_forever
+from trioetcd.client.transport.calls import Streaming, retry_forever
 from trioetcd.client.transport.credentials import STALE
 from trioetcd.client.transport.endpoints import HAS_LEADER, Endpoints
 from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.client.values import ALL, KeyValue, Listing, key_value
 from trioetcd.wire.errors import BY_TEXT, EtcdError, PermissionDenied, Refused, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall, SliceFormat
+from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 
@@ -223,7 +224,7 @@ class Watching(Streaming, Generic[T]):
             answer = None if message is None else self._decode(message)
         except EtcdError as error:
             self._drop()
-            if not is_resumable(error):
+            if not classify(error).is_transient:
                 raise
             return
         if answer is None:  # the server is stopping
@@ -303,7 +304,7 @@ class Watching(Streaming, Generic[T]):
                 self._drop()
                 if self._endpoints.passes_over(error, asked):
                     continue
-                if not is_resumable(error):
+                if not classify(error).is_transient:
                     raise
                 await trio.sleep(retry.pause(min(round_, 10), self._endpoints.rng))
                 round_ += 1

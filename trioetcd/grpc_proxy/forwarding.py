@@ -21,6 +21,7 @@ from trioetcd.server.api.pipeline.response_sizes import returns, size_of
 from trioetcd.wire.back_pressure.backlog import LIST_BYTES, VALUE_BYTES
 from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
+from trioetcd.wire.grpc.client.errors import CallReset, UnansweredNotGRPC
 from trioetcd.wire.grpc.server.handlers import wait_for_admission
 from trioetcd.wire.grpc.server.service import Method, ServerStream, UnaryCall
 from trioetcd.wire.pb import etcdserverpb as pb
@@ -164,5 +165,10 @@ def _response_bytes(request: Message) -> int:
 
 
 def as_sent(error: EtcdError) -> EtcdError:
-    """A member's error with the status and text that it has sent; see `from_status`."""
+    """A member's error with the status and text that it has sent; see `from_status`.
+
+    A reset or an HTTP error has no status of a member, and must not look like a refusal.
+    """
+    if isinstance(error, CallReset | UnansweredNotGRPC):
+        return Refused(Status.UNAVAILABLE, error.text)
     return error.__cause__ if isinstance(error.__cause__, Refused) else error

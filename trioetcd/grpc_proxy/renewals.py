@@ -13,9 +13,10 @@ import trio
 
 from trioetcd.grpc_proxy.forwarding import as_sent
 from trioetcd.grpc_proxy.metadata import credentials_of
-from trioetcd.grpc_proxy.upstream import RETRY_SECONDS, Upstream, is_transient, send_nowait
+from trioetcd.grpc_proxy.upstream import RETRY_SECONDS, Upstream, send_nowait
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
+from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.grpc.framing import too_large
 from trioetcd.wire.grpc.server.message_calls import MessageCalls
 from trioetcd.wire.grpc.server.service import Method, ServerStream, UnaryCall
@@ -92,7 +93,7 @@ class SharedStream:
             try:
                 await self._converse()
             except EtcdError as error:
-                if self._unanswered and not is_transient(error):
+                if self._unanswered and not classify(error).blames_endpoint:
                     # A member ends the stream at the first renewal that it refuses.  That error is
                     # for one client, and the others continue at once.
                     self._unanswered.popleft().refuse(as_sent(error))

@@ -15,26 +15,24 @@ from enum import IntEnum
 import trio
 
 from trioetcd.actors.cluster.versions import is_below
-from trioetcd.client.transport.endpoints import HAS_LEADER, decoded, may_repeat
+from trioetcd.client.transport.endpoints import HAS_LEADER, decoded
 from trioetcd.grpc_proxy.metadata import requires_leader
 from trioetcd.wire.errors import (
     EtcdError,
     NoAnswer,
     NoLeader,
     NotSupportedForLearner,
-    Status,
     UserEmpty,
 )
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.grpc.client.connection import ChannelConnection
 from trioetcd.wire.grpc.client.errors import (
-    CallReset,
     NotGRPC,
     TimedOut,
-    UnansweredNotGRPC,
     Unavailable,
 )
+from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import Address
@@ -168,8 +166,7 @@ class Upstream:
                     raise
 
     async def _may_retry(self, error: EtcdError, is_write: bool, left: trio.Event) -> bool:
-        is_refused = isinstance(error, NoLeader | NotSupportedForLearner)
-        if not (is_refused or may_repeat(error, is_write)):
+        if not (classify(error).may_repeat(is_write) or isinstance(error, NotSupportedForLearner)):
             return False
         self._suspected.set()
         if isinstance(error, Unavailable):  # the connection has failed
@@ -323,10 +320,3 @@ def send_nowait(stream: ClientStreamingCall, message: bytes) -> None:
     """Send a message, unless the stream has ended: the task that reads it gets the reason."""
     with suppress(EtcdError, trio.BrokenResourceError):
         stream.send_nowait(message)
-
-
-def is_transient(error: EtcdError) -> bool:
-    """Whether the error says nothing about the request, so that a stream may be opened again."""
-    return error.status in (Status.UNAVAILABLE, Status.CANCELLED) or isinstance(
-        error, CallReset | UnansweredNotGRPC | NotSupportedForLearner
-    )

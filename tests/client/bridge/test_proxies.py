@@ -18,7 +18,7 @@ from trioetcd.client.watch import WatchRange
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import TRIES
-from trioetcd.wire.grpc.client.errors import reset_error
+from trioetcd.wire.grpc.client.failures import reset_error
 from trioetcd.wire.grpc.framing import frame as message
 from trioetcd.wire.http2.frames import STREAM_MASK, Code, Type, frame, rst_stream
 from trioetcd.wire.net.memory_network import MemoryNetwork

@@ -13,8 +13,9 @@ from tests.client.conftest import cut_off
 from trioetcd import errors, open_client
 from trioetcd.client import put
 from trioetcd.testing import open_cluster
-from trioetcd.wire.errors import Status, from_status
-from trioetcd.wire.grpc.client.errors import ResponseHeaders, reset_error
+from trioetcd.wire.errors import Status
+from trioetcd.wire.grpc.client.failures import from_status, reset_error
+from trioetcd.wire.grpc.client.response_headers import ResponseHeaders
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 CALLS = {

@@ -14,8 +14,9 @@ from trioetcd.actors.raft.types import HEALING
 from trioetcd.server.peer.dialing.connector import failure_of_call
 from trioetcd.server.peer.dialing.tunnels import TunnelListeners
 from trioetcd.server.peer.protocol import PROBE
-from trioetcd.wire.errors import EtcdError, Status, from_status
+from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.errors import NotGRPC, TimedOut, UnansweredNotGRPC, Unavailable
+from trioetcd.wire.grpc.client.failures import from_status
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.net.network import Address, DialStep, LookupFailed
 from trioetcd.wire.support.log import NullLog

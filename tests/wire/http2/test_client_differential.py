@@ -16,7 +16,7 @@ import pytest
 
 from tests.wire.hostile.peer import block, message, ping, raw, rst, settings, window_update
 from trioetcd.wire.grpc.client import calls
-from trioetcd.wire.grpc.client.errors import ResponseHeaders
+from trioetcd.wire.grpc.client.response_headers import ResponseHeaders
 from trioetcd.wire.http2 import client_fast_path
 from trioetcd.wire.http2.client_connection import STREAM_WINDOW, ClientConnection
 from trioetcd.wire.http2.client_fast_path import FastClientConnection

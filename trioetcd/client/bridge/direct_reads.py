@@ -21,10 +21,10 @@ from trioetcd.client.transport.endpoints import (
     CallKind,
     Endpoints,
     Kind,
-    may_repeat,
 )
 from trioetcd.client.transport.namespace import with_prefix
-from trioetcd.wire.errors import NoAnswer
+from trioetcd.wire.grpc.client.errors import ChannelClosed
+from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.grpc.local.threads import Result, ThreadConnection
 from trioetcd.wire.http2.headers import Headers
 
@@ -65,7 +65,11 @@ class _DirectEndpoints:
         result = await self._exchange(self._connection, path, request, metadata)
         if isinstance(result, bytes):
             return endpoints.decode(kind, result)
-        if result is None or isinstance(result, (NoAnswer, *STALE)) or may_repeat(result, False):
+        if (
+            result is None
+            or isinstance(result, (ChannelClosed, *STALE))
+            or classify(result).is_transient
+        ):
             raise NeedsGeneralPath
         endpoints.advise(result)
         raise result

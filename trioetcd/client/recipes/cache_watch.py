@@ -14,10 +14,10 @@ from weakref import WeakSet
 import trio
 
 from trioetcd.client.errors import log, shown
-from trioetcd.client.transport.calls import is_resumable
 from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.client.watch import Watch, Watching, WatchRange
 from trioetcd.wire.errors import EtcdError, Status, Unanswered
+from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.support import portability
 
 
@@ -50,7 +50,7 @@ class CacheWatch(Watch):
                     await self.__aenter__()
                     return
                 except EtcdError as error:
-                    if not wait or not is_resumable(error):
+                    if not wait or not classify(error).is_transient:
                         raise
                     if round_ == 0:
                         prefix = shown(self._wanted.key)

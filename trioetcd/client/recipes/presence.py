@@ -27,11 +27,10 @@ from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.txn import get, key, put
 from trioetcd.client.values import Data, KeyValue, Value, to_bytes, value_bytes
 from trioetcd.client.watch import Batch, Watch, WatchRange
-from trioetcd.wire.errors import EtcdError, LeaseNotFound, NoAnswer
+from trioetcd.wire.errors import EtcdError, LeaseNotFound
 from trioetcd.wire.grpc.client.errors import ChannelClosed
+from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.support.tasks import background_tasks
-
-TRANSIENT_ERRORS = (LeaseLost, NoAnswer)
 
 
 class Presence:
@@ -117,8 +116,9 @@ class Presence:
     def _pause_after(self, error: EtcdError) -> float:
         """Seconds to wait after an error; warns of lasting ones, like a revoked permission."""
         last, self.error = self.error, error
-        if isinstance(error, TRANSIENT_ERRORS):
-            endpoints = self._client._endpoints
+        endpoints = self._client._endpoints
+        is_outage = isinstance(error, LeaseLost) or classify(error).is_transient
+        if is_outage or endpoints.lifetime.is_closed:
             return endpoints.retry.pause(0, endpoints.rng)
         if type(error) is not type(last):
             text = (

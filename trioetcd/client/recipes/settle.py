@@ -18,8 +18,8 @@ import trio
 from trioetcd.client.errors import MaybeApplied
 from trioetcd.client.kv import KV
 from trioetcd.client.txn import AnyCondition, Operation, Txn
-from trioetcd.wire.errors import EtcdError, NoAnswer, NoSpace, TooManyRequests
-from trioetcd.wire.grpc.client.errors import ChannelClosed
+from trioetcd.wire.errors import EtcdError, NoSpace
+from trioetcd.wire.grpc.client.failures import Fate, classify
 
 
 class Settled(NamedTuple):
@@ -55,24 +55,23 @@ async def settle(
             `leaves_doubt` says so.
     """
     endpoints = client._endpoints
-    doubt: MaybeApplied | None = None
+    doubt: EtcdError | None = None
     for round_ in count():
         try:
             if doubt is None:
                 return Settled(await client.txn(when, then, otherwise), was_in_doubt=False)
             return Settled(await _repeat(client, when, then, otherwise), was_in_doubt=True)
-        except (NoAnswer, TooManyRequests) as error:
-            if isinstance(error, MaybeApplied):
+        except EtcdError as error:
+            failure = classify(error)
+            if failure.fate is Fate.UNKNOWN:
                 doubt = error
             next_try = trio.current_time() + endpoints.retry.pause(round_, endpoints.rng)
-            if next_try > deadline or is_client_closed(error):
+            if next_try > deadline or not failure.is_transient:
                 if doubt is None or doubt is error:
                     raise
+                if failure.fate is Fate.REFUSED and not failure.is_transient:
+                    raise error from doubt
                 raise doubt from error
-        except EtcdError as refusal:
-            if doubt is None:
-                raise
-            raise refusal from doubt
         await trio.sleep_until(next_try)
     raise AssertionError("unreachable")
 
@@ -102,8 +101,3 @@ def call_deadline(client: KV) -> float:
 def leaves_doubt(refusal: EtcdError) -> bool:
     """Whether `settle` was refused after an earlier copy had got no response."""
     return isinstance(refusal.__cause__, MaybeApplied)
-
-
-def is_client_closed(error: EtcdError) -> bool:
-    """Whether a read or a write has failed because its client was closed."""
-    return isinstance(error, ChannelClosed) or isinstance(error.__cause__, ChannelClosed)

@@ -9,18 +9,17 @@ from typing import TYPE_CHECKING, TypeVar
 
 import trio
 
-from trioetcd.client.errors import CallTimeout
 from trioetcd.client.transport.endpoints import (
     LOCAL,
     WRITE,
     A,
     Endpoints,
     Kind,
-    may_repeat,
 )
 from trioetcd.client.transport.namespace import with_prefix
-from trioetcd.wire.errors import EtcdError, Status
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
+from trioetcd.wire.grpc.client.failures import classify
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -66,16 +65,6 @@ async def call(
     return await endpoints.call(path, request.SerializeToString(), kind, call_kind)
 
 
-def is_resumable(error: EtcdError) -> bool:
-    """Whether a long operation, such as a watch, may continue after this error.
-
-    A proxy reports "Internal" when the server behind it dies in the middle of a stream.
-    Source: etcd client/v3/watch.go (isHaltErr).
-    """
-    is_timeout = isinstance(error, CallTimeout)  # of one call; the operation has no time limit
-    return may_repeat(error, False) or error.status is Status.INTERNAL or is_timeout
-
-
 async def retry_forever(endpoints: Endpoints, read: Callable[[], Awaitable[T]]) -> T:
     """Repeat a read until a server answers, without a time limit, for long operations.
 
@@ -85,7 +74,7 @@ async def retry_forever(endpoints: Endpoints, read: Callable[[], Awaitable[T]]) 
         try:
             return await read()
         except EtcdError as error:
-            if not is_resumable(error):
+            if not classify(error).is_transient:
                 raise
         await trio.sleep(endpoints.retry.pause(round_, endpoints.rng))
     raise AssertionError("unreachable")

@@ -36,7 +36,8 @@ from trioetcd.wire.errors import (
 )
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import TRIES
-from trioetcd.wire.grpc.client.errors import ChannelClosed, TimedOut, Unseen
+from trioetcd.wire.grpc.client.errors import Unseen
+from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.tasks import checkpoint_if_late
 
@@ -329,7 +330,7 @@ class Endpoints:
                 channel = self._ready_channel() or await self._first_reached()
                 stream = await channel.open_stream(path, metadata=metadata)
             except EtcdError as error:
-                if number == last or not may_repeat(error, False):
+                if number == last or not classify(error).may_repeat(is_write=False):
                     self.advise(error)
                     raise
             else:
@@ -371,7 +372,9 @@ class _RetryState:
             return  # at once
         round_, place = divmod(self._tries, places)
         self._tries += 1
-        if self._tries == places * retry.rounds or not may_repeat(error, self._is_write):
+        if self._tries == places * retry.rounds or not classify(error).may_repeat(self._is_write):
+            raise error
+        if self._is_write and isinstance(error, NoLeader):  # every member has had its turns
             raise error
         self._damaged = self._damaged + 1 if isinstance(error, MEMBER_REFUSALS) else 0
         if trio.current_time() >= self._until or self._damaged == places * DAMAGED_ROUNDS:
@@ -395,14 +398,6 @@ class _RetryState:
             raise error
         self._tries = 0
         return await self._endpoints.renew(stale)
-
-
-def may_repeat(error: EtcdError, is_write: bool) -> bool:
-    """Whether a call may be repeated at another endpoint without being applied twice."""
-    if isinstance(error, TimedOut | ChannelClosed) or error.status is not Status.UNAVAILABLE:
-        return False
-    is_unseen = isinstance(error, MEMBER_REFUSALS) or getattr(error, "maybe_sent", True) is False
-    return not is_write or is_unseen
 
 
 if TYPE_CHECKING:

@@ -28,12 +28,12 @@ from trioetcd.compat.etcd3.grpc_options import GrpcOptions, parse_options
 from trioetcd.compat.etcd3.sharing import ClientSettings, open_sharing_client
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.errors import Unreachable
+from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.net.network import BadURL, parse_url
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
-ENDPOINT_FAILURES = (Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED, Status.INTERNAL)
 CLOSED = "Cannot invoke RPC on closed channel!"  # grpcio's words, which programs look for
 T = TypeVar("T")
 
@@ -173,7 +173,7 @@ class Connections:
                 try:
                     result = call(self._with_timeout[endpoint])
                 except EtcdError as error:
-                    if error.status in ENDPOINT_FAILURES:
+                    if classify(error).is_transient:  # python-etcd3 counts timeouts, too
                         endpoint.fail()
                     if not _may_try_elsewhere(error):
                         raise
@@ -231,7 +231,7 @@ def etcd3_errors() -> Iterator[None]:
 
 def _may_try_elsewhere(error: EtcdError) -> bool:
     """Not after a timeout, which has used up the call's time, nor if a write may be applied."""
-    return error.status is Status.UNAVAILABLE and not isinstance(error, MaybeApplied)
+    return classify(error).may_repeat(is_write=isinstance(error, MaybeApplied))
 
 
 def was_unreachable(error: BaseException | None) -> bool:

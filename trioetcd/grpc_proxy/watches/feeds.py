@@ -10,11 +10,12 @@ from functools import partial
 
 import trio
 
-from trioetcd.grpc_proxy.upstream import RETRY_SECONDS, Upstream, is_transient
+from trioetcd.grpc_proxy.upstream import RETRY_SECONDS, Upstream
 from trioetcd.grpc_proxy.watches.link import Link, Watch
 from trioetcd.grpc_proxy.watches.permission import check
 from trioetcd.grpc_proxy.watches.sharing import Client, Feed, Sharing
 from trioetcd.wire.errors import EtcdError, Refused, Status
+from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.fan_out import ask_all
 
@@ -73,7 +74,7 @@ class Feeds:
         await watch.ended.wait()
         if watch.refusal:
             self._expel(feed, credentials, _not_resumed(watch.refusal))
-        elif (error := watch.link.error) and not is_transient(error):
+        elif (error := watch.link.error) and not classify(error).blames_endpoint:
             self._expel(feed, credentials, error)
 
     async def _run_link(self, key: _LinkKey, link: Link) -> None:

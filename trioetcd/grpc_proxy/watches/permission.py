@@ -8,9 +8,10 @@ from typing import NamedTuple
 import trio
 
 from trioetcd.client.transport.endpoints import decoded
-from trioetcd.grpc_proxy.upstream import RETRY_SECONDS, Upstream, is_transient, send_nowait
+from trioetcd.grpc_proxy.upstream import RETRY_SECONDS, Upstream, send_nowait
 from trioetcd.grpc_proxy.watches.sharing import Range
 from trioetcd.wire.errors import EtcdError, Stopped, WatchCanceled
+from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.pb import etcdserverpb as pb
 
@@ -36,7 +37,7 @@ async def check(upstream: Upstream, credentials: Headers, range_: Range, start: 
         try:
             return await _by_trial(upstream, credentials, range_, start)
         except EtcdError as error:
-            if not is_transient(error):
+            if not classify(error).blames_endpoint:
                 raise
         await trio.sleep(RETRY_SECONDS)
 

@@ -10,7 +10,9 @@ import trio
 from trio.lowlevel import reschedule
 
 from trioetcd.wire.errors import EtcdError, Refused, Status, Unanswered
-from trioetcd.wire.grpc.client.errors import ResponseHeaders, Unavailable, lost_error, reset_error
+from trioetcd.wire.grpc.client.errors import Unavailable, lost_error
+from trioetcd.wire.grpc.client.failures import reset_error
+from trioetcd.wire.grpc.client.response_headers import ResponseHeaders
 from trioetcd.wire.grpc.framing import (
     PREFIX,
     PREFIX_BYTES,

@@ -24,8 +24,9 @@ import trio
 from trio.lowlevel import current_task, wait_task_rescheduled
 
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall, ClientUnaryCall
-from trioetcd.wire.grpc.client.errors import CLOSED, ResponseHeaders, Unseen
+from trioetcd.wire.grpc.client.errors import CLOSED, Unseen
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive, KeepaliveMonitor
+from trioetcd.wire.grpc.client.response_headers import ResponseHeaders
 from trioetcd.wire.grpc.framing import PREFIX
 from trioetcd.wire.grpc.metadata import encode_timeout
 from trioetcd.wire.http2.client_connection import ClientConnection

@@ -18,10 +18,11 @@ import trio
 from trio.lowlevel import Abort, cancel_shielded_checkpoint, current_task, wait_task_rescheduled
 
 from trioetcd.wire.back_pressure.backlog import Backlog
-from trioetcd.wire.errors import EtcdError, Status, from_status
+from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall, not_one_message
 from trioetcd.wire.grpc.client.connection import RequestHeaders
-from trioetcd.wire.grpc.client.errors import Unseen, lost_error, reset_error
+from trioetcd.wire.grpc.client.errors import Unseen, lost_error
+from trioetcd.wire.grpc.client.failures import from_status, reset_error
 from trioetcd.wire.grpc.framing import too_large
 from trioetcd.wire.grpc.local.stream import StreamPipe
 from trioetcd.wire.grpc.server.handlers import UnaryTasks

@@ -12,7 +12,7 @@ from trioetcd.wire.back_pressure.backlog import Backlog
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import ChannelOptions
-from trioetcd.wire.grpc.client.errors import ResponseHeaders
+from trioetcd.wire.grpc.client.response_headers import ResponseHeaders
 from trioetcd.wire.grpc.framing import PREFIX_BYTES, MessageReader, frame
 from trioetcd.wire.grpc.server.handlers import UnaryTasks, run_unary, wait_for_admission
 from trioetcd.wire.grpc.server.request_headers import CallHeaders

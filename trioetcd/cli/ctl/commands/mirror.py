@@ -21,11 +21,11 @@ from trioetcd.cli.ctl.session import Access, error_text, secured_access, user_of
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.client import Client
-from trioetcd.client.errors import MaybeApplied, NotApplied
 from trioetcd.client.txn import Operation, delete, put
 from trioetcd.client.values import KeyValue
 from trioetcd.client.watch import Event
 from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.support.tasks import background_tasks
 
 PARALLEL_PUTS = 16  # parallel puts of one page
@@ -118,12 +118,12 @@ async def _retry_until_answered(write: Callable[[], Awaitable[object]]) -> None:
         try:
             await write()
             return
-        except (NotApplied, MaybeApplied):
-            await trio.sleep(RETRY_SECONDS)
         except EtcdError as error:
             if exceeds_limit(error):
                 raise
-            raise CommandFailed(error_text(error)) from error
+            if not classify(error).is_transient:
+                raise CommandFailed(error_text(error)) from error
+        await trio.sleep(RETRY_SECONDS)
 
 
 # The command

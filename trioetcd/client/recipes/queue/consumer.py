@@ -38,17 +38,15 @@ from trioetcd.client.recipes.queue.refusals import (
     release_reserve,
 )
 from trioetcd.client.recipes.queue.search import QueueSearch, View
-from trioetcd.client.recipes.settle import is_client_closed
-from trioetcd.client.transport.calls import is_resumable
 from trioetcd.client.txn import Condition, Key
 from trioetcd.client.values import KeyValue, Listing, prefix_end
 from trioetcd.wire.errors import (
     EtcdError,
     LeaseNotFound,
-    NoAnswer,
     PermissionDenied,
     QuotaExceeded,
 )
+from trioetcd.wire.grpc.client.failures import classify
 
 CLAIM_BATCH = 13  # items; a claim and an acknowledgement take up to 9 of etcd's 128 operations
 CONTENTION_SECONDS = 5.0  # after meeting other workers, in which a client lines up before it claims
@@ -116,9 +114,9 @@ class Consumer:
 
     async def pause_after(self, error: EtcdError) -> None:
         """Pause if the error is due to an outage that should be waited out, or else raise it."""
-        passes = isinstance(error, NoAnswer | LeaseLost | LeaseNotFound) or is_resumable(error)
+        passes = isinstance(error, LeaseLost | LeaseNotFound) or classify(error).is_transient
         has_time = self._memory.has_responded and trio.current_time() < self._deadline
-        if not passes or not has_time or is_client_closed(error):
+        if not passes or not has_time:
             raise error
         endpoints = self._client._endpoints
         await trio.sleep(endpoints.retry.pause(self._outage_rounds, endpoints.rng))
