@@ -45,12 +45,7 @@ BUGS = {
     "checks-one-key": ("credentials", permission._by_transaction, "range_.end", "b''"),
     "resumes-unchecked": ("credentials", Feeds._keep_open, "len(distinct) > 1", "False"),
     "open-range-escapes": ("namespace", namespace._range, "prefix_end(prefix)", "ALL"),
-    "repeats-writes": (
-        "writes at most once",
-        Upstream._may_retry,
-        "may_repeat(is_write)",
-        "error, 0)",
-    ),
+    "repeats-writes": ("writes at most once", Upstream._may_retry, "(is_write)", "(False)"),
 }
 # The phase that notices a bug, if it is not `random_watches`.  Only that phase runs, to save time.
 PHASE = {
