@@ -41,7 +41,6 @@ from trioetcd.client.bridge.asyncio_jobs import AsyncioCaller
 from trioetcd.client.bridge.asyncio_reads import with_direct_path
 from trioetcd.client.bridge.direct_reads import DIRECT_READS
 from trioetcd.client.bridge.guest import Answer, in_loop, in_trio
-from trioetcd.client.bridge.interrupts import Undisturbed
 from trioetcd.client.bridge.proxies import (
     HeldBlock,
     Mapped,
@@ -57,6 +56,7 @@ from trioetcd.client.recipes.stm import call_async
 from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.embedding.asyncio_in_trio import run_asyncio
 from trioetcd.embedding.threaded_node import ThreadedNode, open_threaded_node
+from trioetcd.process.interrupts import Undisturbed
 from trioetcd.wire.support.tasks import is_in_trio
 
 if TYPE_CHECKING:

@@ -23,7 +23,7 @@ from tests.architecture.source import (
 from tests.architecture.test_packaging import NEEDS, locked_version
 
 ADAPTERS = {
-    "trio": "trioetcd/trio_internals.py",
+    "trio": "trioetcd/process/trio_internals.py",
     "h2": "wire/http2/h2_adapter.py",
     "hpack": "wire/http2/headers.py",
     "protobuf": "wire/pb/pool.py",

@@ -33,12 +33,12 @@ from tests.sim.process import processes
 from tests.sim.real_storage import data_directories, small_segments
 from tests.sim.workloads.client import PATIENT, Client, ClientRecords, open_client
 from tests.sim.workloads.rpc import Connection, User
+from trioetcd.process.trio_internals import repeatable
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.member import Environment, find_leader
 from trioetcd.testing.network import Route, SimulatedNetwork
 from trioetcd.testing.simulation import settings_of
 from trioetcd.testing.trace import Trace
-from trioetcd.trio_internals import repeatable
 from trioetcd.wire.grpc.client.channel import open_channel
 
 LOOK_SECONDS = 0.05  # between two looks at a condition

@@ -23,11 +23,11 @@ from tests.sim.clock import SimulatedClock
 from tests.sim.cluster import rare_collections
 from trioetcd import EtcdError, NoAnswer, NodeSettings, NodeStopped, StartError, op, open_node
 from trioetcd.actors.kernel import InlineWorker
+from trioetcd.process.trio_internals import repeatable
 from trioetcd.server.node import seams
 from trioetcd.testing.member import EPOCH_SECONDS, Environment, Member
 from trioetcd.testing.network import SimulatedNetwork
 from trioetcd.testing.trace import Trace, TraceLog
-from trioetcd.trio_internals import repeatable
 from trioetcd.wire.support.tasks import background_tasks
 
 NAMES, FOUNDERS = "abcde", "abc"

@@ -9,9 +9,9 @@ import trio
 from tests.sim.clock import SimulatedClock
 from tests.sim.disk_thread import DiskThread
 from tests.sim.process import PausableProcess, processes
+from trioetcd.process.trio_internals import repeatable
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount
-from trioetcd.trio_internals import repeatable
 
 
 def run(play: Callable[[PausableProcess, trio.Nursery], Awaitable[None]]) -> None:

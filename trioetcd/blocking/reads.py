@@ -8,12 +8,12 @@ from functools import wraps
 from queue import Empty, SimpleQueue
 from typing import Any, Protocol
 
-from trioetcd import gevent_support
 from trioetcd.client.base import BaseClient
 from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.direct_reads import NeedsGeneralPath, direct_reader
 from trioetcd.client.bridge.thread import Portal
 from trioetcd.client.errors import LeaseLost
+from trioetcd.process import gevent_support
 from trioetcd.wire.grpc.local.threads import Result, ThreadCall, ThreadConnection
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.tasks import is_in_trio

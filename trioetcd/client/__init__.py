@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from trioetcd.gevent_support import import_trio
+from trioetcd.process.gevent_support import import_trio
 
 import_trio()
 # ruff: noqa: E402

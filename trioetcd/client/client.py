@@ -20,7 +20,6 @@ from urllib.parse import quote
 import trio
 
 from trioetcd.client.background.caller import JobFunction
-from trioetcd.client.background.signals import SignalReceiver
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import shown
 from trioetcd.client.recipes.blocks import RequiredBlock
@@ -32,7 +31,8 @@ from trioetcd.client.transport.credentials import Credentials, GivenToken
 from trioetcd.client.transport.endpoints import Endpoints, Retry
 from trioetcd.client.transport.urls import User, addresses_and_user
 from trioetcd.client.values import Data, KeyValue, Value, to_bytes, to_seconds
-from trioetcd.trio_internals import keep_clock_running
+from trioetcd.process.signals import SignalReceiver
+from trioetcd.process.trio_internals import keep_clock_running
 from trioetcd.wire.grpc.client.channel import Backoff, Channel, ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.net.network import Network, RealNetwork

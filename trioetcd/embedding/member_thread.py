@@ -11,8 +11,8 @@ from typing import TypeVar
 import outcome
 import trio
 
-from trioetcd.client.bridge.interrupts import Undisturbed
 from trioetcd.client.bridge.thread import Call, Loop, Portal
+from trioetcd.process.interrupts import Undisturbed
 from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
 
 ENDED = "the node is closed"

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from trioetcd import gevent_support
 from trioetcd.client.client import OPTIONS, Client, open_client, with_process
 from trioetcd.client.errors import LeaseLost
 from trioetcd.embedding.member_thread import MemberThread, log_stop
 from trioetcd.embedding.socket_pairs import SocketPairs
+from trioetcd.process import gevent_support
 from trioetcd.wire.errors import NoAnswer
 from trioetcd.wire.grpc.local.threads import ThreadConnection
 from trioetcd.wire.support.tasks import background_tasks, split

@@ -7,9 +7,9 @@ from contextlib import asynccontextmanager
 from functools import wraps
 from typing import Any
 
+from trioetcd.process.trio_internals import keep_clock_running
 from trioetcd.server.node.running_node import Node
 from trioetcd.server.startup import start
-from trioetcd.trio_internals import keep_clock_running
 from trioetcd.wire.support.tasks import is_in_trio
 
 

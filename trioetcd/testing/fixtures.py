@@ -114,7 +114,7 @@ def etcd_cluster(request: pytest.FixtureRequest) -> Cluster | Server:
 @pytest.fixture
 def _etcd_trio() -> None:
     """Prepare Trio before the test's plugin starts it, in case a conftest.py has applied gevent."""
-    from trioetcd.trio_internals import bypass_gevent
+    from trioetcd.process.trio_internals import bypass_gevent
 
     bypass_gevent()
 

@@ -14,11 +14,12 @@ from typing import TypeVar
 
 import trio
 
-from trioetcd import blocking, gevent_support
+from trioetcd import blocking
 from trioetcd.blocking.client import Client as BlockingClient
 from trioetcd.client.bridge.thread import Portal
 from trioetcd.client.client import Client, open_client
 from trioetcd.embedding.member_thread import MemberThread
+from trioetcd.process import gevent_support
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.running_node import Node
 from trioetcd.testing.nodes import (

@@ -17,11 +17,11 @@ import trio
 import trio.testing
 
 from trioetcd.client.client import Client, open_client
+from trioetcd.process.trio_internals import bypass_gevent, repeatable
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.member import Environment, Member, find_leader
 from trioetcd.testing.network import Route, SimulatedNetwork
 from trioetcd.testing.trace import Trace
-from trioetcd.trio_internals import bypass_gevent, repeatable
 from trioetcd.wire.support.tasks import background_tasks, is_in_trio
 
 LEADER_SECONDS = 60.0  # within which a majority that can talk elects a leader

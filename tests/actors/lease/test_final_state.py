@@ -14,7 +14,7 @@ import trio
 import trio.testing
 
 from tests.actors.lease.test_actor import ELECTION, Log, renewed
-from trioetcd.trio_internals import repeatable
+from trioetcd.process.trio_internals import repeatable
 from trioetcd.wire.errors import EtcdError, LeaseExists, RequestTimeout
 
 STEPS = 300

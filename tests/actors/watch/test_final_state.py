@@ -17,7 +17,7 @@ from tests.actors.watch.world import Client, header, new_store
 from trioetcd.actors.kernel import Call
 from trioetcd.actors.watch.actor import Cancel, Create, Progress, WatchHub, run_watch_hub
 from trioetcd.actors.watch.watcher import ProgressSchedule
-from trioetcd.trio_internals import repeatable
+from trioetcd.process.trio_internals import repeatable
 from trioetcd.wire.pb import etcdserverpb
 
 KEYS = [b"a", b"b", b"c", b"d", b"e", b"f"]

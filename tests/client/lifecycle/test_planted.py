@@ -96,7 +96,7 @@ BUGS = {
         "the child holds the lock",
     ),
     "signal-raises-in-place": Bug(
-        "client/background/signals.py",
+        "process/signals.py",
         "signal.signal(number, _Guard(handler))",
         "pass",
         lock("trio", "holds", "sigterm"),

@@ -15,7 +15,7 @@ from typing import Any, TypeAlias
 
 import trio
 
-from trioetcd.client.background.signals import is_in_job
+from trioetcd.process.signals import is_in_job
 from trioetcd.wire.support.tasks import split
 
 JobFunction: TypeAlias = Callable[[], object] | Callable[[Any], object]

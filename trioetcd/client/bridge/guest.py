@@ -17,10 +17,10 @@ from typing import Any, TypeVar
 
 import trio
 
-from trioetcd.client.background import signals
-from trioetcd.client.bridge.interrupts import Undisturbed
 from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
-from trioetcd.trio_internals import SteadyClock, bypass_gevent, forget_run
+from trioetcd.process import signals
+from trioetcd.process.interrupts import Undisturbed
+from trioetcd.process.trio_internals import SteadyClock, bypass_gevent, forget_run
 from trioetcd.wire.support import portability
 
 T = TypeVar("T")

@@ -18,7 +18,7 @@ from math import inf, isnan
 from threading import current_thread
 from typing import Protocol
 
-from trioetcd import gevent_support
+from trioetcd.process import gevent_support
 from trioetcd.wire.support.portability import steady_seconds
 
 

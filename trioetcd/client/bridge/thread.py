@@ -17,13 +17,13 @@ from typing import Any, Generic, TypeAlias, TypeVar
 import outcome
 import trio
 
-from trioetcd import gevent_support, trio_internals
 from trioetcd.client.background.work import Work, drain
 from trioetcd.client.bridge import limits
-from trioetcd.client.bridge.interrupts import Undisturbed
-from trioetcd.client.bridge.last_exit_handler import register_last
 from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
-from trioetcd.gevent_support import GreenletQueue
+from trioetcd.process import gevent_support, trio_internals
+from trioetcd.process.gevent_support import GreenletQueue
+from trioetcd.process.interrupts import Undisturbed
+from trioetcd.process.last_exit_handler import register_last
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support import portability
 from trioetcd.wire.support.tasks import is_in_trio

@@ -24,7 +24,7 @@ from trioetcd.client.client import Client, with_process
 from trioetcd.client.transport.credentials import Credentials
 from trioetcd.client.transport.endpoints import Endpoints, Retry
 from trioetcd.compat.etcd3.grpc_options import ConnectionOptions
-from trioetcd.trio_internals import bypass_gevent
+from trioetcd.process.trio_internals import bypass_gevent
 from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.net.network import Address, Network, RealNetwork
 from trioetcd.wire.net.proxy import check_proxy, with_proxy

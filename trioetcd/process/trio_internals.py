@@ -27,7 +27,13 @@ import trio
 from trio._core import _run, _thread_cache
 from trio._core._entry_queue import EntryQueue
 
-from trioetcd.gevent_support import NativeThread, is_patched, native, native_select, refuse_eventlet
+from trioetcd.process.gevent_support import (
+    NativeThread,
+    is_patched,
+    native,
+    native_select,
+    refuse_eventlet,
+)
 from trioetcd.wire.support import portability
 from trioetcd.wire.support.portability import steady_seconds
 
