@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-import trio
-
 from trioetcd.client.background.work import BackgroundJobs
 from trioetcd.client.kv import KV
 from trioetcd.client.lease import Leases
 from trioetcd.client.transport.calls import Calls
 from trioetcd.client.transport.endpoints import Endpoints
+from trioetcd.client.transport.supervisor import Supervisor
 from trioetcd.client.values import Data, range_of
 from trioetcd.client.watch import Watch, WatchRange, WatchResponses
 
@@ -21,7 +20,7 @@ if TYPE_CHECKING:
 class BaseClient(KV, Leases, Calls):
     """`nursery` holds the tasks that run in the background, such as keep-alives."""
 
-    def __init__(self, endpoints: Endpoints, nursery: trio.Nursery) -> None:
+    def __init__(self, endpoints: Endpoints, nursery: Supervisor) -> None:
         KV.__init__(self, endpoints)
         Leases.__init__(self, endpoints, nursery)
         self._jobs = BackgroundJobs(nursery, endpoints.lifetime)

@@ -29,6 +29,7 @@ from trioetcd.client.recipes.stm import MAX_ATTEMPTS, STM, Isolation, Turns, run
 from trioetcd.client.transport.channels import ServerChannel
 from trioetcd.client.transport.credentials import Credentials, GivenToken
 from trioetcd.client.transport.endpoints import Endpoints, Retry
+from trioetcd.client.transport.supervisor import Supervisor, logging_failures
 from trioetcd.client.transport.urls import User, addresses_and_user
 from trioetcd.client.values import Data, KeyValue, Value, to_bytes, to_seconds
 from trioetcd.process.signals import SignalReceiver
@@ -74,7 +75,7 @@ class Client(BaseClient):
     Every call can raise an `EtcdError`.  A write that is cancelled may still be applied.
     """
 
-    def __init__(self, endpoints: Endpoints, nursery: trio.Nursery) -> None:
+    def __init__(self, endpoints: Endpoints, nursery: Supervisor) -> None:
         super().__init__(endpoints, nursery)
         self._locks = Locks(endpoints, self, self, nursery)
         self._turns = Turns()
@@ -616,7 +617,10 @@ async def open_client(
         options = with_process(options)
     network = network or with_proxy(RealNetwork(), os.environ)
     check_proxy(network, addresses)
-    channels = [Channel(network, a, rng, secure if a.secure else None, options) for a in addresses]
+    channels = [
+        Channel(network, a, rng, secure if a.secure else None, options, logging_failures)
+        for a in addresses
+    ]
     identity = GivenToken(token) if token else credentials
     endpoints = Endpoints(channels, rng, retry or Retry(), identity, timeout_seconds(timeout))
     async with _open_client_of(endpoints) as client:
@@ -653,7 +657,7 @@ async def _open_client_of(endpoints: Endpoints) -> AsyncIterator[Client]:
         async with outer_nursery() as nursery:  # outlives the blocks, which revoke their leases
             for channel in endpoints.channels:
                 nursery.start_soon(channel.run)
-            client = Client(endpoints, nursery)
+            client = Client(endpoints, Supervisor(nursery))
             try:
                 with block:
                     yield client

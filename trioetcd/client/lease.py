@@ -22,6 +22,7 @@ import trio
 from trioetcd.client.errors import LeaseLost, MaybeApplied, NotApplied
 from trioetcd.client.transport.endpoints import LOCAL, READ, WRITE, Endpoints, decoded
 from trioetcd.client.transport.lifetime import Lifetime
+from trioetcd.client.transport.supervisor import Supervisor, logging_failures
 from trioetcd.client.values import AnyLease, lease_id_of, to_seconds
 from trioetcd.wire.errors import EtcdError, LeaseNotFound, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
@@ -87,6 +88,7 @@ class Lease:
         self.ends_at = 0.0  # when the block is cancelled, if no keep-alive succeeds; Trio time
         self.key = b""  # The key of the lock that uses this lease, if any.
         self.lost_because = ""  # Why the lease was lost.  It is empty while the lease is alive.
+        self._failure: Exception | None = None  # in the background, since the last renewal
         self._lifetime = Lifetime()  # notices a fork
         self._clock = trio.lowlevel.current_clock()  # which other threads can read, too
         self._check_at = inf  # when `run_out` should wake next
@@ -97,7 +99,7 @@ class Lease:
         """Note that the server has confirmed a keep-alive sent at this (Trio) time."""
         if ttl <= 0:
             self.lose("the server does not know it: it was revoked, or has expired")
-        self.ttl, self.renewed_at = ttl, sent_at
+        self.ttl, self.renewed_at, self._failure = ttl, sent_at, None
         self.ends_at = sent_at + ttl * (1 - MARGIN)
         self._suspended = portability.suspended_seconds()
         self._stalls = [stall for stall in self._stalls if stall[0] > sent_at]
@@ -124,7 +126,9 @@ class Lease:
 
     def loss(self) -> LeaseLost:
         """The error for a block whose lease was lost."""
-        return LeaseLost(self.id, self.lost_because or "it was not renewed in time", self.key)
+        error = LeaseLost(self.id, self.lost_because or "it was not renewed in time", self.key)
+        error.__cause__ = self._failure
+        return error
 
     @property
     def is_lost(self) -> bool:
@@ -157,7 +161,8 @@ class Lease:
 
     def _lose_if_late(self) -> None:
         if (now := self._now()) >= self.ends_at:
-            self.lose(f"no server has renewed it for {now - self.renewed_at:.0f} s")
+            cause = "" if self._failure is None else f": {self._failure!r}"
+            self.lose(f"no server has renewed it for {now - self.renewed_at:.0f} s{cause}")
 
 
 class _KeepAliveStream:
@@ -224,7 +229,7 @@ class _KeepAliveStream:
 class SharedStream:
     """The keep-alive stream of a client's leases: open while it has any, replaced when it fails."""
 
-    def __init__(self, endpoints: Endpoints, nursery: trio.Nursery) -> None:
+    def __init__(self, endpoints: Endpoints, nursery: Supervisor) -> None:
         self._endpoints = endpoints
         self._nursery = nursery
         self._stream: _KeepAliveStream | None = None
@@ -248,7 +253,7 @@ class SharedStream:
 class Leases:
     """`nursery` holds the tasks that keep leases alive."""
 
-    def __init__(self, endpoints: Endpoints, nursery: trio.Nursery) -> None:
+    def __init__(self, endpoints: Endpoints, nursery: Supervisor) -> None:
         self._endpoints = endpoints
         self._nursery = nursery
         self._shared_stream = SharedStream(endpoints, nursery)
@@ -282,7 +287,7 @@ class Leases:
         finally:
             lease.lose("its block has ended")
             stop.cancel()
-            with trio.move_on_after(REVOKE_SECONDS, shield=True) as waiting:
+            with trio.move_on_after(REVOKE_SECONDS, shield=True) as waiting, logging_failures():
                 await self._revoke_with_retries(lease.id)
             if waiting.cancelled_caught:  # after an outage, a new leader restarts the whole TTL
                 with suppress(RuntimeError):  # the client is closed: the lease will expire
@@ -366,6 +371,9 @@ class Leases:
                     nursery.start_soon(self._keep_alive, lease)
                     await self._endpoints.closed.wait()
                     stop.cancel()
+        except Exception as error:
+            lease._failure = error
+            lease.lose(f"its renewal has failed: {error!r}")
         finally:
             lease.lose("the client was closed")
 
@@ -393,13 +401,16 @@ class Leases:
     async def _renew(
         self, lease: Lease, renew: _Renew, tries: trio.CancelScope, is_over: trio.Event
     ) -> None:
-        with suppress(*TRY_AGAIN):
+        try:
             sent_at = trio.current_time()
             ttl = await renew(lease.id)
             lease._lose_if_late()  # `is_lost` may have been true, and must stay so
             lease.renewed(sent_at, ttl)
             tries.cancel()
-        is_over.set()
+        except TRY_AGAIN:
+            is_over.set()
+        except Exception as error:  # of the `password` function, which gets time to recover
+            lease._failure = error
 
     async def grant_lease(self, ttl: float | timedelta, lease_id: int = 0) -> GrantedLease:
         """Grant a lease that the client does not keep alive.

@@ -8,6 +8,7 @@ Source: Go's net package (Listen, Dial); etcd client/pkg/transport/listener.go.
 
 from __future__ import annotations
 
+import codecs
 import ipaddress
 import os
 import socket
@@ -32,6 +33,10 @@ LOOKUP_SECONDS = 30.0
 NEXT_ADDRESS_SECONDS = 0.25  # before a host's next address is tried as well; RFC 8305 §5
 WILDCARDS = ("", "0.0.0.0", "::")
 _TCP_FAMILIES = (socket.AF_INET, socket.AF_INET6)
+
+# Python imports this codec at the first lookup.  A child that another thread forks in that moment
+# inherits half a module, and can never look a name up.
+codecs.lookup("idna")
 
 
 class NetworkError(OSError):

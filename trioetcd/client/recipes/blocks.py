@@ -14,6 +14,7 @@ from typing import Any, Generic, TypeVar
 import trio
 
 from trioetcd.client.errors import log
+from trioetcd.client.transport.supervisor import Supervisor
 
 ENTRY_SECONDS = 5.0  # after which an item of a loop that has not been entered is reported
 ENTERED_TWICE = (
@@ -66,7 +67,7 @@ class RequiredBlock(Generic[T]):
 class BlockSequence:
     """Makes the items of a loop in which each item must be entered before the next one."""
 
-    def __init__(self, what: str, nursery: trio.Nursery) -> None:
+    def __init__(self, what: str, nursery: Supervisor) -> None:
         self._what = what
         self._advice = f"{what} begins only when the loop's item is entered: use `with` on it"
         self._nursery = nursery

@@ -27,9 +27,10 @@ from trioetcd.client.recipes.blocks import BlockSequence, RequiredBlock
 from trioetcd.client.recipes.leased_keys import KEY_IS_GONE, create_key, until_deleted
 from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.transport.endpoints import Endpoints
+from trioetcd.client.transport.supervisor import Supervisor
 from trioetcd.client.values import Data, KeyValue, Listing, Value, prefix_range, to_bytes
 from trioetcd.client.watch import Watch, WatchRange
-from trioetcd.wire.errors import ElectionNotLeader, EtcdError, LeaseNotFound, NoAnswer
+from trioetcd.wire.errors import ElectionNotLeader, LeaseNotFound, NoAnswer
 from trioetcd.wire.grpc.client.errors import Unavailable
 
 DEFAULT_TTL = 60  # seconds, etcd's for a session
@@ -85,7 +86,7 @@ def until(wait: float) -> float:
 class Locks:
     """The locks and leaderships of one client."""
 
-    def __init__(self, endpoints: Endpoints, kv: KV, leases: Leases, nursery: trio.Nursery) -> None:
+    def __init__(self, endpoints: Endpoints, kv: KV, leases: Leases, nursery: Supervisor) -> None:
         self._endpoints = endpoints
         self._kv = kv
         self._leases = leases
@@ -205,8 +206,8 @@ class Locks:
         with stop:
             try:
                 await until_deleted(self._endpoints, key, token, token)
-            except EtcdError as error:
-                why = f"its key cannot be watched: {error}"
+            except Exception as error:
+                why, lease._failure = f"its key cannot be watched: {error}", error
             lease.lose(why)
 
     async def leader(self, name: Data) -> KeyValue | None:

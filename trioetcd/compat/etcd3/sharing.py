@@ -23,6 +23,7 @@ from trioetcd.client.bridge.thread import ENDED, Loop, Portal
 from trioetcd.client.client import Client, with_process
 from trioetcd.client.transport.credentials import Credentials
 from trioetcd.client.transport.endpoints import Endpoints, Retry
+from trioetcd.client.transport.supervisor import Supervisor, logging_failures
 from trioetcd.compat.etcd3.grpc_options import ConnectionOptions
 from trioetcd.process.trio_internals import bypass_gevent
 from trioetcd.wire.grpc.client.channel import Channel
@@ -146,11 +147,12 @@ class _Session:
         for address in settings.addresses:
             # Each client has its own `ClientTLS`, so no other client can act with its certificate.
             tls = self._tls if address.secure else None
-            channel = Channel(self._network, address, rng, tls, options)
+            channel = Channel(self._network, address, rng, tls, options, logging_failures)
             key = address, tls, options, channel.proxy_note, owner
             channels.append(self._channels.enter_context(pool.share(key, channel)))
         credentials = Credentials(settings.user, settings.password) if settings.user else None
-        self.client = Client(Endpoints(channels, rng, settings.retry, credentials), pool.nursery)
+        endpoints = Endpoints(channels, rng, settings.retry, credentials)
+        self.client = Client(endpoints, Supervisor(pool.nursery))
 
     async def call(self, function: Callable[[], Awaitable[T]]) -> T:
         """Raises RuntimeError if the session is closed before the function has returned."""

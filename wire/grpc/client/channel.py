@@ -13,8 +13,8 @@ Source: grpc/doc/connection-backoff.md, wait-for-ready.md; gRFC A6 (transparent 
 from __future__ import annotations
 
 import random
-from collections.abc import AsyncIterator, Coroutine
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
 from dataclasses import dataclass, field
 from math import inf
 from typing import Any, NamedTuple
@@ -111,7 +111,10 @@ class Channel:
         rng: random.Random,
         tls: ClientTLS | None,
         options: ChannelOptions,
+        supervise: Callable[[], AbstractContextManager[None]] = nullcontext,
     ) -> None:
+        """`supervise` may catch a connection's unexpected errors, which otherwise end `run`."""
+        self._supervise = supervise
         self.address = address
         self.step = DialStep.LOOKUP  # how far the latest attempt to connect has come
         self.remote_address = ""  # IP address and port of the latest connection
@@ -323,7 +326,7 @@ class Channel:
         why = with_proxy_note("context deadline exceeded", self._network, self.address)
         kind: type[Unavailable] = Unreachable
         connection: ChannelConnection | None = None
-        with trio.CancelScope() as attempt:
+        with self._supervise(), trio.CancelScope() as attempt:
             try:
                 self.step = DialStep.LOOKUP
                 await look_up(self._network, self.address)
@@ -341,6 +344,9 @@ class Channel:
             except trio.BrokenResourceError as error:
                 why = f"authentication handshake failed: {handshake_words(error)}"
                 kind, self.step = Unavailable, DialStep.TLS
+            except Exception as error:
+                why = f"Error while dialing: {error!r}"
+                raise
             else:
                 connections.start_soon(self._run_connection, connection)
                 await connection.settled.wait()
@@ -359,7 +365,8 @@ class Channel:
     @trio.lowlevel.enable_ki_protection
     async def _run_connection(self, connection: ChannelConnection) -> None:
         self._running.append(connection)
-        await connection.run()
+        with self._supervise():
+            await connection.run()
         self._running.remove(connection)
         if TOO_MANY_PINGS in connection.goaway_text:
             self._keep_alive = self._keep_alive._replace(interval=2 * self._keep_alive.interval)

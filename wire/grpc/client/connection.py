@@ -86,6 +86,9 @@ class ChannelConnection:
                     nursery.start_soon(self._write)
                     nursery.start_soon(self._run_keepalive)
                     self.close(await self._read())
+        except ExceptionGroup as group:
+            self._end(f"the connection has failed: {group.exceptions[0]!r}")
+            raise
         finally:
             self._end(CLOSED)
             await trio.aclose_forcefully(self._stream)

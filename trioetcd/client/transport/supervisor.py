@@ -1,0 +1,49 @@
+"""Runs a client's background tasks, so that a failure in one of them never ends the client.
+
+A client is often a global of a long-running program, and its tasks run the program's own code,
+such as a `password` function.  Each task serves one lease, job or endpoint, and reports its end
+there.  None needs a restart, because the next call starts the tasks that it needs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from typing import TypeVarTuple
+
+import trio
+
+from trioetcd.client.errors import log
+from trioetcd.wire.support.tasks import split
+
+Ts = TypeVarTuple("Ts")
+
+
+class Supervisor:
+    """A nursery whose tasks fail alone."""
+
+    def __init__(self, nursery: trio.Nursery) -> None:
+        self._nursery = nursery
+
+    def start_soon(self, function: Callable[[*Ts], Awaitable[object]], *arguments: *Ts) -> None:
+        """Raises RuntimeError if the client is closed."""
+
+        async def run() -> None:
+            with logging_failures():
+                await function(*arguments)
+
+        self._nursery.start_soon(run, name=function)
+
+
+@contextmanager
+def logging_failures() -> Iterator[None]:
+    """Log the block's exceptions instead of raising them.  Cancellations and exits pass."""
+    try:
+        yield
+    except (Exception, BaseExceptionGroup) as error:
+        failures, rest = split(error, Exception)
+        if failures is None:
+            raise
+        log.exception("a background task has failed, and the client continues without it")
+        if rest is not None:
+            raise rest from None
