@@ -93,6 +93,8 @@ class Lease:
         self._clock = trio.lowlevel.current_clock()  # which other threads can read, too
         self._check_at = inf  # when `run_out` should wake next
         self._stalls: list[tuple[float, float]] = []  # when it woke late, and by how many seconds
+        # Waits for a recipe's last writes under the lease, which may outlast the block.
+        self._before_revoke: Callable[[], Awaitable[object]] | None = None
         self.renewed(granted_at, ttl)
 
     def renewed(self, sent_at: float, ttl: float) -> None:
@@ -288,15 +290,19 @@ class Leases:
             lease.lose("its block has ended")
             stop.cancel()
             with trio.move_on_after(REVOKE_SECONDS, shield=True) as waiting, logging_failures():
-                await self._revoke_with_retries(lease.id)
+                await self._revoke_ended(lease, REVOKE_TRY_SECONDS)
             if waiting.cancelled_caught:  # after an outage, a new leader restarts the whole TTL
                 with suppress(RuntimeError):  # the client is closed: the lease will expire
-                    self._nursery.start_soon(
-                        self._revoke_with_retries, lease.id, BACKGROUND_TRY_SECONDS
-                    )
+                    self._nursery.start_soon(self._revoke_ended, lease, BACKGROUND_TRY_SECONDS)
             self._lease_ends.pop(lease.id).set()
         if was_lost:
             raise lease.loss()
+
+    async def _revoke_ended(self, lease: Lease, try_seconds: float) -> None:
+        if lease._before_revoke is not None:
+            await lease._before_revoke()
+            lease._before_revoke = None
+        await self._revoke_with_retries(lease.id, try_seconds)
 
     async def _wait_for_lease_blocks(self) -> None:
         """Let tasks that were cancelled together with the client's own task revoke their leases."""
