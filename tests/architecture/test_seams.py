@@ -94,7 +94,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/client/recipes/schedule/timetable.py": "the local date of a time handed in",
         "trioetcd/client/recipes/schedule/records.py": "the offset of a time zone handed in",
         "trioetcd/client/recipes/schedule/runs.py": "the type of a duration handed in",
-        "trioetcd/client/recipes/queue/failures.py": "the type of a duration handed in",
+        "trioetcd/client/recipes/queue/protocol/policy.py": "the type of a duration handed in",
         "trioetcd/server/node/seams.py": "hands the wall clock in",
         "trioetcd/server/startup/node_server.py": "the validity of certificates made on the spot",
         "trioetcd/cli/log_output.py": "a line's time",

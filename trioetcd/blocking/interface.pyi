@@ -14,7 +14,7 @@ from trioetcd.client.errors import InvalidSettings, LeaseLost
 from trioetcd.client.lease import GrantedLease, TimeToLive
 from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, Quota, SavedSnapshot
 from trioetcd.client.recipes.cache import Change
-from trioetcd.client.recipes.queue.failures import DeadLetter
+from trioetcd.client.recipes.queue.protocol.dead_letters import DeadLetter
 from trioetcd.client.recipes.queue.status import QueueStatus
 from trioetcd.client.recipes.queue.worker import Worker
 from trioetcd.client.recipes.schedule.control import ScheduleStatus

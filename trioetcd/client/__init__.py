@@ -72,8 +72,8 @@ if TYPE_CHECKING:
     from trioetcd.client.recipes.cache import Cache, Change
     from trioetcd.client.recipes.lock import Terms
     from trioetcd.client.recipes.presence import Presence
-    from trioetcd.client.recipes.queue.claims import Job
-    from trioetcd.client.recipes.queue.failures import DeadLetter
+    from trioetcd.client.recipes.queue.protocol.claims import Job
+    from trioetcd.client.recipes.queue.protocol.dead_letters import DeadLetter
     from trioetcd.client.recipes.queue.queues import PriorityQueue, Queue
     from trioetcd.client.recipes.queue.status import QueueStatus
     from trioetcd.client.recipes.queue.worker import Worker
@@ -88,9 +88,9 @@ _HOMES = {
     **dict.fromkeys(("Cache", "Change"), "recipes.cache"),
     **dict.fromkeys(("Cluster", "Member"), "cluster"),
     **dict.fromkeys(("Alarm", "KeysHash", "Maintenance", "MemberStatus"), "maintenance"),
-    "DeadLetter": "recipes.queue.failures",
+    "DeadLetter": "recipes.queue.protocol.dead_letters",
     "Presence": "recipes.presence",
-    "Job": "recipes.queue.claims",
+    "Job": "recipes.queue.protocol.claims",
     "QueueStatus": "recipes.queue.status",
     "Worker": "recipes.queue.worker",
     **dict.fromkeys(("PriorityQueue", "Queue"), "recipes.queue.queues"),

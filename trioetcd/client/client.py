@@ -52,7 +52,7 @@ if TYPE_CHECKING:  # loaded on first use
     from trioetcd.client.recipes.cache import Cache
     from trioetcd.client.recipes.lock import Terms
     from trioetcd.client.recipes.presence import Presence
-    from trioetcd.client.recipes.queue.memory import QueueMemories
+    from trioetcd.client.recipes.queue.protocol.memory import QueueMemories
     from trioetcd.client.recipes.queue.queues import PriorityQueue, Queue
     from trioetcd.client.recipes.schedule.control import ScheduleControl, ScheduleStatus
     from trioetcd.client.recipes.schedule.runs import Schedule
@@ -432,7 +432,7 @@ class Client(BaseClient):
 
         The store does not record these arguments, so give all workers the same values.
         """
-        from trioetcd.client.recipes.queue.failures import RetryPolicy
+        from trioetcd.client.recipes.queue.protocol.policy import RetryPolicy
         from trioetcd.client.recipes.queue.queues import Queue
 
         policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay, ordered)
@@ -454,7 +454,7 @@ class Client(BaseClient):
 
         The arguments are the same as for `queue`.
         """
-        from trioetcd.client.recipes.queue.failures import RetryPolicy
+        from trioetcd.client.recipes.queue.protocol.policy import RetryPolicy
         from trioetcd.client.recipes.queue.queues import PriorityQueue
 
         policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay, ordered)

@@ -12,9 +12,36 @@ def _edit(module: str, old: str, new: str) -> list[Edit]:
 
 BUGS = [
     Bug(
+        "queue-drops-a-failed-item",
+        violations.LostJob,
+        _edit("protocol/settlement", "put(new, kv.value, lease_id=kv.lease_id), ", ""),
+        FOCUS,
+    ),
+    Bug(
+        "queue-sends-an-acknowledgement-once",
+        violations.RepeatedJob,
+        _edit(
+            "protocol/outbox",
+            "outcome.is_in_doubt = True",
+            "isinstance(outcome, Acknowledgement) and self.remove(outcome)",
+        ),
+        FOCUS + "lost-request",
+    ),
+    Bug(
+        "queue-worker-dies-in-an-outage",
+        violations.UnexpectedError,
+        [
+            *_edit(
+                "protocol/consumer", "failure.is_transient and self._waits_for_servers()", "False"
+            ),
+            *_edit("watching", "LINE_TTL), suppress(*TRY_AGAIN)", "60)"),
+        ],
+        FOCUS + "outage,outage",
+    ),
+    Bug(
         "queue-counts-a-shutdown-as-an-attempt",
         violations.WrongJob,
-        _edit("claims", "Attempt(attempt.number - 1,", "Attempt(attempt.number,"),
+        _edit("protocol/outcomes", "number=attempt.number - 1,", "number=attempt.number,"),
         FOCUS,
     ),
     Bug(
@@ -32,7 +59,7 @@ BUGS = [
     Bug(
         "queue-overtakes-an-ordered-retry",
         violations.WrongJob,
-        _edit("search", "if self._is_ordered:", "if False:"),
+        _edit("protocol/selection", "if self._policy.is_ordered:", "if False:"),
         FOCUS,
     ),
 ]

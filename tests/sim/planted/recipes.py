@@ -3,8 +3,6 @@
 from tests.sim.planted.bug import Bug, Edit
 from tests.sim.recipes import violations
 
-CONSUMER = "recipes/queue/consumer.py"
-
 
 def _edit(path: str, old: str, new: str) -> list[Edit]:
     return [Edit(f"trioetcd/client/{path}", old, new)]
@@ -42,32 +40,6 @@ BUGS = [
         violations.UnexpectedError,
         _edit("recipes/settle.py", "doubt = error", "raise"),
         _focus("lock", "lost-response"),
-    ),
-    Bug(
-        "queue-drops-a-failed-item",
-        violations.LostJob,
-        _edit("recipes/queue/failures.py", "put(target, kv.value, lease_id=kv.lease_id), ", ""),
-        _focus("queue"),
-    ),
-    Bug(
-        "queue-sends-an-acknowledgement-once",
-        violations.RepeatedJob,
-        _edit(CONSUMER, "*reads], inf)", "*reads], -inf)"),
-        _focus("queue", "lost-request"),
-    ),
-    Bug(
-        "queue-worker-dies-in-an-outage",
-        violations.UnexpectedError,
-        [
-            *_edit(CONSUMER, "if not passes or not", "if passes or not"),
-            *_edit(
-                CONSUMER,
-                "self._deadline if self._memory",
-                "trio.current_time() + 5 if self._memory",
-            ),
-            *_edit("recipes/queue/line.py", "LINE_TTL), suppress(*TRY_AGAIN)", "60)"),
-        ],
-        _focus("queue", "outage,outage"),
     ),
     Bug(
         "schedule-repeats-an-unfinished-period",

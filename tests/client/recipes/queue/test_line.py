@@ -12,7 +12,8 @@ from tests.client.recipes.queue.conftest import drain, finish
 from trioetcd import MaybeApplied, op, open_node
 from trioetcd.client import NoAnswer
 from trioetcd.client.kv import KV
-from trioetcd.client.recipes.queue.line import LINE_TTL, Ticket
+from trioetcd.client.recipes.queue.protocol.actions import Sleep
+from trioetcd.client.recipes.queue.protocol.line import LINE_TTL, Ticket
 from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.wire.errors import Status
 from trioetcd.wire.support.tasks import background_tasks
@@ -127,7 +128,7 @@ async def test_any_number_of_frozen_workers_delay_an_item_only_briefly(
     queue, done = local.queue("jobs"), []
     async with background_tasks() as nursery:
         with monkeypatch.context() as frozen:
-            frozen.setattr(Ticket, "wait", lambda *_: trio.Event().wait())
+            frozen.setattr(Ticket, "wait", lambda *_: Sleep())
             for _ in range(10):
                 nursery.start_soon(finish, queue)
             await trio.sleep(0.01)

@@ -13,7 +13,6 @@ from tests.client.recipes.queue.conftest import both_kinds, cancel, crash, drain
 from trioetcd import op
 from trioetcd.client import NotAcquired
 from trioetcd.client.recipes.queue import status
-from trioetcd.client.recipes.queue.consumer import Consumer
 
 
 @both_kinds
@@ -138,13 +137,13 @@ async def test_a_failed_item_of_an_ordered_queue_is_not_overtaken(local, autojum
 async def test_a_failure_voids_the_claims_that_would_overtake_it(
     local, autojump_clock, monkeypatch
 ):
-    queue, claim = local.queue("jobs", ordered=True), Consumer.claim
+    queue, send = local.queue("jobs", ordered=True), local.txn
     await queue.put("a")
     await queue.put("b")
 
-    async def late_claim(*arguments):
-        await trio.sleep(0.5)
-        return await claim(*arguments)
+    async def late_claim(when, *branches):
+        await trio.sleep(0.5 if when else 0)
+        return await send(when, *branches)
 
     async def second_worker():
         assert (await finish(queue)).text == "a"
@@ -152,7 +151,7 @@ async def test_a_failure_voids_the_claims_that_would_overtake_it(
     async with trio.open_nursery() as nursery:
         with trio.move_on_after(0.2):
             async with queue.take():
-                monkeypatch.setattr(Consumer, "claim", late_claim)
+                monkeypatch.setattr(local, "txn", late_claim)
                 nursery.start_soon(second_worker)
                 await trio.sleep_forever()
 

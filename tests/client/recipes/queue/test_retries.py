@@ -14,7 +14,7 @@ from trioetcd import LeaseLost, MaybeApplied, op
 from trioetcd.actors.mvcc.index import KeyIndex
 from trioetcd.client import NotAcquired
 from trioetcd.client.recipes.queue import search
-from trioetcd.client.recipes.queue.keys import claim_key
+from trioetcd.client.recipes.queue.protocol.keys import claim_key
 from trioetcd.wire.errors import RequestTooLarge, Status
 from trioetcd.wire.support.tasks import background_tasks
 

@@ -1,1 +1,1 @@
-"""Queues.  `queues` has the public classes, `consumer` the protocol, and `keys` the stored keys."""
+"""Queues.  `queues` has the public classes, `protocol` decides, and `driver` does the I/O."""

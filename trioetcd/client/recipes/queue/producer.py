@@ -14,9 +14,15 @@ from trioetcd.client.background.durations import duration_seconds
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import NotApplied
 from trioetcd.client.recipes.clock import wall_clock
-from trioetcd.client.recipes.queue.keys import MICROSECONDS, SEQUENCE, QueueKeys, stamp
-from trioetcd.client.recipes.queue.memory import QueueMemory
-from trioetcd.client.recipes.queue.refusals import keep_reserve
+from trioetcd.client.recipes.queue.protocol.keys import (
+    LOWEST,
+    MICROSECONDS,
+    SEQUENCE,
+    QueueKeys,
+    stamp,
+)
+from trioetcd.client.recipes.queue.protocol.memory import QueueMemory
+from trioetcd.client.recipes.queue.protocol.refusals import keep_reserve
 from trioetcd.client.txn import Condition, Operation, get, get_prefix, key, put, txn
 from trioetcd.client.values import Data, Value, prefix_end, value_bytes
 from trioetcd.wire.errors import Compacted, NoAnswer, PermissionDenied, RequestTooLarge
@@ -24,7 +30,6 @@ from trioetcd.wire.errors import Compacted, NoAnswer, PermissionDenied, RequestT
 if TYPE_CHECKING:
     from datetime import timedelta
 
-LOWEST = 65_535  # priority; etcd's recipe has 16 bits
 MAX_DELAY_YEARS = 100  # so that the due time fits into its field of the key
 YEAR_SECONDS = 365 * 24 * 3600
 SCANNED_KEYS = 1000  # delayed items in one page of the search for an id
@@ -99,14 +104,14 @@ class Producer:
 
     async def _write_with_reserve(self, when: list[Condition], then: list[Operation]) -> bool:
         """Do without the reserve if the role may not write it, or the value fills the request."""
-        may_reserve = self._memory.may_reserve
+        may_reserve = self._memory.puts.may_reserve
         if may_reserve:
             try:
                 return (await self._client.txn(when, [*then, keep_reserve(self._keys)])).succeeded
             except (PermissionDenied, RequestTooLarge) as error:
                 may_reserve = not isinstance(error, PermissionDenied)
         done = await self._client.txn(when, then)
-        self._memory.may_reserve = may_reserve
+        self._memory.puts.may_reserve = may_reserve
         return done.succeeded
 
     async def _plan(self, item: NewItem) -> tuple[list[Condition], list[Operation]]:
@@ -135,7 +140,7 @@ class Producer:
 
     def _stamp(self, item: NewItem) -> bytes:
         """The time always advances, so that the items of one transaction keep their order."""
-        memory = self._memory
+        memory = self._memory.puts
         memory.last_stamp = max(int(wall_clock() * MICROSECONDS), memory.last_stamp + 1)
         return stamp(memory.last_stamp, self._rng.getrandbits(32), item.digest)
 

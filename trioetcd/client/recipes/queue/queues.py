@@ -7,7 +7,7 @@
     async with jobs.take() as job: ...      # removed when the block has ended without an error
     jobs.run_worker(resize, concurrency=8)  # the same for every item, in the background
 
-Programs that use etcd's recipes in other languages can share the queue (see `keys`).  They
+Programs that use etcd's recipes in other languages can share the queue (see `protocol`).  They
 do not know `take`, and may remove a value that a worker has taken.
 Source: etcd client/v3/experimental/recipes/queue.go, priority_queue.go, key.go.
 """
@@ -15,39 +15,35 @@ Source: etcd client/v3/experimental/recipes/queue.go, priority_queue.go, key.go.
 from __future__ import annotations
 
 import random
-from collections.abc import AsyncIterator
 from contextlib import (
     AbstractAsyncContextManager,
     AbstractContextManager,
-    asynccontextmanager,
-    suppress,
 )
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, ClassVar
 
-import trio
-
 from trioetcd.client.background.caller import JobFunction
 from trioetcd.client.background.durations import duration_seconds
 from trioetcd.client.background.work import Work
 from trioetcd.client.base import BaseClient
-from trioetcd.client.errors import LeaseLost, MaybeApplied, shown
-from trioetcd.client.lease import Lease, lease_seconds
+from trioetcd.client.errors import shown
+from trioetcd.client.lease import lease_seconds
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import Locks, until
-from trioetcd.client.recipes.queue.claims import Claim, Job
-from trioetcd.client.recipes.queue.consumer import CLEANUP_SECONDS, Consumer
-from trioetcd.client.recipes.queue.failures import DeadLetter, RetryPolicy, dead_letter_of
-from trioetcd.client.recipes.queue.keys import Item, QueueKeys, claim_key
-from trioetcd.client.recipes.queue.memory import QueueMemories, recall
 from trioetcd.client.recipes.queue.producer import NewItem, Producer, new_item
-from trioetcd.client.recipes.queue.refusals import explained
+from trioetcd.client.recipes.queue.protocol.claims import Job
+from trioetcd.client.recipes.queue.protocol.consumer import Consumer, Kind
+from trioetcd.client.recipes.queue.protocol.dead_letters import DeadLetter, decode_letter
+from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
+from trioetcd.client.recipes.queue.protocol.memory import QueueMemories, recall
+from trioetcd.client.recipes.queue.protocol.policy import RetryPolicy
+from trioetcd.client.recipes.queue.protocol.refusals import explained
 from trioetcd.client.recipes.queue.status import QueueStatus, read_status
+from trioetcd.client.recipes.queue.taking import remove_next, take_next
 from trioetcd.client.recipes.queue.worker import Dispatcher, Worker
 from trioetcd.client.txn import Operation, delete, key
 from trioetcd.client.values import Data, Value, prefix_end, to_bytes, to_seconds
-from trioetcd.wire.errors import EtcdError
 
 if TYPE_CHECKING:
     from datetime import timedelta
@@ -99,12 +95,8 @@ class _Queue:
             NotAcquired: no item became available within `wait` seconds.
             MaybeApplied: no server responded.  An item may have been removed, and is then lost.
         """
-        consumer = self._consumer(until(to_seconds(wait)))
-        with self._explained():
-            try:
-                return await self._remove_next(consumer)
-            finally:
-                await consumer.leave_quickly()
+        consumer = self._consumer(Kind.GET, deadline=until(to_seconds(wait)))
+        return await remove_next(self._client, consumer)
 
     def take(
         self, *, ttl: float | timedelta = DEFAULT_TTL, wait: float | timedelta = inf
@@ -159,8 +151,8 @@ class _Queue:
         limit = inf if time_limit is None else duration_seconds("time_limit", time_limit, 0.001)
 
         async def main(work: Work) -> None:
-            consumer = self._consumer(inf)
-            await Dispatcher(self._client, self._keys, consumer, work, seconds, limit).run()
+            consumer = self._consumer(Kind.WORKER, slots=concurrency)
+            await Dispatcher(self._client, consumer, work, seconds, limit).run()
 
         name, jobs = f"the worker of the queue {shown(self._keys.name)!r}", self._client._jobs
         return Worker(
@@ -180,7 +172,7 @@ class _Queue:
         start = self._keys.dead if after is None else self._dead_key(after) + b"\0"
         with self._explained():
             found = await self._client.range(start, prefix_end(self._keys.dead), limit=limit)
-        return [dead_letter_of(kv) for kv in found]
+        return [decode_letter(self._keys, kv) for kv in found]
 
     async def dead_count(self) -> int:
         """Return the number of dead letters."""
@@ -195,7 +187,7 @@ class _Queue:
         """
         with self._explained():
             while (kv := await self._client.get(self._dead_key(letter))) is not None:
-                found = dead_letter_of(kv)
+                found = decode_letter(self._keys, kv)
                 item = NewItem(found.value, found.priority)
                 is_dead = key(kv.key).mod_revision == kv.mod_revision
                 if await self._producer.put(item, [is_dead], [delete(kv.key)]):
@@ -210,89 +202,18 @@ class _Queue:
     def _dead_key(self, letter: DeadLetter | str) -> bytes:
         return self._keys.dead + to_bytes(letter.id if isinstance(letter, DeadLetter) else letter)
 
-    def _consumer(self, deadline: float) -> Consumer:
-        return Consumer(self._client, self._keys, self._memory, self._policy, deadline)
+    def _consumer(self, kind: Kind, *, slots: int = 1, deadline: float = inf) -> Consumer:
+        name = b"%016x" % self._client._endpoints.rng.getrandbits(64)
+        return Consumer(
+            kind, self._keys, self._policy, self._memory, name, slots=slots, deadline=deadline
+        )
 
     def _explained(self) -> AbstractContextManager[None]:
         return explained(self._keys, self._client._endpoints.prefix)
 
-    async def _remove_next(self, consumer: Consumer) -> bytes:
-        while True:
-            item = await consumer.next_item(counts_attempts=False)
-            try:
-                if (value := await consumer.remove(item)) is not None:
-                    return value
-            except MaybeApplied:
-                raise
-            except EtcdError as error:
-                await consumer.pause_after(error)
-
-    @asynccontextmanager
-    async def _take(self, ttl: float, wait: float) -> AsyncIterator[Job]:
-        """The lease is granted only when there is an item, so a waiting worker has none to lose."""
-        consumer, ttl, claimed = self._consumer(until(wait)), lease_seconds(ttl), None
-        try:
-            while claimed is None:
-                try:
-                    item = await consumer.next_item()
-                    async with self._client.lease(ttl) as lease:
-                        if claimed := await self._claim_one(consumer, item, lease):
-                            async with self._running(consumer, *claimed) as job:
-                                yield job
-                except EtcdError as error:
-                    if claimed is not None:
-                        raise
-                    with self._explained():
-                        await consumer.pause_after(error)
-        finally:
-            if claimed is None:
-                await consumer.leave_quickly()
-
-    async def _claim_one(
-        self, consumer: Consumer, item: Item, lease: Lease
-    ) -> tuple[Claim, Job] | None:
-        """Claim this item or a later one.  Returns None if the lease is of no further use.
-
-        That is so if other workers have taken all items, or if a claim may still arrive under it.
-        """
-        items = [item]
-        try:
-            while items:
-                if claimed := await consumer.claim(items, lease):
-                    return claimed[0]
-                items = await consumer.look(1)
-                if consumer.late_claims:
-                    break
-            return None
-        finally:
-            if consumer.outcomes:  # hand back before the lease ends, which would look like a crash
-                await consumer.leave_quickly()
-
-    @asynccontextmanager
-    async def _running(self, consumer: Consumer, claim: Claim, job: Job) -> AsyncIterator[Job]:
-        """Guard the claim during the block, and then write the outcome."""
-        lease, guarded = job.lease, claim_key(job.key)
-        try:
-            async with self._locks.guard(guarded, job.token, lease):
-                yield job
-        except GeneratorExit:  # the task may be gone, so nothing can be awaited
-            raise
-        except BaseException as error:
-            if not lease.lost_because:  # otherwise the next worker counts the attempt as a crash
-                with trio.move_on_after(CLEANUP_SECONDS, shield=True), suppress(EtcdError):
-                    await consumer.fail(claim, job, error)
-                    await consumer.leave()
-            raise
-        if lease.is_lost:  # the block may have given up; the lease's block raises the error
-            return
-        consumer.outcomes.acknowledge(job)
-        try:
-            await consumer.leave()
-        except trio.Cancelled:
-            await consumer.leave_quickly()
-            raise
-        if consumer.outcomes.lost_jobs:
-            raise LeaseLost(lease.id, "the worker's claim on the item was deleted", guarded)
+    def _take(self, ttl: float, wait: float) -> AbstractAsyncContextManager[Job]:
+        consumer = self._consumer(Kind.TAKE, deadline=until(wait))
+        return take_next(self._client, self._locks, consumer, lease_seconds(ttl))
 
 
 class Queue(_Queue):

@@ -9,10 +9,11 @@ from dataclasses import dataclass
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import shown
 from trioetcd.client.recipes.clock import wall_clock
-from trioetcd.client.recipes.queue.keys import Item, QueueKeys, put_time
-from trioetcd.client.recipes.queue.memory import QueueMemory
-from trioetcd.client.recipes.queue.producer import LOWEST
-from trioetcd.client.recipes.queue.search import QueueSearch, View
+from trioetcd.client.recipes.queue.protocol.keys import LOWEST, Item, QueueKeys, put_time
+from trioetcd.client.recipes.queue.protocol.memory import QueueMemory
+from trioetcd.client.recipes.queue.protocol.selection import SPARE_KEYS
+from trioetcd.client.recipes.queue.protocol.view import View, view_reads
+from trioetcd.client.recipes.queue.search import QueueSearch
 from trioetcd.client.txn import count_prefix, get_range
 from trioetcd.client.values import Listing, prefix_end
 from trioetcd.wire.errors import Compacted
@@ -57,9 +58,10 @@ async def queue_names(client: BaseClient) -> list[str]:
 async def read_status(client: BaseClient, keys: QueueKeys, memory: QueueMemory) -> QueueStatus:
     """See `Queue.status`."""
     guards = get_range(keys.guard(0), keys.guard(LOWEST + 1), limit=1, keys_only=True)
-    search = QueueSearch(client, keys, memory, is_ordered=False)
+    search = QueueSearch(client, keys, memory)
+    reads = view_reads(keys, memory.experience.head_keys + SPARE_KEYS)
     while True:
-        read = await client.txn(then=[count_prefix(keys.dead), guards, *search.reads()])
+        read = await client.txn(then=[count_prefix(keys.dead), guards, *reads])
         dead, guard, *listings = read.listings
         has_priorities = keys.has_priorities or any(
             kv.key.removeprefix(keys.private).isdigit() for kv in guard
@@ -80,7 +82,7 @@ class _Census:
         self._now = wall_clock()
         failed = {name for name, one in view.failures.items() if one.attempt.due > self._now}
         self._delayed_in_place = failed.difference(view.missing(failed))
-        self._running = view.held.difference(view.missing(view.held))
+        self._running = set(view.held).difference(view.missing(view.held))
         self._needed = len(view.held) + len(failed) + 1  # keys among which one must be waiting
 
     async def status(self, search: QueueSearch, dead: int) -> QueueStatus:

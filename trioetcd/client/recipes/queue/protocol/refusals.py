@@ -6,14 +6,12 @@ Producers therefore keep a reserve of that size, which a worker can trade for on
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 
 from trioetcd.client.errors import shown
-from trioetcd.client.kv import KV
-from trioetcd.client.recipes.queue.keys import QueueKeys
-from trioetcd.client.recipes.settle import Settled, settle
-from trioetcd.client.txn import Condition, Operation, delete_prefix, key, put, txn
+from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
+from trioetcd.client.txn import Operation, delete_prefix, key, put, txn
 from trioetcd.wire.errors import (
     DuplicateKey,
     EtcdError,
@@ -38,19 +36,6 @@ def is_too_large(error: EtcdError) -> bool:
     """Whether a request has exceeded etcd's size limit, or the slightly higher limit of gRPC."""
     is_grpc = error.status is Status.RESOURCE_EXHAUSTED and "larger than max" in str(error)
     return is_grpc or isinstance(error, RequestTooLarge)
-
-
-async def settle_first_accepted(
-    client: KV, when: Sequence[Condition], choices: Sequence[Sequence[Operation]], deadline: float
-) -> Settled:
-    """Like `settle`, with the first list of operations that does not ask too much."""
-    for then in choices[:-1]:
-        try:
-            return await settle(client, when, then, deadline=deadline)
-        except EtcdError as error:
-            if not asks_too_much(error):
-                raise
-    return await settle(client, when, choices[-1], deadline=deadline)
 
 
 def keep_reserve(keys: QueueKeys) -> Operation:

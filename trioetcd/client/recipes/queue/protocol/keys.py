@@ -23,8 +23,10 @@ from __future__ import annotations
 
 import json
 import re
+from contextlib import suppress
 from typing import NamedTuple
 
+from trioetcd.client.errors import shown
 from trioetcd.client.recipes.clock import MILLISECONDS
 from trioetcd.client.values import KeyValue
 
@@ -32,7 +34,11 @@ CLAIMS = b"__claims/"
 ATTEMPT = b"~attempt"
 SEQUENCE = b"~seq-"
 MICROSECONDS = 1_000_000  # in a second; the unit of a stamp's time
-_RETRY = re.compile(rb"~retry-\d{5}-(\d+)-(\d+)-(.*)", re.DOTALL)
+LOWEST = 65_535  # priority; etcd's recipe has 16 bits
+MAX_FIELD = 1e15  # above any number or time in a record that a worker has written
+# The errors of parsing JSON that another program has written.
+MALFORMED = KeyError, OverflowError, RecursionError, TypeError, ValueError
+_RETRY = re.compile(rb"~retry-\d{5}-(\d{1,20})-(\d{1,20})-(.*)", re.DOTALL)
 _PRIORITY = re.compile(rb"(\d{5})/")
 _STAMP = re.compile(rb"-(?P<time>\d{16})-[0-9a-f]{8}(?:-(?P<digest>[0-9a-f]{32}))?(?:/\d+)?\Z")
 
@@ -48,7 +54,19 @@ class Item(NamedTuple):
     attempts: int  # that have failed
     due: float  # the earliest time of the next attempt, in seconds since 1970
     lease_id: int
-    fatal_error: str = ""  # see `Attempt`
+    last_attempt: Attempt | None = None  # if it has ended with the item under this key
+
+    @property
+    def is_delayed(self) -> bool:
+        return self.key != self.original_key
+
+    @property
+    def is_suspect(self) -> bool:
+        return self.last_attempt is not None and self.last_attempt.is_suspect
+
+    @property
+    def fatal_error(self) -> str:
+        return self.last_attempt.fatal_error if self.last_attempt else ""
 
 
 class Attempt(NamedTuple):
@@ -60,6 +78,12 @@ class Attempt(NamedTuple):
     lease_id: int = 0  # of the claim, by which a worker recognizes its own record
     due: float = 0.0  # of the next attempt, if this one has failed
     fatal_error: str = ""  # set if the item is dead, but its dead letter could not be written
+    is_suspect: bool = False  # the item may be the cause of its workers' crashes
+
+    @classmethod
+    def neutral(cls, failures: int) -> Attempt:
+        """A record that changes nothing for an item whose key counts so many failures."""
+        return cls(failures, 0.0, is_settled=True)
 
     def encode(self) -> str:
         required = self._fields[:3]
@@ -68,12 +92,13 @@ class Attempt(NamedTuple):
     @classmethod
     def decode(cls, kv: KeyValue) -> Attempt:
         """A value that no worker has written counts as no attempt."""
-        try:
+        with suppress(*MALFORMED):
             fields = cls._field_defaults | json.loads(kv.value)
-            kinds = zip(cls._fields, (int, float, bool, int, float, str), strict=True)
-            return cls(*(kind(fields[name]) for name, kind in kinds))
-        except (KeyError, OverflowError, TypeError, ValueError):
-            return cls(0, 0.0, is_settled=True)
+            kinds = zip(cls._fields, (int, float, bool, int, float, str, bool), strict=True)
+            found = cls(*(kind(fields[name]) for name, kind in kinds))
+            if all(0 <= one < MAX_FIELD for one in (found.number, found.started, found.due)):
+                return found
+        return cls.neutral(0)
 
 
 class QueueKeys:
@@ -87,6 +112,8 @@ class QueueKeys:
         self.claims = CLAIMS + self.items
         self.tickets = self.claims + b"~ticket-"
         self.reserve = self.claims + b"~reserve-"
+        # The claim of an item with such a prefix would be taken for a ticket or the reserve.
+        self.unclaimable = self.tickets.removeprefix(CLAIMS), self.reserve.removeprefix(CLAIMS)
         self.private = b"__" + self.items
         self.dead = self.private + b"dead/"
         self.ids = self.private + b"ids/"
@@ -143,3 +170,20 @@ def claim_key(item_key: bytes) -> bytes:
 
 def attempt_key(item_key: bytes) -> bytes:
     return CLAIMS + item_key + ATTEMPT
+
+
+def overlap_warning(queue: bytes, item: Item) -> str:
+    """A warning if the item's key seems to belong to another recipe, or else nothing."""
+    folder, _, name = item.original_key.rpartition(b"/")
+    if name.startswith(SEQUENCE) and folder != queue:
+        what = "an item of the queue"
+    elif name in (b"last", b"running"):
+        what = "a key of the schedule"
+    elif name == b"%x" % item.lease_id and item.lease_id:
+        what = "a key of the lock"
+    else:
+        return ""
+    return (
+        f"the queue {shown(queue)!r} has taken {what} {shown(folder)!r}, because every key under a "
+        "queue's prefix counts as an item: choose names that do not overlap"
+    )

@@ -1,0 +1,55 @@
+"""A claim, and the `Job` as which the program sees it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from trioetcd.client.lease import Lease
+from trioetcd.client.recipes.queue.protocol.keys import Attempt, attempt_key, claim_key
+from trioetcd.client.txn import Condition, Operation, key, put
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """A queue item that this worker has claimed with `Queue.take` or `Queue.run_worker`."""
+
+    value: bytes  # The value that was put into the queue.
+    token: int  # A fencing token, which is higher for every later claim.
+    key: bytes  # The key under which the item is stored.
+    lease: Lease  # The lease that keeps the claim alive.  The jobs of `run_worker` share one.
+    attempt: int = 1  # The number of this attempt, from 1.  Attempts of crashed workers count, too.
+
+    @property
+    def text(self) -> str:
+        """The value, decoded as UTF-8."""
+        return self.value.decode()
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the claim has expired or may expire soon, so that the job should stop."""
+        return self.lease.is_lost
+
+
+class Claim(NamedTuple):
+    """A claim that a worker holds, or has asked for."""
+
+    item_key: bytes
+    attempt: Attempt
+    token: int = 0  # the revision at which it was written
+
+    def writes(self) -> list[Operation]:
+        return [
+            put(claim_key(self.item_key), b"", lease_id=self.attempt.lease_id),
+            put(attempt_key(self.item_key), self.attempt.encode()),
+        ]
+
+    def is_held(self) -> Condition:
+        return key(claim_key(self.item_key)).create_revision == self.token
+
+    def is_recorded(self) -> Condition:
+        """The record is as the claim has written it, even if the claim has expired."""
+        return key(attempt_key(self.item_key)).mod_revision == self.token
+
+    def job(self, value: bytes, lease: Lease) -> Job:
+        return Job(value, self.token, self.item_key, lease, self.attempt.number)

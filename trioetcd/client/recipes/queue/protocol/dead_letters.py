@@ -1,0 +1,45 @@
+"""Dead letters, which are stored as one line of JSON, followed by the item's value."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+
+from trioetcd.client.errors import shown
+from trioetcd.client.recipes.queue.protocol.keys import LOWEST, MALFORMED, Attempt, QueueKeys
+from trioetcd.client.values import KeyValue
+
+FOREIGN = "this key was not written by a worker"
+
+
+@dataclass(frozen=True, slots=True)
+class DeadLetter:
+    """An item that was removed from its queue because all of its `max_attempts` failed."""
+
+    id: str  # The letter's id, for `requeue` and `discard`.
+    value: bytes  # The value that was put into the queue.
+    attempts: int  # The number of failed attempts.
+    error: str  # Why the last attempt failed, such as "ValueError: no such image".
+    priority: int  # The item's priority.  It is 0 unless the queue is a priority queue.
+
+    @property
+    def text(self) -> str:
+        """The value, decoded as UTF-8."""
+        return self.value.decode()
+
+
+def encode_letter(value: bytes, priority: int, last: Attempt) -> bytes:
+    header = {"attempts": last.number, "error": last.fatal_error, "priority": priority}
+    return json.dumps(header).encode() + b"\n" + value
+
+
+def decode_letter(keys: QueueKeys, kv: KeyValue) -> DeadLetter:
+    """A key of another form becomes a letter with its whole value, so that it can be discarded."""
+    letter_id = shown(kv.key.removeprefix(keys.dead))
+    header, _, value = kv.value.partition(b"\n")
+    try:
+        fields = json.loads(header)
+        priority = min(max(int(fields["priority"]), 0), LOWEST)
+        return DeadLetter(letter_id, value, int(fields["attempts"]), str(fields["error"]), priority)
+    except MALFORMED:
+        return DeadLetter(letter_id, kv.value, 0, FOREIGN, 0)

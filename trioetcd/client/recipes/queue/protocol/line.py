@@ -1,0 +1,136 @@
+"""The line in which a queue's workers wait, so that an item wakes only one of them.
+
+Each waiting worker has a ticket, which says how many items it wants.  The first worker watches the
+queue, and each of the others watches the ticket before its own.  All tickets share one short lease,
+which only the first worker renews.  If that worker is dead or frozen, all tickets expire together,
+and the live workers form a new line.  During a backlog no worker waits, so the lease is renewed by
+any worker that sees the line advance.
+
+Pure.  The line only saves work.  A claim is safe whatever the line says.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from math import inf
+
+from trioetcd.client.lease import KEEP_ALIVES
+from trioetcd.client.recipes.queue.protocol.actions import WatchQueue, WatchTicket
+from trioetcd.client.recipes.queue.protocol.keys import Item
+from trioetcd.client.recipes.queue.protocol.view import View
+from trioetcd.client.txn import Operation, delete, put
+from trioetcd.client.values import KeyValue
+
+LINE_TTL = 2  # seconds for which dead workers can delay an item; the least that etcd grants
+RENEW_SECONDS = LINE_TTL / KEEP_ALIVES
+CONTENTION_SECONDS = 5.0  # after meeting other workers, in which a client lines up before it claims
+
+
+@dataclass(slots=True)
+class Line:
+    """What the consumers of one client know about a queue's line.  The times are monotonic."""
+
+    lease_id: int = 0  # 0 if unknown
+    renewed_at: float = -inf
+    checked: tuple[int, float] = (0, -inf)  # a revision, and when it was seen
+    contended_until: float = -inf
+    has_rivals: bool = False  # another consumer has taken an item that this client wanted
+
+    def on_granted(self, lease_id: int, now: float) -> None:
+        self.lease_id, self.renewed_at = self.lease_id or lease_id, now
+
+    def forget_lease(self) -> int:
+        lease_id, self.lease_id = self.lease_id, 0
+        return lease_id
+
+
+class Ticket:
+    """One worker's place in the line, according to the latest view."""
+
+    def __init__(self, key: bytes, line: Line) -> None:
+        self.may_exist = False  # also true if a write of the ticket got no response
+        self._key = key
+        self._line = line
+        self._stored: KeyValue | None = None
+        self._ahead: list[KeyValue] = []
+        self._missed: list[bytes] = []  # the items of a failed claim, until the next view
+
+    def on_view(self, view: View) -> None:
+        self.on_removed()
+        self._line.has_rivals |= not all(map(view.shows_free, self._missed))
+        self._missed = []
+        if view.line:
+            self._line.lease_id = view.line[0].lease_id
+        for position, ticket in enumerate(view.line):
+            if ticket.key == self._key:
+                self._stored, self._ahead, self.may_exist = ticket, view.line[:position], True
+
+    def on_removed(self) -> None:
+        self._stored, self._ahead, self.may_exist = None, [], False
+
+    def on_race_lost(self, items: Sequence[Item], now: float) -> None:
+        self._line.contended_until = now + CONTENTION_SECONDS
+        self._missed = [item.key for item in items]
+
+    def is_needed(self, now: float) -> bool:
+        """Whether the worker should stand in the line even if there are items."""
+        return self.may_exist or now < self._line.contended_until
+
+    @property
+    def items_ahead(self) -> int:
+        """How many items the workers before this one want; 0 without a ticket."""
+        return sum(int(ticket.value) for ticket in self._ahead)
+
+    def share(self, items: list[Item], now: float, *, is_ordered: bool) -> list[Item]:
+        """The available items that the workers ahead leave for this one."""
+        if not (ahead := self.items_ahead):
+            return items
+        if is_ordered or len(items) <= ahead:
+            return []
+        self._line.contended_until = now + CONTENTION_SECONDS
+        # A sole consumer keeps the order, even behind a ticket that a crash has left.
+        return items[ahead:] if self._line.has_rivals else items
+
+    def asks_for(self, wanted: int) -> bool:
+        return self._stored is not None and int(self._stored.value) == wanted
+
+    def is_current(self, wanted: int) -> bool:
+        """Whether the ticket exists, asks for so many items, and has the first ticket's lease."""
+        if self._stored is None or not self.asks_for(wanted):
+            return False
+        return not self._ahead or self._ahead[0].lease_id == self._stored.lease_id
+
+    def writes(self, wanted: int) -> list[Operation]:
+        """The operations that make the ticket ask for so many items, or remove it for 0."""
+        if not wanted:
+            return [delete(self._key)] if self.may_exist else []
+        if self.is_current(wanted) or not self._line.lease_id:
+            return []
+        self.may_exist = True
+        return [put(self._key, wanted, lease_id=self._line.lease_id)]
+
+    def move_to_end(self) -> list[Operation]:
+        """The operations that ask for as many items again, behind all other workers."""
+        if (stored := self._stored) is None:
+            return []
+        return [put(self._key, stored.value, lease_id=self._line.lease_id or stored.lease_id)]
+
+    def should_renew(self, view: View, now: float) -> bool:
+        """The lease is renewed if all tickets are recent, which a dead worker's soon is not."""
+        if not self._ahead:
+            return False
+        line = self._line
+        # The first ticket changes all the time, so workers would never agree on its lease.
+        line.lease_id = min(ticket.lease_id for ticket in view.line)
+        revision, checked_at = line.checked
+        has_advanced, is_recent = view.line[0].mod_revision > revision, now < checked_at + LINE_TTL
+        if has_advanced or not is_recent:
+            line.checked = view.revision, now
+        return has_advanced and is_recent and now >= line.renewed_at + RENEW_SECONDS
+
+    def wait(self, revision: int, next_due: float, until: float) -> WatchTicket | WatchQueue:
+        """The wait for anything after this revision that may give this worker items."""
+        if self._ahead:
+            return WatchTicket(self._ahead[-1].key, revision, until)
+        return WatchQueue(revision, next_due, self._stored.lease_id if self._stored else 0, until)

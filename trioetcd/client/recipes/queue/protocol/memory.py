@@ -1,0 +1,45 @@
+"""What a client remembers of its queues.  Programs often make a new `Queue` for each call.
+
+Each part belongs to one module.  Losing it can cost requests and retries, but no items.  Items are
+named without the queue's prefix, because the client's namespaces share the memory.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TypeAlias
+
+from trioetcd.client.recipes.queue.protocol.line import Line
+from trioetcd.client.recipes.queue.protocol.selection import Experience
+from trioetcd.client.values import KeyValue
+
+REMEMBERED_QUEUES = 1024  # by one client, which forgets the least recently used
+
+
+@dataclass(slots=True)
+class PutMemory:
+    """What the producers of one client share."""
+
+    may_reserve: bool = True  # false if the client's role may only write items
+    last_stamp: int = 0  # the time in the latest stamp
+
+
+@dataclass(slots=True)
+class QueueMemory:
+    """What one client remembers of one queue."""
+
+    has_responded: bool = False  # the cluster was reached once, so outages are waited out
+    puts: PutMemory = field(default_factory=PutMemory)
+    line: Line = field(default_factory=Line)
+    experience: Experience = field(default_factory=Experience)
+    oldest: dict[bytes, KeyValue] = field(default_factory=dict)  # see `QueueSearch.by_age`
+
+
+QueueMemories: TypeAlias = dict[bytes, QueueMemory]  # by the queue's name with its namespace
+
+
+def recall(memories: QueueMemories, full_name: bytes) -> QueueMemory:
+    memory = memories[full_name] = memories.pop(full_name, QueueMemory())
+    if len(memories) > REMEMBERED_QUEUES:
+        del memories[next(iter(memories))]
+    return memory

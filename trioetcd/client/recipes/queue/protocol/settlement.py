@@ -1,0 +1,188 @@
+"""The outcome of a failed attempt: the item waits for a retry, or becomes a dead letter.
+
+Pure.  A worker records its attempt together with its claim.  If the job fails, the worker settles
+the attempt itself.  If the worker crashes, the record outlives the claim, and the next worker does
+it.  A `Settlement` reads the item, and a `Placement` then writes it where it belongs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+from zlib import crc32
+
+from trioetcd.client.errors import shown
+from trioetcd.client.recipes.queue.protocol.dead_letters import encode_letter
+from trioetcd.client.recipes.queue.protocol.keys import Attempt, attempt_key, claim_key
+from trioetcd.client.recipes.queue.protocol.outcomes import Effects, Notice, Outcome, Reserve
+from trioetcd.client.recipes.queue.protocol.refusals import is_too_large
+from trioetcd.client.recipes.queue.protocol.selection import BATCH_BYTES
+from trioetcd.client.recipes.queue.protocol.view import Failure, is_unclaimed
+from trioetcd.client.txn import Condition, Operation, Txn, delete, get, key, put, txn
+from trioetcd.client.values import KeyValue
+from trioetcd.wire.errors import EtcdError, NoSpace, PermissionDenied
+
+REFUSED_LETTER_SECONDS = 1.0  # at least, until a refused dead letter is written again
+READ_BATCH = 16  # failed items in one response; each may have more than a megabyte
+
+
+class Place(Enum):
+    """Where a failure is stored."""
+
+    DEAD_LETTER = auto()
+    RETRY_KEY = auto()
+    RETRY_KEY_ONLY = auto()  # without updating the key of the item's id
+    RECORD = auto()  # the item stays under its key
+    MEMORY = auto()  # the same, but only this client knows of the failure
+    LATER = auto()  # only the claim ends, so the attempt is settled later like a crash
+    NOWHERE = auto()  # a program that knows no records has removed the item
+
+
+@dataclass(eq=False)
+class Settlement(Outcome):
+    """Reads a failed item.  The token of another worker's claim is the revision of its record."""
+
+    ended: Attempt
+    is_ordered: bool
+    unrecorded: dict[bytes, Failure]  # for `Place.MEMORY`
+
+    @property
+    def reserves(self) -> Sequence[Reserve]:
+        return [Reserve.IGNORE]
+
+    @property
+    def size(self) -> int:
+        return BATCH_BYTES // READ_BATCH
+
+    def conditions(self) -> list[Condition]:
+        claim = self.claim
+        return [claim.is_held()] if self.is_own else is_unclaimed(claim.item_key, claim.token)
+
+    def operation(self) -> Operation:
+        return txn(self.conditions(), [get(self.claim.item_key)])
+
+    def effects(self, result: Txn) -> Effects:
+        if not result.succeeded:
+            return Effects()
+        kv = result.get(self.claim.item_key) or KeyValue(self.claim.item_key, b"", 0, 0, 0, 0)
+        failure = Failure(self.ended, result.revision)
+        forms, is_own = self._forms(kv), self.is_own
+        return Effects([Placement(self.keys, self.claim, self, kv, failure, forms, is_own=is_own)])
+
+    def _forms(self, kv: KeyValue) -> list[tuple[Place, Reserve]]:
+        if not kv.create_revision or 0 < self.claim.token < kv.create_revision:
+            return [(Place.NOWHERE, Reserve.IGNORE)]
+        forms = [(Place.RECORD, Reserve.RESTORE)]
+        if self.ended.fatal_error:
+            forms.insert(0, (Place.DEAD_LETTER, Reserve.RESTORE))
+        elif self.is_ordered:  # it is the next to be claimed, so its record may use up the reserve
+            forms.append((Place.RECORD, Reserve.IGNORE))
+        elif not self.ended.is_suspect:  # which only a record can say
+            if self.keys.id_keys(kv.key):
+                forms.insert(0, (Place.RETRY_KEY_ONLY, Reserve.RESTORE))
+            forms.insert(0, (Place.RETRY_KEY, Reserve.RESTORE))
+        return [*forms, (Place.MEMORY, Reserve.RESTORE), (Place.MEMORY, Reserve.IGNORE)]
+
+
+@dataclass(eq=False)
+class Placement(Outcome):
+    """Stores a failure and releases the item, unless the item has changed since it was read."""
+
+    settlement: Settlement
+    kv: KeyValue
+    failure: Failure
+    forms: list[tuple[Place, Reserve]]
+    refusal: EtcdError | None = None  # of the item's move
+
+    @property
+    def reserves(self) -> Sequence[Reserve]:
+        return [reserve for _, reserve in self.forms]
+
+    @property
+    def size(self) -> int:
+        return len(self.kv.value)
+
+    @property
+    def _place(self) -> Place:
+        return self.forms[self.form][0]
+
+    @property
+    def _letter_key(self) -> bytes:
+        """Several jobs can fail at the same revision."""
+        return self.keys.dead + b"%016x-%08x" % (self.failure.revision, crc32(self.kv.key))
+
+    def operation(self) -> Operation:
+        is_unchanged = key(self.kv.key).mod_revision == self.kv.mod_revision
+        when = [*self.settlement.conditions(), is_unchanged]
+        if self._place is Place.DEAD_LETTER:
+            when.append(key(self._letter_key).is_absent)
+        return txn(when, [delete(claim_key(self.kv.key)), *self._writes()])
+
+    def checks(self) -> list[Operation]:
+        """Go's etcd 3.4.23 and 3.5.1 check no permissions in a nested transaction.
+
+        Deleting a key that never exists keeps a role from making letters that it cannot reach.
+        """
+        return [delete(self._letter_key + b"~")] if self._place is Place.DEAD_LETTER else []
+
+    def _writes(self) -> list[Operation]:
+        keys, kv, attempt = self.keys, self.kv, self.failure.attempt
+        item, record, ids = keys.parse(kv), attempt_key(kv.key), keys.id_keys(kv.key)
+        match self._place:
+            case Place.DEAD_LETTER:
+                letter = put(self._letter_key, encode_letter(kv.value, item.priority, attempt))
+                return [letter, *map(delete, (kv.key, record, *ids))]
+            case Place.RETRY_KEY | Place.RETRY_KEY_ONLY:
+                new = keys.retry_key(item.original_key, item.priority, attempt.number, attempt.due)
+                move = [put(new, kv.value, lease_id=kv.lease_id), delete(kv.key), delete(record)]
+                if self._place is Place.RETRY_KEY:
+                    move += [put(one, new.removeprefix(keys.items)) for one in ids]
+                return move
+            case Place.RECORD:
+                return [put(record, attempt.encode())]
+            case Place.MEMORY | Place.NOWHERE:
+                return [delete(record)]
+            case Place.LATER:
+                return []
+
+    def shrink(self, refusal: EtcdError, now: float) -> bool:
+        if isinstance(refusal, NoSpace):  # no worker can claim, so dropping the record helps none
+            is_new = self._place is not Place.LATER
+            self.forms, self.form = [(Place.LATER, Reserve.IGNORE)], 0
+            return is_new and self.is_own
+        refused, has_next = self._place, super().shrink(refusal, now)
+        if refused is not Place.RECORD and self._place is Place.RECORD:
+            self._stay_after(refusal, now)
+        if self._place is Place.MEMORY:
+            self.settlement.unrecorded[self.kv.key.removeprefix(self.keys.items)] = self.failure
+        return has_next
+
+    def _stay_after(self, refusal: EtcdError, now: float) -> None:
+        attempt, self.refusal = self.failure.attempt, refusal
+        if is_too_large(refusal):  # its value fitted into a put, but only just
+            attempt = attempt._replace(fatal_error="")
+        elif attempt.fatal_error:
+            attempt = attempt._replace(due=max(attempt.due, now + REFUSED_LETTER_SECONDS))
+        self.failure = self.failure._replace(attempt=attempt)
+
+    def effects(self, result: Txn) -> Effects:
+        if not result.succeeded:
+            return Effects([self.settlement])
+        is_lasting = isinstance(self.refusal, PermissionDenied)  # draining the queue does not help
+        return Effects(notice=self._notice(), error=self.refusal if is_lasting else None)
+
+    def _notice(self) -> Notice | None:
+        attempt, item = self.failure.attempt, shown(self.kv.key)
+        if self._place is Place.DEAD_LETTER:
+            return Notice(
+                f"an item of the queue {shown(self.keys.name)!r} has failed {attempt.number} "
+                f"times, and was moved to the dead letter key {shown(self._letter_key)!r}: "
+                f"{attempt.fatal_error}"
+            )
+        if self.refusal and is_too_large(self.refusal):
+            return Notice(f"the failed item {item!r} is too large to move, and stays queued")
+        if self.refusal and attempt.fatal_error:
+            text = f"the item {item!r} stays queued until its dead letter can be written"
+            return Notice(text, self.refusal)
+        return None

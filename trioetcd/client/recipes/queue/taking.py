@@ -1,0 +1,78 @@
+"""`Queue.get` and `Queue.take`, which run a consumer in their caller's task."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from trioetcd.client.base import BaseClient
+from trioetcd.client.errors import LeaseLost
+from trioetcd.client.lease import Lease
+from trioetcd.client.recipes.lock import Locks
+from trioetcd.client.recipes.queue.driver import Driver
+from trioetcd.client.recipes.queue.protocol.actions import Deliver, Start
+from trioetcd.client.recipes.queue.protocol.claims import Job
+from trioetcd.client.recipes.queue.protocol.consumer import Consumer, Ending
+from trioetcd.client.recipes.queue.protocol.keys import claim_key
+from trioetcd.wire.errors import EtcdError
+
+
+async def remove_next(client: BaseClient, consumer: Consumer) -> bytes:
+    driver = Driver(client, consumer)
+    async with _finishing(driver):
+        result = await driver.run()
+    assert isinstance(result, Deliver)
+    return result.value
+
+
+@asynccontextmanager
+async def take_next(
+    client: BaseClient, locks: Locks, consumer: Consumer, ttl: float
+) -> AsyncIterator[Job]:
+    """A lease is granted only when there is an item, and ends if the item goes to another."""
+    driver = Driver(client, consumer)
+    async with _finishing(driver):
+        while not consumer.is_stopping:
+            await driver.run()  # until it needs a lease
+            try:
+                async with client.lease(ttl) as lease, _finishing(driver, lease):
+                    driver.use_lease(lease)
+                    if isinstance(result := await driver.run(), Start):
+                        async with _running(driver, locks, result, lease) as job:
+                            yield job
+            except EtcdError as error:
+                if consumer.is_stopping:
+                    raise
+                if not isinstance(error, LeaseLost):
+                    driver.reply = error
+
+
+@asynccontextmanager
+async def _running(driver: Driver, locks: Locks, start: Start, lease: Lease) -> AsyncIterator[Job]:
+    """Guard the claim during the program's block, and then write the outcome."""
+    [(claim, value)] = start.values.items()
+    driver.consumer.stop()
+    try:
+        async with locks.guard(claim_key(claim.item_key), claim.token, lease):
+            yield claim.job(value, lease)
+    except GeneratorExit:  # the event loop may be gone
+        raise
+    except BaseException as error:
+        driver.end_job(claim, Ending.FAILED, error)
+        raise
+    driver.end_job(claim, Ending.SUCCEEDED)
+    await driver.run()
+
+
+@asynccontextmanager
+async def _finishing(driver: Driver, lease: Lease | None = None) -> AsyncIterator[None]:
+    """After an exception, write what is left.  A lease that is lost before the job is replaced."""
+    try:
+        yield
+    except GeneratorExit:  # the task may be gone, so nothing can be awaited
+        driver.close()
+        raise
+    except BaseException:
+        if lease is None or not lease.lost_because or driver.consumer.is_stopping:
+            await driver.finish()
+        raise

@@ -1,0 +1,81 @@
+"""The waits of a consumer that has found nothing to do."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+
+import trio
+
+from trioetcd.client.base import BaseClient
+from trioetcd.client.lease import TRY_AGAIN
+from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
+from trioetcd.client.recipes.queue.protocol.actions import WatchQueue
+from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
+from trioetcd.client.recipes.queue.protocol.line import LINE_TTL, RENEW_SECONDS, Line
+from trioetcd.client.values import prefix_range
+from trioetcd.client.watch import Watch, WatchRange
+
+CLOCK_CHECK_SECONDS = 60.0  # between readings of the wall clock, which may be set during a delay
+
+
+async def watch_queue(client: BaseClient, keys: QueueKeys, line: Line, wait: WatchQueue) -> None:
+    new_items = client.watch(
+        prefix=keys.items, start_revision=wait.revision + 1, deletes=False, relist=True
+    )
+    releases = WatchRange(*prefix_range(keys.claims), puts=False)
+    await _first_of(
+        new_items.once,
+        partial(until_changed, client, releases, wait.revision),
+        partial(_sleep_until, wait.next_due),
+        partial(_keep_line_alive, client, line, wait.line_lease),
+    )
+
+
+async def until_changed(client: BaseClient, wanted: WatchRange, revision: int) -> None:
+    """The watch starts one revision early, for the reason given at `until_deleted`."""
+    wanted = wanted._replace(start_revision=revision, relist=True)
+    async with Watch(client._endpoints, wanted, is_patient=True) as batches:
+        async for batch in batches:
+            if batch.revision > revision or batch.listing is not None:
+                return
+
+
+async def renew_line(client: BaseClient, line: Line, lease_id: int) -> None:
+    sent_at = trio.current_time()
+    with trio.move_on_after(LINE_TTL), suppress(*TRY_AGAIN):
+        await client.keep_alive_once(lease_id)
+    line.renewed_at = sent_at
+
+
+async def _keep_line_alive(client: BaseClient, line: Line, lease_id: int) -> None:
+    if not lease_id:
+        await trio.sleep_forever()
+    while True:
+        await trio.sleep_until(line.renewed_at + RENEW_SECONDS)
+        await renew_line(client, line, lease_id)
+
+
+async def _sleep_until(wall_time: float) -> None:
+    while (seconds := wall_time - wall_clock()) > 0:
+        step = min(max(seconds, 1 / MILLISECONDS), CLOCK_CHECK_SECONDS)
+        await trio.sleep(step)
+
+
+async def _first_of(*waits: Callable[[], Awaitable[object]]) -> None:
+    """Wait until one function has ended.  An error is raised without an exception group."""
+    errors: list[Exception] = []
+
+    async def run(wait: Callable[[], Awaitable[object]]) -> None:
+        try:
+            await wait()
+        except Exception as error:
+            errors.append(error)
+        nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        for wait in waits:
+            nursery.start_soon(run, wait)
+    if errors:
+        raise errors[0]
