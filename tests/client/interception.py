@@ -15,8 +15,8 @@ Interceptor = Callable[[Connection, str, bytes, Headers], Awaitable[bytes]]
 
 
 def intercept(client: Client, interceptor: Interceptor) -> None:
-    channels = client._endpoints.channels
-    channels[:] = [_Channel(channel, interceptor) for channel in channels]
+    for endpoint in client._endpoints.endpoints:
+        endpoint.channel = _Channel(endpoint.channel, interceptor)
 
 
 class _Channel:

@@ -21,6 +21,7 @@ class BaseClient(KV, Leases, Calls):
     """`nursery` holds the tasks that run in the background, such as keep-alives."""
 
     def __init__(self, endpoints: Endpoints, nursery: Supervisor) -> None:
+        endpoints.supervisor = nursery
         KV.__init__(self, endpoints)
         Leases.__init__(self, endpoints, nursery)
         self._jobs = BackgroundJobs(nursery, endpoints.lifetime)

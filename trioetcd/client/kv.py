@@ -424,7 +424,7 @@ class Pages(Streaming):
             elif not (
                 classify(error).is_transient
                 or isinstance(error, STALE)
-                or self._endpoints.passes_over(error, self._stream)
+                or self._endpoints.passes_over(error)
             ):
                 self._drop()
                 raise

@@ -27,7 +27,8 @@ from trioetcd.client.errors import CallTimeout, WatchCompacted
 from trioetcd.client.kv import KV
 from trioetcd.client.transport.calls import Streaming, retry_forever
 from trioetcd.client.transport.credentials import STALE
-from trioetcd.client.transport.endpoints import HAS_LEADER, Endpoints
+from trioetcd.client.transport.endpoint import HAS_LEADER
+from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.client.values import ALL, KeyValue, Listing, key_value
 from trioetcd.wire.errors import BY_TEXT, EtcdError, PermissionDenied, Refused, Status, Unanswered
@@ -129,7 +130,7 @@ NEEDS_TOKEN = (*STALE, PermissionDenied)  # servers also answer PermissionDenied
 RESTORED = "the store's revision has gone back, as after a restore: read the keys and watch again"
 T = TypeVar("T")
 _WATCH = "/etcdserverpb.Watch/Watch"
-_ALL_WATCHES = -1  # the watch id in answers to progress requests
+ALL_WATCHES = -1  # the watch id in answers to progress requests
 _EVENTS = 11 << 3 | 2  # the tag of WatchResponse.events
 _SLICING = SliceFormat(_EVENTS, more=b"\x38\x01")  # fragment=True
 
@@ -215,8 +216,8 @@ class Watching(Streaming, Generic[T]):
 
     def _send_for_progress(self, stream: ClientStreamingCall) -> None:
         request = etcdserverpb.WatchRequest(progress_request=etcdserverpb.WatchProgressRequest())
-        with suppress(trio.BrokenResourceError):  # the stream is closed; `receive` raises why
-            stream.send_nowait(request.SerializeToString())
+        with suppress(trio.BrokenResourceError, EtcdError):  # `receive` raises why it has ended
+            stream.send_nowait(request.SerializeToString(), expects_response=False)
 
     async def _receive(self, stream: ClientStreamingCall) -> None:
         try:
@@ -254,7 +255,7 @@ class Watching(Streaming, Generic[T]):
             pause = min(2 * pause, MAX_ASK_AGAIN_SECONDS)
 
     def _handle(self, answer: etcdserverpb.WatchResponse) -> None:
-        if answer.watch_id == _ALL_WATCHES and not answer.events:
+        if answer.watch_id == ALL_WATCHES and not answer.events:
             if self._asked:  # other such messages say nothing about this watch
                 self._asked -= 1
                 self._ready.extend(self._items_of(answer))
@@ -300,9 +301,9 @@ class Watching(Streaming, Generic[T]):
                     raise
                 renewed = True
             except EtcdError as error:
-                asked, self._connect_error = self._stream, error
+                self._connect_error = error
                 self._drop()
-                if self._endpoints.passes_over(error, asked):
+                if self._endpoints.passes_over(error):
                     continue
                 if not classify(error).is_transient:
                     raise
@@ -453,7 +454,7 @@ class WatchResponses(Watching["etcdserverpb.WatchResponse"]):
 
     def _handle(self, answer: etcdserverpb.WatchResponse) -> None:
         self._seen_revision = max(self._seen_revision, answer.header.revision)
-        is_periodic = answer.watch_id != _ALL_WATCHES and not answer.events
+        is_periodic = answer.watch_id != ALL_WATCHES and not answer.events
         if is_periodic and self._wanted.progress and answer.header.revision < self.next_revision:
             self._ready.append(answer)  # an idle store repeats its revision, as a sign of life
         else:

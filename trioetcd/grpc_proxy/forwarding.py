@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 import trio
 from google.protobuf.message import DecodeError
 
+from trioetcd.client.transport.endpoint import READS
 from trioetcd.client.transport.endpoints import decoded
 from trioetcd.client.transport.namespace import remove_prefix, with_prefix
 from trioetcd.grpc_proxy.metadata import forwarded
@@ -41,12 +42,6 @@ SERVICES = (
     "grpc.reflection.v1.ServerReflection",
     "grpc.reflection.v1alpha.ServerReflection",  # has the messages of v1
 )
-# Methods that may be repeated at another member, even if the first one has seen the request.
-_READS = {
-    *("Range", "LeaseTimeToLive", "LeaseLeases", "MemberList", "Status", "Hash", "HashKV"),
-    *("AuthStatus", "Authenticate", "UserGet", "UserList", "RoleGet", "RoleList"),
-    *("Leader", "Check", "List"),
-}
 _DOWNLOADS = {"Snapshot", "RangeStream"}
 _SIZED_BY_REQUEST = {"Range", "Put", "DeleteRange", "Txn", "LeaseTimeToLive", "LeaseLeases"}
 
@@ -100,7 +95,7 @@ class Forwarder:
         if self._name in _SIZED_BY_REQUEST and (size := self._reservation(call.payload)):
             await wait_for_admission(partial(call.admit, size))
         request = self._requests.prepare(self._path, call.payload)
-        metadata, is_write = forwarded(call.context), self._name not in _READS
+        metadata, is_write = forwarded(call.context), self._name not in READS
         with trio.move_on_at(call.deadline or math.inf):
             try:
                 response = await self._upstream.call(self._path, request, metadata, is_write)

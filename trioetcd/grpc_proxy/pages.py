@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Iterator
 
 import trio
 
-from trioetcd.client.transport.endpoints import HAS_LEADER
+from trioetcd.client.transport.endpoint import HAS_LEADER
 from trioetcd.grpc_proxy.upstream import Upstream
 from trioetcd.grpc_proxy.watches.feeds import Feeds
 from trioetcd.server.api.observe.interceptors import HandlingTimes
@@ -74,7 +74,7 @@ class Pages:
         except EtcdError as error:
             return str(error)
         except trio.TooSlowError:
-            return self._upstream.current.failure or DeadlineExceeded.text
+            return self._upstream.current.health.reason or DeadlineExceeded.text
         return ""
 
     async def _metrics(self, request: HTTPRequest) -> HTTPResponse:

@@ -77,7 +77,6 @@ async def open_proxy(
 
     async with outer_nursery() as cluster_side, background_tasks() as client_side:
         upstream = Upstream(settings.endpoints, new_channel, cluster_side, rng, log)
-        cluster_side.start_soon(upstream.run)
         if settings.sync_seconds > 0:
             cluster_side.start_soon(synchronize_endpoints, upstream, settings.sync_seconds, log)
         feeds = Feeds(upstream, settings.namespace, cluster_side)

@@ -1,25 +1,27 @@
-"""The cluster behind the proxy: chooses a member, checks its health, and fails over.
+"""The cluster behind the proxy: chooses a member, and fails over.
 
 All calls go to one member for as long as it is healthy.  So a client's serializable reads and new
-watches see its earlier writes, as they would on a direct connection.
+watches see its earlier writes, as they would on a direct connection.  The client's
+`transport/health.py` judges the members.
 """
 
 from __future__ import annotations
 
 import math
 import random
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
-from enum import IntEnum
 
 import trio
 
 from trioetcd.actors.cluster.versions import is_below
-from trioetcd.client.transport.endpoints import HAS_LEADER, decoded
+from trioetcd.client.transport.channels import ServerChannel
+from trioetcd.client.transport.endpoint import Endpoint
+from trioetcd.client.transport.endpoints import decoded
+from trioetcd.client.transport.health import Condition
 from trioetcd.grpc_proxy.metadata import requires_leader
 from trioetcd.wire.errors import (
     EtcdError,
-    NoAnswer,
     NoLeader,
     NotSupportedForLearner,
     UserEmpty,
@@ -28,8 +30,6 @@ from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.grpc.client.connection import ChannelConnection
 from trioetcd.wire.grpc.client.errors import (
-    NotGRPC,
-    TimedOut,
     Unavailable,
 )
 from trioetcd.wire.grpc.client.failures import classify
@@ -37,12 +37,11 @@ from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import Address
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import background_tasks, move_on_when
 
-CHECK_SECONDS = 1.0  # between two health checks of a healthy member
-PROBE_SECONDS = 2.0  # for the response to a health check
+CHECK_SECONDS = 1.0  # between two probes of the current member, even without calls
+STATUS_SECONDS = 2.0  # for a member to name its release
 RETRY_SECONDS = 0.1  # between two attempts after a failure
 CONNECT_SECONDS = 10.0  # for which a call waits until any member can be reached
 FAILOVER_SECONDS = 0.25  # for which a call that the member could not serve waits for another member
@@ -50,27 +49,19 @@ LEADERLESS_SECONDS = 3.0  # after which streams that require a leader end; etcd'
 DRAIN_SECONDS = 10.0  # for the open calls of an endpoint that was removed from the list
 MAX_ATTEMPTS = 5  # of one call
 
+_STATUS = "/etcdserverpb.Maintenance/Status"
+# The methods whose responses are progress, whatever the request says.
+_COMMITS = {"/etcdserverpb.KV/Put", "/etcdserverpb.KV/DeleteRange"}
 _LEFT = "grpc-proxy: the proxy has stopped using this member"
 
 
-class Health(IntEnum):
-    """The result of a health check; a greater one is better."""
+class Member(Endpoint[Channel]):
+    """One endpoint of the proxy."""
 
-    UNREACHABLE = 0
-    REFUSING = 1  # a learner, or a member with a damaged database or a full disk
-    LEADERLESS = 2
-    HEALTHY = 3
-
-
-class Member:
-    """One endpoint, and what the last health check has found."""
-
-    def __init__(self, channel: Channel) -> None:
-        self.channel = channel
+    def __init__(self, channel: Channel, upstream: Upstream) -> None:
+        super().__init__(channel, upstream)
         self.scope = trio.CancelScope()  # of the channel's tasks
         self.left = trio.Event()  # set and replaced when the proxy changes to another member
-        self.health = Health.HEALTHY
-        self.failure = ""
         # Whether its response to a progress request follows all earlier events; None: unknown.
         self.orders_progress: bool | None = None
 
@@ -78,54 +69,24 @@ class Member:
         with self.scope:
             await self.channel.run()
 
-    async def check(self) -> Health:
-        self.health, self.failure = await self._probe()
-        if self.health is Health.UNREACHABLE:
-            self.orders_progress = None  # it may return with another release
-        elif self.health is Health.HEALTHY and self.orders_progress is None:
-            with suppress(EtcdError, ValueError):
-                self.orders_progress = await self._has_ordered_progress()
-        return self.health
-
-    async def _probe(self) -> tuple[Health, str]:
-        """Send an empty transaction, which reads nothing and is admitted like any other call."""
-        try:
-            await self._ask("/etcdserverpb.KV/Txn")
-        except NoLeader as error:
-            return Health.LEADERLESS, str(error)
-        except (Unavailable, NotGRPC) as error:
-            return Health.UNREACHABLE, str(error)
-        except TimedOut as error:
-            connection = self.channel.free_connection()
-            if connection is not None and connection.silence < PROBE_SECONDS / 2:
-                return self.health, self.failure  # the response waits behind other data
-            return Health.UNREACHABLE, str(error)
-        except (NoAnswer, NotSupportedForLearner) as error:
-            return Health.REFUSING, str(error)
-        except EtcdError:
-            pass  # every member would respond like this, for example because it wants a user
-        return Health.HEALTHY, ""
-
-    async def _has_ordered_progress(self) -> bool:
-        try:
-            status = await self._ask("/etcdserverpb.Maintenance/Status")
-        except UserEmpty:  # only recent releases want a user for this call
-            return True
-        return not is_below(decoded(etcdserverpb.StatusResponse, status).version, "3.5.13")
-
-    async def _ask(self, path: str) -> bytes:
-        return await self.channel.unary(path, b"", metadata=HAS_LEADER, timeout=PROBE_SECONDS)
+    async def learn_release(self) -> None:
+        with suppress(EtcdError, ValueError):
+            try:
+                status = await self.channel.unary(_STATUS, b"", timeout=STATUS_SECONDS)
+            except UserEmpty:  # only recent releases want a user for this call
+                self.orders_progress = True
+            else:
+                version = decoded(etcdserverpb.StatusResponse, status).version
+                self.orders_progress = not is_below(version, "3.5.13")
 
     def leave(self) -> None:
-        """End the streams that the proxy has here, and the calls that a silent member holds."""
+        """End the streams that the proxy has here."""
         self.left.set()
         self.left = trio.Event()
-        if self.health is Health.UNREACHABLE and (connection := self.channel.free_connection()):
-            connection.close(_LEFT)
 
 
 class Upstream:
-    """The endpoints of the cluster.  `run` must be running."""
+    """The endpoints of the cluster."""
 
     def __init__(
         self,
@@ -140,9 +101,10 @@ class Upstream:
         self._log = log
         self.members = {address: self._start(address) for address in dict.fromkeys(addresses)}
         self.current = self.members[rng.choice(addresses)]
-        self._suspected = trio.Event()  # the next health check is due at once
+        self._logged: tuple[str, Condition] | None = None
         self._leaderless_since = math.inf
         self._requiring_leader: dict[trio.CancelScope, None] = {}
+        self.current.want_probe()
 
     # -- Calls and streams
 
@@ -159,7 +121,9 @@ class Upstream:
             connection = self.current.channel.free_connection() or await self._connection()
             left = self.current.left
             try:
-                return await connection.call(path, request, metadata)
+                return await self.current.call(
+                    connection, path, request, metadata, path in _COMMITS
+                )
             except EtcdError as error:
                 attempts += 1
                 if attempts == MAX_ATTEMPTS or not await self._may_retry(error, is_write, left):
@@ -168,7 +132,6 @@ class Upstream:
     async def _may_retry(self, error: EtcdError, is_write: bool, left: trio.Event) -> bool:
         if not (classify(error).may_repeat(is_write) or isinstance(error, NotSupportedForLearner)):
             return False
-        self._suspected.set()
         if isinstance(error, Unavailable):  # the connection has failed
             await trio.lowlevel.checkpoint()
             return True
@@ -192,13 +155,13 @@ class Upstream:
                     if member is self.current:
                         return connection
                 except EtcdError:
-                    self._suspected.set()
+                    member.want_probe()
                     await member.left.wait()
             if trio.current_time() >= deadline:
                 raise self._unavailable()
 
     def _unavailable(self) -> Unavailable:
-        text = f"grpc-proxy: no endpoint is available: {self.current.failure or 'timed out'}"
+        text = f"grpc-proxy: no endpoint is available: {self.current.health.reason or 'timed out'}"
         return Unavailable(text, maybe_sent=False)
 
     @asynccontextmanager
@@ -209,6 +172,7 @@ class Upstream:
             Unavailable: no member can be reached, or the proxy changes to another member.
         """
         stream = (await self._connection()).stream(path, metadata, _seconds_left())
+        self.current.observe(stream)
         async with stream, move_on_when(self.current.left):
             yield stream
             return
@@ -236,7 +200,7 @@ class Upstream:
         """
         with trio.CancelScope() as scope:
             if requires_leader(context):
-                if self.current.health is Health.LEADERLESS:
+                if self.current.health.condition is Condition.LEADERLESS:
                     raise NoLeader
                 self._requiring_leader[scope] = None
             try:
@@ -244,12 +208,13 @@ class Upstream:
             finally:
                 self._requiring_leader.pop(scope, None)
         if scope.cancelled_caught:
-            raise NoLeader if self.current.health is Health.LEADERLESS else self._unavailable()
+            is_leaderless = self.current.health.condition is Condition.LEADERLESS
+            raise NoLeader if is_leaderless else self._unavailable()
 
     # -- The choice of a member
 
     def _start(self, address: Address) -> Member:
-        member = Member(self._new_channel(address))
+        member = Member(self._new_channel(address), self)
         self._nursery.start_soon(member.run)
         return member
 
@@ -261,36 +226,42 @@ class Upstream:
         for member in old.values():
             member.scope.deadline = trio.current_time() + DRAIN_SECONDS
 
-    async def run(self) -> None:
-        """Check the current member, and replace it if another one is better."""
-        logged = None
-        while True:
-            self._suspected = trio.Event()
-            if await self.current.check() is not Health.HEALTHY:
-                await self._fail_over()
-            self._check_leader()
-            if logged != (self.current, self.current.health):
-                logged = self.current, self.current.health
-                self._log_state(self.current)
-            await trio.sleep(RETRY_SECONDS)
-            if self.current.health is Health.HEALTHY:
-                with trio.move_on_after(CHECK_SECONDS - RETRY_SECONDS):
-                    await self._suspected.wait()
+    # -- As the `Owner` of the endpoints
 
-    async def _fail_over(self) -> None:
-        old = self.current
-        others = [member for member in self.members.values() if member is not old]
-        found = await ask_all(others, Member.check, until=lambda by: Health.HEALTHY in by.values())
-        for member in self.members.values():
-            if member in found and member.health > self.current.health:
-                self.current = member
-        if self.current is not old:
-            self._log_state(old)
+    @property
+    def endpoints(self) -> Iterable[Member]:
+        return self.members.values()
+
+    def start_soon(self, task: Callable[[], Awaitable[None]]) -> None:
+        self._nursery.start_soon(task)
+
+    def on_verdict(self, endpoint: Endpoint[ServerChannel]) -> None:
+        """Change to a better member if there is one, and keep probing the current one."""
+        old, now = self.current, trio.current_time()
+        if better := [one for one in self.endpoints if old.health.is_outdone_by(one.health, now)]:
+            self._log_state()
+            self.current = max(better, key=lambda one: one.health.condition)
             old.leave()
+        elif endpoint is not old:
+            return
+        if not old.health.is_serving:
+            old.orders_progress = None  # it may return with another release
+        if self.current.health.needs_comparison:
+            for member in self.endpoints:
+                member.want_probe()
+        elif self.current.orders_progress is None:
+            self.start_soon(self.current.learn_release)
+        self.current.want_probe(within=CHECK_SECONDS)
+        self._check_leader()
+        self._log_state()
+
+    def on_reconnect(self, endpoint: Endpoint[ServerChannel], reason: str) -> None:
+        address = str(endpoint.channel.address)
+        self._log.warning("leaving the member behind endpoint", endpoint=address, error=reason)
 
     def _check_leader(self) -> None:
         now = trio.current_time()
-        if self.current.health is not Health.HEALTHY:
+        if self.current.health.condition < Condition.SLOW:
             self._leaderless_since = min(self._leaderless_since, now)
         else:
             self._leaderless_since = math.inf
@@ -298,12 +269,15 @@ class Upstream:
             for scope in self._requiring_leader:
                 scope.cancel()
 
-    def _log_state(self, member: Member) -> None:
-        endpoint = str(member.channel.address)
-        if member.health is Health.HEALTHY:
+    def _log_state(self) -> None:
+        endpoint, health = str(self.current.channel.address), self.current.health
+        if self._logged == (endpoint, health.condition):
+            return
+        self._logged = endpoint, health.condition
+        if health.is_serving:
             self._log.info("forwarding to endpoint", endpoint=endpoint)
         else:
-            self._log.warning("endpoint is unhealthy", endpoint=endpoint, error=member.failure)
+            self._log.warning("endpoint is unhealthy", endpoint=endpoint, error=health.reason)
 
 
 def _seconds_left() -> float:

@@ -14,14 +14,8 @@ from typing import cast
 
 from trioetcd.client.kv import KV
 from trioetcd.client.transport.credentials import STALE
-from trioetcd.client.transport.endpoints import (
-    HAS_LEADER,
-    LOCAL,
-    A,
-    CallKind,
-    Endpoints,
-    Kind,
-)
+from trioetcd.client.transport.endpoint import HAS_LEADER
+from trioetcd.client.transport.endpoints import LOCAL, A, CallKind, Endpoints, Kind
 from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.grpc.client.failures import classify

@@ -15,10 +15,16 @@ import trio
 
 from trioetcd.client.errors import log, shown
 from trioetcd.client.transport.endpoints import Endpoints
-from trioetcd.client.watch import Watch, Watching, WatchRange
+from trioetcd.client.watch import ALL_WATCHES, Watch, Watching, WatchRange
 from trioetcd.wire.errors import EtcdError, Status, Unanswered
+from trioetcd.wire.grpc.client.calls import ClientStreamingCall
+from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.grpc.client.failures import classify
+from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support import portability
+
+# Of silence: before a progress request, before a second one, and before the stream is given up.
+SILENCE_SECONDS = 5.0, 2.5, 2.5
 
 
 class CacheWatch(Watch):
@@ -32,6 +38,8 @@ class CacheWatch(Watch):
         super().__init__(endpoints, wanted, is_patient=inherited_staleness is not None)
         self._now = trio.lowlevel.current_clock().current_time  # also works in a forked child
         self._stale_since: float | None = self._now() - (inherited_staleness or 0.0)
+        self._heard_at: float | None = None  # the last message, if progress requests get responses
+        self._is_remote = isinstance(endpoints.channels[0], Channel)
         _all.add(self)
 
     def staleness(self) -> float:
@@ -71,10 +79,32 @@ class CacheWatch(Watch):
             self._drop()
             raise
         self._is_patient, self._stale_since = True, None
+        if self._is_remote and self._stream is not None:
+            self._send_for_progress(self._stream)
+
+    async def _message(self, stream: ClientStreamingCall) -> bytes | None:
+        """The next message; None if the member has stopped answering progress requests.
+
+        The endpoint's probes are not enough: a reverse proxy can give them to another member.
+        """
+        if self._heard_at is None:  # Go's gRPC proxy never answers these requests
+            return await stream.receive()
+        for seconds in SILENCE_SECONDS:
+            with trio.move_on_after(seconds):
+                return await stream.receive()
+            self._send_for_progress(stream)
+        return None
+
+    def _handle(self, answer: etcdserverpb.WatchResponse) -> None:
+        if self._heard_at is not None or answer.watch_id == ALL_WATCHES:
+            self._heard_at = self._now()
+        super()._handle(answer)
 
     def _drop(self) -> None:
+        if self._heard_at is not None:
+            self._lose_touch(self._now() - self._heard_at)
         self._lose_touch(0.0 if self._stream is None else self._stream.silence)
-        self.next_revision = 0
+        self.next_revision, self._heard_at = 0, None
         super()._drop()
 
     def _lose_touch(self, seconds_ago: float) -> None:

@@ -1,4 +1,4 @@
-"""Chooses a server for each call, in turn, and repeats calls that failed.
+"""Gives calls in turn to the endpoints that serve, and repeats calls that failed.
 
 Reads are repeated at another server; writes only if no server can have seen them.
 Source: etcd client/v3/retry_interceptor.go, retry.go.
@@ -7,22 +7,25 @@ Source: etcd client/v3/retry_interceptor.go, retry.go.
 from __future__ import annotations
 
 import random
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from copy import copy
 from enum import Enum, auto
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar
-from weakref import WeakKeyDictionary
 
 import trio
 from google.protobuf.message import DecodeError
 
-from trioetcd.client.errors import CallTimeout, advise, fate_of_write
+from trioetcd.client.errors import CallTimeout, advise, fate_of_write, log
 from trioetcd.client.transport.channels import ServerChannel
 from trioetcd.client.transport.credentials import STALE, Credentials, GivenToken
+from trioetcd.client.transport.endpoint import HAS_LEADER, Endpoint
+from trioetcd.client.transport.health import Condition
 from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.transport.namespace import remove_prefix, with_prefix
+from trioetcd.client.transport.supervisor import Supervisor
 from trioetcd.client.transport.urls import address_of, without_password
 from trioetcd.wire.errors import (
     MEMBER_REFUSALS,
@@ -41,13 +44,11 @@ from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.tasks import checkpoint_if_late
 
-# Members without a leader refuse such calls, and close such streams.
-HAS_LEADER = ((b"hasleader", b"true"),)
-LEARNER_SECONDS = 30.0  # for which a learner is skipped; it may be promoted later
 DAMAGED_ROUNDS = 6  # after which even a patient client reports that all its endpoints are damaged
 MAX_AUTH_CHANGES = 20  # of users and roles during a single call
 
 T = TypeVar("T")
+Server = Endpoint[ServerChannel]
 _NO_LIMIT = nullcontext()
 
 
@@ -93,7 +94,8 @@ class Endpoints:
         credentials: Credentials | GivenToken | None,
         timeout: float = inf,
     ) -> None:
-        self.channels = list(channels)
+        self.endpoints = [Endpoint(channel, self) for channel in channels]
+        self.supervisor: Supervisor | None = None  # runs the probes; set by the client
         self.timeout = timeout  # seconds for one call with its retries
         self.prefix = b""  # of the namespace
         self.lifetime = Lifetime()
@@ -104,12 +106,13 @@ class Endpoints:
         self.rng = rng
         self.streams_ranges = True  # until a server reports that it lacks RangeStream
         self._credentials = credentials
-        self._turn = rng.randrange(len(self.channels))
-        # Learners, which refuse most calls, and until when they are skipped.
-        self._learners: dict[ServerChannel, float] = {}
-        self._channel_of_stream: WeakKeyDictionary[ClientStreamingCall, ServerChannel] = (
-            WeakKeyDictionary()
-        )
+        self._turns = deque(self.endpoints)  # the first was used last; shared with the views
+        self._turns.rotate(-rng.randrange(len(channels)))
+        self._avoided: set[Server] = set()  # those of which the log has warned
+
+    @property
+    def channels(self) -> list[ServerChannel]:
+        return [one.channel for one in self.endpoints]
 
     def only(self, url: str) -> Endpoints:
         """Endpoints with only one of these servers.
@@ -118,11 +121,11 @@ class Endpoints:
             ValueError: the URL is not one of them.
         """
         address = address_of(url, secure=self.channels[0].address.secure)
-        found = [channel for channel in self.channels if channel.address == address]
+        found = [one for one in self.endpoints if one.channel.address == address]
         if not found:
             raise ValueError(f"not an endpoint of this client: {without_password(url)}")
-        only = Endpoints(found, self.rng, self.retry, self._credentials, self.timeout)
-        only.lifetime = self.lifetime
+        only = copy(self)
+        only.endpoints, only.prefix, only._may_refuse = found[:1], b"", 0
         return only
 
     def close(self) -> None:
@@ -155,65 +158,86 @@ class Endpoints:
             self.advise(error)
             raise error
 
-    def _ready_channel(self) -> ServerChannel | None:
-        """The next channel whose server answers; the only channel is always chosen."""
-        if len(self.channels) == 1:
-            return self.channels[0]
-        others = self._voters() if self._learners else self.channels
-        for _ in self.channels:
-            self._turn = (self._turn + 1) % len(self.channels)
-            channel = self.channels[self._turn]
-            if others is not self.channels and channel not in others:
-                continue
-            if channel.is_ready:
-                return channel
-            channel.connect()
+    # -- The choice of an endpoint
+
+    def _ready_endpoint(self) -> Server | None:
+        """The next endpoint that serves and is connected; the only endpoint is always chosen."""
+        if len(self.endpoints) == 1:
+            return self.endpoints[0]
+        for _ in self.endpoints:
+            self._turns.rotate(-1)
+            endpoint = self._turns[0]
+            if not endpoint.health.is_serving:
+                endpoint.want_probe()
+                if endpoint not in self._preferred():
+                    continue
+            if endpoint.channel.is_ready:
+                return endpoint
+            endpoint.channel.connect()
         return None
 
-    def _voters(self) -> list[ServerChannel]:
-        """All channels without known learners; all of them if there are only learners."""
-        now = trio.current_time()
-        self._learners = {one: until for one, until in self._learners.items() if until > now}
-        return [one for one in self.channels if one not in self._learners] or self.channels
+    def _preferred(self) -> list[Server]:
+        """The endpoints that serve.  If none does, any of them may be the first to recover."""
+        serving = [one for one in self.endpoints if one.health.is_serving]
+        return serving or self._voters() or self.endpoints
 
-    def passes_over(
-        self, error: EtcdError, asked: ServerChannel | ClientStreamingCall | None
-    ) -> bool:
+    def _voters(self) -> list[Server]:
+        return [one for one in self.endpoints if one.health.condition is not Condition.LEARNER]
+
+    def passes_over(self, error: EtcdError) -> bool:
         """Whether a learner has refused the call, so that it should go to another member.
 
         Source: etcd client/v3/retry_interceptor.go (isSafeRetry).
         """
-        if not isinstance(error, NotSupportedForLearner) or asked is None:
-            return False
-        channel = (
-            self._channel_of_stream[asked] if isinstance(asked, ClientStreamingCall) else asked
-        )
-        self._learners[channel] = trio.current_time() + LEARNER_SECONDS
-        return self._voters() is not self.channels
+        return isinstance(error, NotSupportedForLearner) and bool(self._voters())
 
-    async def _first_reached(self) -> ServerChannel:
-        """The first channel that can be reached.  Raises EtcdError if there is none."""
-        reached: list[ServerChannel] = []
+    async def _first_reached(self) -> Server:
+        """The first endpoint that can be reached.  Raises EtcdError if there is none."""
+        reached: list[Server] = []
         failures: list[EtcdError] = []
 
-        async def reach(channel: ServerChannel) -> None:
+        async def reach(endpoint: Server) -> None:
             try:
-                await channel.connected()
+                await endpoint.channel.connected()
             except EtcdError as error:
                 failures.append(error)
             else:
-                reached.append(channel)
+                reached.append(endpoint)
                 nursery.cancel_scope.cancel()
 
-        async with trio.open_nursery() as nursery:
-            for channel in self._voters():
-                nursery.start_soon(reach, channel)
-        if not reached:
-            raise failures[0]
-        self._turn = self.channels.index(reached[0])
-        return reached[0]
+        preferred = self._preferred()
+        for candidates in preferred, [one for one in self._voters() if one not in preferred]:
+            async with trio.open_nursery() as nursery:
+                for endpoint in candidates:
+                    nursery.start_soon(reach, endpoint)
+            if reached:
+                self._turns.rotate(-self._turns.index(reached[0]))
+                return reached[0]
+        raise failures[0]
 
-    @trio.lowlevel.enable_ki_protection  # see `Link.call`
+    # -- As the `Owner` of the endpoints
+
+    def start_soon(self, task: Callable[[], Awaitable[None]]) -> None:
+        if self.supervisor is not None:
+            self.supervisor.start_soon(task)
+
+    def on_verdict(self, endpoint: Server) -> None:
+        health, address = endpoint.health, endpoint.channel.address
+        if health.is_serving and endpoint in self._avoided:
+            self._avoided.remove(endpoint)
+            log.info("the endpoint %s serves again", address)
+        elif endpoint not in self._avoided and health.is_alone_in_trouble(
+            trio.current_time(), (one.health for one in self.endpoints)
+        ):
+            self._avoided.add(endpoint)
+            log.warning("avoiding the endpoint %s: %s", address, health.reason)
+
+    def on_reconnect(self, endpoint: Server, reason: str) -> None:
+        log.warning("leaving the member behind %s: %s", endpoint.channel.address, reason)
+
+    # -- Unary calls
+
+    @trio.lowlevel.enable_ki_protection  # see `ChannelConnection.call`
     async def call(
         self,
         path: str,
@@ -238,7 +262,6 @@ class Endpoints:
         if self.lifetime.is_foreign:
             self.lifetime.require_own_process()
         retries: _RetryState | None = None
-        channel: ServerChannel | None = None
         may_refuse = 0 if call_kind is LOCAL else self._may_refuse
         is_sent = False  # an attempt is under way that a server may have seen
         failure: EtcdError | None = None  # of the last attempt
@@ -251,15 +274,17 @@ class Endpoints:
                     metadata = await self.metadata()
                 while True:
                     try:
-                        channel = self._ready_channel() or await self._first_reached()
+                        endpoint = self._ready_endpoint() or await self._first_reached()
+                        channel = endpoint.channel
                         fields = HAS_LEADER + metadata if may_refuse > 0 else metadata
                         link = channel.free_connection() or await channel.usable_connection()
                         is_sent = True
-                        return self.decode(kind, await link.call(path, request, fields))
+                        answer = endpoint.call(link, path, request, fields, call_kind is not LOCAL)
+                        return self.decode(kind, await answer)
                     except EtcdError as error:
                         await checkpoint_if_late()  # see `Channel._unary`
                         is_sent, failure = False, error
-                        if self.passes_over(error, channel):
+                        if self.passes_over(error):
                             continue
                         if isinstance(error, NoLeader) and may_refuse > 1 - self._may_refuse:
                             may_refuse -= 1
@@ -327,14 +352,14 @@ class Endpoints:
         last = len(self.channels) - 1
         for number in range(last + 1):
             try:
-                channel = self._ready_channel() or await self._first_reached()
-                stream = await channel.open_stream(path, metadata=metadata)
+                endpoint = self._ready_endpoint() or await self._first_reached()
+                stream = await endpoint.channel.open_stream(path, metadata=metadata)
             except EtcdError as error:
                 if number == last or not classify(error).may_repeat(is_write=False):
                     self.advise(error)
                     raise
             else:
-                self._channel_of_stream[stream] = channel
+                endpoint.observe(stream)
                 return stream
         raise AssertionError("unreachable")
 
@@ -347,7 +372,7 @@ class Endpoints:
                 try:
                     return await talk(stream)
                 except EtcdError as error:
-                    if not self.passes_over(error, stream):
+                    if not self.passes_over(error):
                         raise
 
 

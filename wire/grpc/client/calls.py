@@ -22,6 +22,7 @@ from trioetcd.wire.grpc.framing import (
     too_large,
 )
 from trioetcd.wire.http2.client_stream import ClientStream
+from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.http2.send_queue import Piece
 from trioetcd.wire.support.invariant import invariant
 
@@ -50,7 +51,27 @@ class CallConnection(Protocol):
     def send(self, call: ClientStream[ResponseHeaders], data: bytes, *, end: bool) -> None: ...
 
 
-class ClientUnaryCall(ClientStream[ResponseHeaders]):
+class StreamObserver(Protocol):
+    """Learns whether a stream's messages get responses."""
+
+    def asked(self) -> None:
+        """The stream has sent its first message since the last response."""
+
+    def answered(self) -> None:
+        """A response has arrived after `asked`."""
+
+    def ended(self, error: EtcdError | None, was_waiting: bool) -> None:
+        """The stream is over; without an error if it has succeeded or was cancelled."""
+
+
+class ClientCall(ClientStream[ResponseHeaders]):
+    """A call of either kind.  `ChannelConnection.open` sets the attributes."""
+
+    target: tuple[str, Headers]  # its path and metadata
+    is_upload = False  # its request is large
+
+
+class ClientUnaryCall(ClientCall):
     """A call with one request and one answer; see `ChannelConnection.call`.
 
     To Trio this object is an `outcome.Outcome`: the waiting task is woken with it and calls
@@ -181,7 +202,7 @@ def not_one_message(what: str) -> Refused:
     return Unanswered(Status.INTERNAL, f"grpc: a unary call was answered with {what}")
 
 
-class ClientStreamingCall(ClientStream[ResponseHeaders]):
+class ClientStreamingCall(ClientCall):
     """A streaming call; use it with `async with`, which cancels the call at its end.
 
     Messages that the caller does not receive fill the stream's window, so that the server pauses
@@ -200,8 +221,15 @@ class ClientStreamingCall(ClientStream[ResponseHeaders]):
         self._is_over = False
         self._receiver: trio.lowlevel.Task | None = None
         self._progress = trio.lowlevel.ParkingLot()
+        self._observer: StreamObserver | None = None
+        self._is_waiting = False  # the observer was told of a message, and not of a response
 
     # -- The caller's side
+
+    def report_to(self, observer: StreamObserver) -> None:
+        self._observer = observer
+        if self._is_over:
+            self._report_end(self._error)
 
     def slice_messages(self, slicing: SliceFormat) -> None:
         """Return long messages in slices; call this before the first message comes."""
@@ -228,13 +256,16 @@ class ClientStreamingCall(ClientStream[ResponseHeaders]):
         while self.unsent >= SEND_BUFFER_BYTES and not self._is_over:
             await self._progress.park()
 
-    def send_nowait(self, message: bytes) -> None:
+    def send_nowait(self, message: bytes, *, expects_response: bool = True) -> None:
         """Send a message without waiting; the caller has to watch `unsent`."""
         if self._error is not None:
             raise self._error
         if self._is_over:
             raise trio.BrokenResourceError("the server has ended the stream")
         invariant(not self.ends, "sending after done_sending")
+        if expects_response and self._observer is not None and not self._is_waiting:
+            self._is_waiting = True
+            self._observer.asked()
         self._connection.send(self, frame(message), end=False)
 
     def done_sending(self) -> None:
@@ -302,6 +333,7 @@ class ClientStreamingCall(ClientStream[ResponseHeaders]):
         """End the call, if the server has not."""
         if not self._is_over:
             self._connection.cancel(self)
+            self._report_end(None)
             self._finish(Refused(Status.CANCELLED, "context canceled"))
 
     # -- The connection's side
@@ -322,6 +354,9 @@ class ClientStreamingCall(ClientStream[ResponseHeaders]):
                 )
 
     def data(self, data: bytes, taken: int, ended: bool) -> None:
+        if self._is_waiting and self._observer is not None:
+            self._is_waiting = False
+            self._observer.answered()
         self._pending += taken
         try:
             messages = self._reader.feed(data)
@@ -362,6 +397,12 @@ class ClientStreamingCall(ClientStream[ResponseHeaders]):
             self._error = error
             self._progress.unpark_all()
             self._wake()
+            self._report_end(error)
+
+    def _report_end(self, error: EtcdError | None) -> None:
+        if self._observer is not None:
+            observer, self._observer = self._observer, None
+            observer.ended(error, self._is_waiting)
 
     def _wake(self) -> None:
         if self._receiver is not None:

@@ -134,7 +134,8 @@ class Channel:
         self._failures = 0  # in a row
         self._wanted = trio.Event()
         self._changed = trio.lowlevel.ParkingLot()  # calls that wait for a connection
-        self._closed = False
+        self.is_closed = False
+        self._nursery: trio.Nursery  # of the connections, during `run`
 
     @property
     def open_calls(self) -> int:
@@ -146,6 +147,11 @@ class Channel:
         """Whether there is a connection that accepts calls, and its server is not silent."""
         connection = self._connection
         return connection is not None and connection.is_accepting and not connection.is_silent
+
+    @property
+    def is_transferring(self) -> bool:
+        """See `ChannelConnection.is_transferring`."""
+        return any(connection.is_transferring for connection in self._running)
 
     @property
     def proxy_note(self) -> str:
@@ -286,7 +292,7 @@ class Channel:
             ChannelClosed: the channel's block was left.
         """
         while True:
-            if self._closed:
+            if self.is_closed:
                 await trio.lowlevel.checkpoint()  # a caller's retry loop must not block Trio
                 raise ChannelClosed(maybe_sent=False)
             connection = self._connection
@@ -305,12 +311,12 @@ class Channel:
     async def run(self) -> None:
         """Connect whenever a connection is needed, until cancelled."""
         try:
-            async with trio.open_nursery() as connections:
+            async with trio.open_nursery() as self._nursery:
                 while True:
                     await self._wanted.wait()
                     self._wanted = trio.Event()
                     if self._connection is None or not self._connection.is_accepting:
-                        await self._connect(connections)
+                        await self._connect()
                     self._changed.unpark_all()
                     if self._failures:
                         await self._pause()
@@ -321,8 +327,38 @@ class Channel:
         await trio.sleep(self._options.backoff.pause(self._failures, self._rng))
         self._failure = ""
 
-    async def _connect(self, connections: trio.Nursery) -> None:
+    async def _connect(self) -> None:
         """Try to connect once; set `_connection`, or `_failure`."""
+        try:
+            self.change_to(await self._new_connection())
+        except Unavailable as error:
+            self._failures += 1
+            self._failure_kind, self._failure = type(error), error.text
+
+    @asynccontextmanager
+    async def trial_connection(self) -> AsyncIterator[ChannelConnection]:
+        """Open a further connection for the block; `change_to` keeps it.  Raises Unavailable."""
+        connection = await self._new_connection()
+        try:
+            yield connection
+        finally:
+            if connection is not self._connection:
+                connection.close(CLOSED)
+
+    def change_to(self, connection: ChannelConnection) -> None:
+        """Begin new calls on this connection.  The previous one finishes its calls."""
+        if self._connection is not None:
+            self._connection.retire()
+        self._connection, self._failures, self._failure = connection, 0, ""
+        self._changed.unpark_all()
+
+    def interrupt(self, ends: Callable[[str, Headers], bool], why: str) -> None:
+        """See `ChannelConnection.interrupt`."""
+        for connection in self._running:
+            connection.interrupt(ends, why)
+
+    async def _new_connection(self) -> ChannelConnection:
+        """Connect, and wait for the server's SETTINGS.  Raises Unavailable."""
         why = with_proxy_note("context deadline exceeded", self._network, self.address)
         kind: type[Unavailable] = Unreachable
         connection: ChannelConnection | None = None
@@ -348,19 +384,18 @@ class Channel:
                 why = f"Error while dialing: {error!r}"
                 raise
             else:
-                connections.start_soon(self._run_connection, connection)
-                await connection.settled.wait()
+                self._nursery.start_soon(self._run_connection, connection)
+                try:
+                    await connection.settled.wait()
+                except trio.Cancelled:
+                    connection.close(why)
+                    raise
                 why, kind = connection.ended, Unavailable
                 if why and self._tls is not None:
                     self.step = DialStep.TLS  # servers reject a certificate after the handshake
-        if connection is not None and not why:
-            self._connection, self._failures, self._failure = connection, 0, ""
-            return
-        if connection is not None:
-            connection.close(why)
-        self._failures += 1
-        self._failure_kind = kind
-        self._failure = f'connection error: desc = "transport: {why}"'
+        if connection is None or why:
+            raise kind(f'connection error: desc = "transport: {why}"', maybe_sent=False)
+        return connection
 
     @trio.lowlevel.enable_ki_protection
     async def _run_connection(self, connection: ChannelConnection) -> None:
@@ -392,7 +427,7 @@ class Channel:
 
     def close(self) -> None:
         """Accept no more calls, and end the open ones with ChannelClosed."""
-        self._closed = True
+        self.is_closed = True
         for connection in self._running:
             connection.close(CLOSED)
         self._changed.unpark_all()

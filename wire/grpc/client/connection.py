@@ -15,7 +15,7 @@ Source: RFC 9113.
 from __future__ import annotations
 
 import math
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from functools import lru_cache
 from math import inf
 from typing import Any
@@ -23,7 +23,7 @@ from typing import Any
 import trio
 from trio.lowlevel import current_task, wait_task_rescheduled
 
-from trioetcd.wire.grpc.client.calls import ClientStreamingCall, ClientUnaryCall
+from trioetcd.wire.grpc.client.calls import ClientCall, ClientStreamingCall, ClientUnaryCall
 from trioetcd.wire.grpc.client.errors import CLOSED, Unseen
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive, KeepaliveMonitor
 from trioetcd.wire.grpc.client.response_headers import ResponseHeaders
@@ -33,7 +33,7 @@ from trioetcd.wire.http2.client_connection import ClientConnection
 from trioetcd.wire.http2.client_fast_path import FastClientConnection
 from trioetcd.wire.http2.client_stream import ClientStream
 from trioetcd.wire.http2.frames import ConnectionFault
-from trioetcd.wire.http2.headers import Headers, Request, encode
+from trioetcd.wire.http2.headers import Headers, encode
 from trioetcd.wire.net.streams import receiver_of, sender_of
 from trioetcd.wire.tls.errors import handshake_words
 
@@ -41,6 +41,9 @@ from trioetcd.wire.tls.errors import handshake_words
 # which costs a fifth of a small call.  Source: mallopt(3), M_MMAP_THRESHOLD.
 READ_BYTES = 96 * 1024
 FLUSH_SECONDS = 1.0  # to send GOAWAY to a server that has violated the protocol
+UPLOAD_BYTES = 16 * 1024  # of a request that can keep a slow network busy
+# The longest gaps in a transfer: between DATA frames, and between the server's window updates.
+DOWNLOAD_GAP_SECONDS, UPLOAD_GAP_SECONDS = 1.0, 5.0
 GROUP = 16  # calls whose frames are sent together
 TOO_MANY_PINGS = "too_many_pings"  # debug data in the GOAWAY of servers that get too many pings
 _PING = b"keepaliv"
@@ -106,6 +109,30 @@ class ChannelConnection:
             if self.waiting_calls is not None:
                 self.waiting_calls.unpark_all()
 
+    def retire(self) -> None:
+        """Accept no more calls, and close when the open ones have ended."""
+        self.protocol.is_accepting = False
+        self._wake_waiting_calls()
+        if self._is_done:
+            self.close(CLOSED)
+
+    def interrupt(self, ends: Callable[[str, Headers], bool], why: str) -> None:
+        """Fail the calls whose path and metadata `ends` accepts, as a broken connection would."""
+        for call in self._calls():
+            if ends(*call.target):
+                self.cancel(call)
+                call.was_lost(why, maybe_sent=True)
+
+    def _calls(self) -> list[ClientCall]:
+        return [one for one in self.protocol.streams.values() if isinstance(one, ClientCall)]
+
+    @property
+    def is_transferring(self) -> bool:
+        """Whether messages are flowing, behind which a call may have to wait."""
+        now, has_upload = trio.current_time(), any(one.is_upload for one in self._calls())
+        is_sending = has_upload and now < self._monitor.read_at + UPLOAD_GAP_SECONDS
+        return is_sending or now < self._monitor.data_at + DOWNLOAD_GAP_SECONDS
+
     # -- For calls
 
     @property
@@ -165,8 +192,7 @@ class ChannelConnection:
         client_call = ClientStreamingCall(self)
         self.open(client_call, (path, metadata), seconds, None)
         if self._is_taken_by_streams():
-            self.protocol.is_accepting = False  # the channel opens another connection
-            self._wake_waiting_calls()
+            self.retire()  # the channel opens another connection
         return client_call
 
     def _is_taken_by_streams(self) -> bool:
@@ -181,8 +207,8 @@ class ChannelConnection:
 
     def open(
         self,
-        client_call: ClientStream[ResponseHeaders],
-        request: Request,
+        client_call: ClientCall,
+        request: tuple[str, Headers],
         seconds: float,
         body: bytes | None,
     ) -> None:
@@ -194,6 +220,9 @@ class ChannelConnection:
         protocol = self.protocol
         is_alone = not protocol.streams and self._answered <= 1
         literals = b"" if seconds == inf else timeout_field(seconds)
+        client_call.target = request
+        if body is not None and len(body) >= UPLOAD_BYTES:
+            client_call.is_upload = True
         protocol.open(client_call, request, literals, body)
         if self._monitor.called_at == inf:  # no call has waited for the server
             self._monitor.call_started()

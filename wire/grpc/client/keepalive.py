@@ -42,7 +42,7 @@ class KeepaliveMonitor:
         self.called_at = inf  # first call since `received_at`; inf: none
         self.read_at = -inf  # last sign that the server has read more of a request
         self._answered_at = self.received_at  # last answer to a call or ping: the server reads, too
-        self._data_at = 0.0  # last part of a response: it makes the next ping free
+        self.data_at = 0.0  # last part of a response: it makes the next ping free
         self._pinged_at = -inf  # last ping
         self._waits_for_data = False  # `wait_until_dead` sleeps until the next ping is free
         self._was_early = False  # the last ping was not free, and soon after another
@@ -61,7 +61,7 @@ class KeepaliveMonitor:
         """Note input, and whether it completed a call, had data, or acknowledged a ping."""
         self.received_at, self.called_at = trio.current_time(), inf
         if has_data:
-            self._data_at = self.received_at
+            self.data_at = self.received_at
         if answered or has_pong:
             self._answered_at = self.received_at
         if has_pong or (has_data and self._waits_for_data):
@@ -114,7 +114,7 @@ class KeepaliveMonitor:
     @property
     def _ping_is_free(self) -> bool:
         """Whether the server has sent data since the last ping, so that it allows another."""
-        return self._data_at >= self._pinged_at
+        return self.data_at >= self._pinged_at
 
     async def _ping_answered(self) -> bool:
         """Send a ping; return whether the server answers it, or a call, in time.
