@@ -9,7 +9,7 @@ import trio
 
 from tests.grpc_proxy.simulation import revisions
 from tests.grpc_proxy.world import KEEP_ALIVE, PORT, World, receive, run, simulated
-from trioetcd.client.transport.endpoints import HAS_LEADER
+from trioetcd.client.transport.endpoint import HAS_LEADER
 from trioetcd.wire import errors
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.http import HTTPRequest

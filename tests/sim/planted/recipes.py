@@ -14,6 +14,18 @@ def _focus(recipe: str, faults: str = "") -> str:
 
 BUGS = [
     Bug(
+        "probe-is-answered-from-local-state",
+        violations.NoFailover,
+        _edit("transport/endpoint.py", "_read(channel, _PROBE)", "_read(channel, _LOCAL_PROBE)"),
+        "--members=3 --recipes=stm --recipe-faults=sick-member",
+    ),
+    Bug(
+        "client-stays-behind-its-balancer",
+        violations.NoFailover,
+        _edit("transport/health.py", "return Remedy.RECONNECT", "return Remedy.WAIT"),
+        "--members=3 --recipes=stm --recipe-faults=sick-member",
+    ),
+    Bug(
         "lock-waits-for-one-predecessor",
         violations.TwoHolders,
         _edit(

@@ -14,6 +14,13 @@ from math import inf
 
 import trio
 
+from tests.sim.recipes.failover import (
+    FAILOVER_SECONDS,
+    FAULT_SECONDS,
+    ROUTES,
+    SICKNESSES,
+    check_failover,
+)
 from tests.sim.recipes.program import Program, Trouble
 from tests.sim.recipes.store import NAMESPACE
 from tests.sim.recipes.world import BEAT_SECONDS, TTL, World
@@ -96,6 +103,17 @@ async def lose_leader(world: World, _: Program) -> None:
         await _restart(world)
         for program in world.programs:  # an idle connection would notice only at its next ping
             world.cluster.network.disconnect(program.name, leader.name)
+
+
+async def sicken_member(world: World, _: Program) -> None:
+    """Let one member fail for longer than clients may take to get around it."""
+    cluster, choice = world.cluster, world.rng.choice
+    with _all_suffering(world, Trouble.CUT_OFF):
+        sick, sickness = choice(cluster.members), choice(list(SICKNESSES))
+        await check_failover(cluster, choice(ROUTES), sick, sickness, choice((0, 0.3, 2, None)))
+        await _work_for(world, FAULT_SECONDS - FAILOVER_SECONDS)
+        cluster.network.heal()
+        await _restart(world)
 
 
 async def fill_quota(world: World, _: Program) -> None:
@@ -209,5 +227,7 @@ EPISODES = {
     "full-quota": fill_quota,
     "full-database": fill_database,
     "revoked-lease": revoke,
+    "sick-member": sicken_member,
 }
+NEED_THREE_MEMBERS = {"leader-loss", "sick-member"}
 RECIPE_FAULTS = (*CONSTANT, *EPISODES)

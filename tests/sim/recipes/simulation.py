@@ -29,7 +29,13 @@ import trio.testing
 
 from tests.sim.clock import SimulatedClock
 from tests.sim.cluster import Cluster, run_cluster, simple_settings, until
-from tests.sim.recipes.faults import CONSTANT, EPISODES, run_constant_faults, run_episode
+from tests.sim.recipes.faults import (
+    CONSTANT,
+    EPISODES,
+    NEED_THREE_MEMBERS,
+    run_constant_faults,
+    run_episode,
+)
 from tests.sim.recipes.program import AsyncioProgram, Program, StepCounter, Trouble, ungrouped
 from tests.sim.recipes.store import NAMESPACE
 from tests.sim.recipes.violations import LeftBehind, Stuck
@@ -63,10 +69,11 @@ class RecipeScenario:
         rng = random.Random(f"recipes {seed}")
         constant = [name for name in CONSTANT if rng.random() < 0.5]
         episodes = rng.choices(
-            list(EPISODES), (3, 5, 3, 2, 1, 1, 3), k=rng.choice((0, 1, 1, 1, 2, 2, 2))
+            list(EPISODES), (3, 5, 3, 2, 1, 1, 3, 1), k=rng.choice((0, 1, 1, 1, 2, 2, 2))
         )
+        needs_three = NEED_THREE_MEMBERS.intersection(self.faults or episodes)
         drawn = RecipeScenario(
-            members=3 if "leader-loss" in (self.faults or episodes) or rng.random() < 0.05 else 1,
+            members=3 if needs_three or rng.random() < 0.05 else 1,
             recipes=tuple(rng.sample(list(RECIPES), self.size)),
             faults=(*constant, *episodes),
             asyncio=rng.random() < 0.4,

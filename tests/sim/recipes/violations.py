@@ -57,3 +57,7 @@ class UnexpectedError(Violation):
 
 class Stuck(Violation):
     """A recipe makes no progress although all faults have ended."""
+
+
+class NoFailover(Violation):
+    """A client keeps failing during one member's fault, although the other members serve."""

@@ -1,0 +1,146 @@
+"""Clients get around a member that does not serve, and stay calm if no member does better."""
+
+from __future__ import annotations
+
+import logging
+from contextlib import suppress
+
+import pytest
+import trio
+
+from tests.sim.cluster import Cluster, run_scenario
+from tests.sim.recipes.failover import ROUTES, SICKNESSES, check_failover, open_witness
+from trioetcd import NoAnswer
+from trioetcd.client.transport.endpoint import Endpoint
+from trioetcd.wire.grpc.client.channel import Channel
+
+pytestmark = pytest.mark.slow
+
+
+async def follower_of(cluster: Cluster):
+    leader = await cluster.leader()
+    return next(one for one in cluster.members if one is not leader)
+
+
+@pytest.fixture
+def counted(monkeypatch):
+    """Return a function that begins to list the objects on which a method is called."""
+
+    def count(kind: type, name: str) -> list:
+        calls, real = [], getattr(kind, name)
+
+        def method(self, *arguments, **named):
+            calls.append(self)
+            return real(self, *arguments, **named)
+
+        monkeypatch.setattr(kind, name, method)
+        return calls
+
+    return count
+
+
+@pytest.mark.parametrize(("leads", "timeout"), [(False, 0), (False, None), (True, 0.3)])
+@pytest.mark.parametrize("sickness", SICKNESSES)
+@pytest.mark.parametrize("route", ROUTES)
+def test_calls_and_watches_succeed_while_a_member_is_sick(route, sickness, leads, timeout):
+    async def play(cluster: Cluster) -> None:
+        sick = await (cluster.leader() if leads else follower_of(cluster))
+        await check_failover(cluster, route, sick, sickness, timeout)
+
+    run_scenario(1, play)
+
+
+@pytest.mark.parametrize("sickness", SICKNESSES)
+@pytest.mark.parametrize("route", ROUTES)
+def test_a_lock_outlasts_a_sick_member(route, sickness):
+    async def play(cluster: Cluster) -> None:
+        sick = await follower_of(cluster)
+        ttl = 6 if sickness == "partition" else 12
+        async with open_witness(cluster, route, sick) as client, client.lock("a", ttl=ttl) as lock:
+            await trio.sleep(3.9)  # just before a renewal
+            SICKNESSES[sickness](cluster, sick)
+            await trio.sleep(20)
+            assert not lock.is_lost
+
+    run_scenario(1, play)
+
+
+def test_a_member_is_logged_and_gets_no_call_until_it_has_answered_a_probe(counted, caplog):
+    async def play(cluster: Cluster) -> None:
+        async def write_for(seconds: float) -> set:
+            calls = counted(Endpoint, "call")
+            with trio.move_on_after(seconds):
+                while True:
+                    with suppress(NoAnswer):
+                        await client.with_timeout(1).put("a", "")
+                    await trio.sleep(0.3)
+            return {one.channel.address for one in calls}
+
+        sick = await follower_of(cluster)
+        async with open_witness(cluster, "direct", sick) as client:
+            sick.hang_disk(30)
+            await write_for(5)
+            assert sick.address not in await write_for(24)
+            assert sick.address in await write_for(6)
+        assert caplog.messages == [
+            f"avoiding the endpoint {sick.address}: it has not answered a read for 2 s",
+            f"the endpoint {sick.address} serves again",
+        ]
+
+    caplog.set_level(logging.INFO, "trioetcd.client")
+    run_scenario(1, play)
+
+
+@pytest.mark.parametrize("trouble", ["slow-disks", "slow-network", "short-timeout"])
+@pytest.mark.parametrize("route", ROUTES)
+def test_slowness_opens_no_connection_and_ends_no_call(route, trouble, counted):
+    async def play(cluster: Cluster) -> None:
+        async with open_witness(cluster, route, await follower_of(cluster)) as client:
+            if trouble == "slow-network":
+                for member in cluster.members:
+                    cluster.network.route(member.name, route).delay = 2.3
+            for member in cluster.members:
+                member.slow_disk(0.7 if trouble == "slow-disks" else 0.05)
+            dials, interruptions = counted(Channel, "_dial"), counted(Channel, "interrupt")
+            async with client.watch("a"):
+                for _ in range(20):
+                    with trio.move_on_after(0.01 if trouble == "short-timeout" else 60):
+                        await client.put("a", "")
+                    await trio.sleep(0.5)
+            await client.put("a", "")
+            assert len(dials) <= (2 if route == "proxy" else 0)  # its first ones to the others
+            assert not interruptions
+
+    run_scenario(1, play)
+
+
+def test_a_cluster_without_a_majority_gets_few_connections_and_serves_stale_reads(counted):
+    async def play(cluster: Cluster) -> None:
+        async with open_witness(cluster, "balancer", cluster.members[0]) as client:
+            for member in cluster.members:
+                SICKNESSES["partition"](cluster, member)
+            trials = counted(Channel, "trial_connection")
+            for _ in range(60):
+                with pytest.raises(NoAnswer):
+                    await client.with_timeout(1).put("a", "")
+                await client.get("a", serializable=True)
+            assert 3 <= len(trials) <= 8
+
+    run_scenario(1, play)
+
+
+def test_a_healthy_cluster_gets_probes_only_for_a_quiet_stream(counted):
+    async def play(cluster: Cluster) -> None:
+        async with open_witness(cluster, "direct", await cluster.leader()) as client:
+            probes = counted(Endpoint, "_probe")
+            for _ in range(10):
+                await client.put("a", "")
+                await client.get("a", serializable=True)
+                await trio.sleep(1.5)
+            assert not probes
+            async with client.watch("a"):
+                await trio.sleep(21)
+            await trio.sleep(10)
+            assert len(probes) == 5
+
+    run_scenario(1, play)
