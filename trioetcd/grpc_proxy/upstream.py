@@ -246,7 +246,7 @@ class Upstream:
             return
         if not old.health.is_serving:
             old.orders_progress = None  # it may return with another release
-        if self.current.health.needs_comparison:
+        if self.current.health.is_troubled:
             for member in self.endpoints:
                 member.want_probe()
         elif self.current.orders_progress is None:

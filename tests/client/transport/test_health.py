@@ -89,6 +89,13 @@ def test_an_endpoint_that_responds_late_keeps_its_work_but_gets_no_new_calls():
     assert remedies(health, [probed(11.5)], at=10) == [WAIT] * 5 + [END_ALL]
 
 
+def test_work_moves_only_to_an_endpoint_that_is_twice_as_fast():
+    other = Health()
+    other.probe_sent(0)
+    other.probe_ended(1.5, None)
+    assert remedies(Health(), [other], seconds=3) == [WAIT, WAIT, END_READS]
+
+
 def test_only_a_probe_brings_an_endpoint_back():
     health = probed(0, errors.NoLeader())
     health.asked(1)

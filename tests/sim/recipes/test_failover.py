@@ -12,6 +12,8 @@ from tests.sim.cluster import Cluster, run_scenario
 from tests.sim.recipes.failover import ROUTES, SICKNESSES, check_failover, open_witness
 from trioetcd import NoAnswer
 from trioetcd.client.transport.endpoint import Endpoint
+from trioetcd.client.watch import Watch
+from trioetcd.grpc_proxy.upstream import Member
 from trioetcd.wire.grpc.client.channel import Channel
 
 pytestmark = pytest.mark.slow
@@ -101,15 +103,19 @@ def test_slowness_opens_no_connection_and_ends_no_call(route, trouble, counted):
                     cluster.network.route(member.name, route).delay = 2.3
             for member in cluster.members:
                 member.slow_disk(0.7 if trouble == "slow-disks" else 0.05)
-            dials, interruptions = counted(Channel, "_dial"), counted(Channel, "interrupt")
-            async with client.watch("a"):
+            dials, streams = counted(Channel, "_dial"), counted(Watch, "_created")
+            failovers = counted(Member, "leave")
+            async with client.watch("a") as batches:
                 for _ in range(20):
                     with trio.move_on_after(0.01 if trouble == "short-timeout" else 60):
                         await client.put("a", "")
                     await trio.sleep(0.5)
-            await client.put("a", "")
+                revision = (await client.put("a", "")).revision
+                while (await anext(batches)).revision < revision:
+                    pass
             assert len(dials) <= (2 if route == "proxy" else 0)  # its first ones to the others
-            assert not interruptions
+            assert len(streams) == 1
+            assert not failovers
 
     run_scenario(1, play)
 

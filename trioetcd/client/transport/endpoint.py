@@ -190,7 +190,7 @@ class Endpoint(Generic[C]):
     @trio.lowlevel.enable_ki_protection
     async def _act(self, channel: Channel) -> None:
         health, others = self.health, [one for one in self._owner.endpoints if one is not self]
-        if health.needs_comparison and (health.requests or health.streams):
+        if health.needs_comparison(self._now()):
             for other in others:
                 other.want_probe()
         self._owner.on_verdict(self)

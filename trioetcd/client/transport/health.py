@@ -100,6 +100,7 @@ class Health:
         self._judged_at = -inf  # the last evidence for `condition`
         self._troubled_since = inf  # the first sign of the present trouble
         self._waited = 0  # seconds for which the last probe has been unanswered
+        self._latency = inf  # of the last probe; inf if it is overdue
         self._is_silent = False  # it does not even answer from its own state
         self._late_at = -inf  # the last response to a probe that came, but came late
         self._reconnected_at = -inf
@@ -174,7 +175,7 @@ class Health:
         """Note that the probe has been unanswered for so long, at each full second."""
         if self._progress_at > self._probed_at:
             return  # other calls get through
-        self._waited, self._is_silent = seconds, is_silent
+        self._waited, self._is_silent, self._latency = seconds, is_silent, inf
         self._troubled_since = min(self._troubled_since, now)
         limit = GIVE_UP_SECONDS if self._is_known_as_slow(now) else STALLED_SECONDS
         if seconds >= SLOW_SECONDS:
@@ -184,6 +185,7 @@ class Health:
 
     def probe_ended(self, now: float, error: EtcdError | None) -> None:
         found = Condition.SERVING if error is None else condition_after(error)
+        self._latency = now - self._probed_at
         if found is None:
             self.want_probe(now + DOUBT_SECONDS)
         elif found is not Condition.SERVING:
@@ -208,19 +210,27 @@ class Health:
     # -- Decisions
 
     @property
-    def needs_comparison(self) -> bool:
-        """Whether the other endpoints should be probed, because work may have to go there."""
+    def is_troubled(self) -> bool:
+        """Whether it does not serve, or its probe is overdue."""
         return self._troubled_since < inf
+
+    def needs_comparison(self, now: float) -> bool:
+        """Whether to probe the other endpoints: when trouble begins, and while work is stuck."""
+        is_new = now < self._troubled_since + SLOW_SECONDS
+        return self.is_troubled and (is_new or self.requests + self.streams > 0)
 
     def is_outdone_by(self, other: Health, now: float) -> bool:
         """Whether work should move to `other`, which has done better during this trouble.
 
-        Slow members take turns at being the slowest, so slowness moves work only the first time.
+        Slow members take turns at being the slowest.  So `other` must be twice as fast, and mere
+        slowness moves work only the first time.
         """
         if self.condition is Condition.SLOW and self._is_known_as_slow(now):
             return False
-        is_recent = max(other._judged_at, other._progress_at) >= self._troubled_since
-        return is_recent and other.condition > self.condition
+        is_delayed = self.condition in (Condition.SLOW, Condition.STALLED)
+        if is_delayed and 2 * other._latency > self._waited:
+            return False
+        return other._judged_at >= self._troubled_since and other.condition > self.condition
 
     def is_alone_in_trouble(self, now: float, others: Iterable[Health]) -> bool:
         """Whether it has failed for a while, and another endpoint has served meanwhile."""
