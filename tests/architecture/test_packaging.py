@@ -82,6 +82,9 @@ def test_every_package_that_the_source_imports_is_a_dependency():
                     missing.add((module, path.relative_to(ROOT).as_posix()))
     # the fixtures are a plugin of pytest, which alone loads them
     missing.discard(("pytest", "trioetcd/testing/fixtures.py"))
+    # the same holds for torch and its rendezvous backend
+    for name in ("__init__", "backend", "handler", "store"):
+        missing.remove(("torch", f"trioetcd/compat/torchrun/{name}.py"))
     assert missing == {  # the extras
         ("opentelemetry", "trioetcd/server/api/observe/tracing.py"),
         ("botocore", "actors/backup/s3.py"),

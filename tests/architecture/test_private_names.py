@@ -28,6 +28,7 @@ ADAPTERS = {
     "hpack": "wire/http2/headers.py",
     "protobuf": "wire/pb/pool.py",
     "pyOpenSSL": "wire/tls/pyopenssl_adapter.py",
+    "torch": "trioetcd/compat/torchrun/handler.py",
 }
 # Modules without an underscore that their libraries do not document.
 INTERNAL_MODULES = ("google.protobuf.internal", "hpack.huffman_table", "hpack.table")
@@ -92,7 +93,7 @@ def test_only_adapters_use_private_names_of_libraries():
     assert set(found) == set(ADAPTERS.values())
 
 
-@pytest.mark.parametrize("library", ADAPTERS)
+@pytest.mark.parametrize("library", sorted(ADAPTERS.keys() - {"torch"}))  # not a dependency
 def test_the_version_bound_ends_at_the_tested_minor_release(library: str):
     need = next(need for need in map(Requirement, NEEDS) if need.name == library)
     major, minor, *_ = Version(locked_version(library)).release

@@ -47,6 +47,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/standard_streams.py": "the null device",
         "trioetcd/cli/text_lines.py": "configuration files",
         "trioetcd/compat/etcd3/client.py": "checks that certificates can be read",
+        "trioetcd/compat/torchrun/settings.py": "the password file and certificates",
     },
     "threads": {
         "actors/kernel/worker.py": "the one door to threads",
@@ -72,6 +73,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/process/trio_internals.py": "a generator for each thread, and none made",
         "trioetcd/compat/etcd3/watch.py": "a thread for each watch's callback",
         "trioetcd/compat/etcd3/locks.py": "a timer that cancels a watch",
+        "trioetcd/compat/torchrun/heartbeat.py": "renews leases while torchrun blocks",
     },
     "clock": {
         "actors/backup/s3.py": "pauses between the attempts of a request, on its thread",
@@ -118,6 +120,9 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/server/peer/rafthttp/handlers.py": "words for a time handed in",
         "wire/tls/self_signed.py": "the type of a time handed in",
         "trioetcd/compat/etcd3/endpoints.py": "when an endpoint has failed",
+        "trioetcd/compat/torchrun/connection.py": "how long an outage has lasted",
+        "trioetcd/compat/torchrun/handler.py": "the types of torch's timeouts and heartbeats",
+        "trioetcd/compat/torchrun/store.py": "the deadline of a wait",
     },
     "chance": {
         "actors/backup/destination.py": "names of temporary files",
@@ -133,6 +138,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/compat/etcd3/endpoints.py": "python-etcd3 begins at a random endpoint",
         "trioetcd/compat/etcd3/sharing.py": "hands a generator in",
         "trioetcd/compat/etcd3/locks.py": "the unique value of a lock's holder",
+        "trioetcd/compat/torchrun/run.py": "the unique name of a write's receipt",
     },
 }
 MODULES = {

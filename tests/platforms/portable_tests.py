@@ -19,8 +19,9 @@ from trioetcd.wire.support import portability
 
 def test_every_module_can_be_imported():
     assert portability.NAME != "linux"
+    need_torch = [f"trioetcd.compat.torchrun.{name}" for name in ("backend", "handler", "store")]
     for module in pkgutil.walk_packages(trioetcd.__path__, "trioetcd."):
-        if module.name != "trioetcd.__main__":
+        if module.name not in ("trioetcd.__main__", *need_torch):
             importlib.import_module(module.name)
 
 

@@ -1,0 +1,89 @@
+"""Repeats requests through elections and outages, and explains errors in torchrun's terms."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+from trioetcd import blocking, errors
+from trioetcd.compat.torchrun.settings import Settings
+
+RETRY_PAUSE_SECONDS = 0.2
+ATTEMPT_SECONDS = 4.0  # leaves time to try another member before an agent's lease expires
+
+# A part of an error's message, and what the user can do about it.
+_ADVICE = {
+    "connection refused": "Check --rdzv-endpoint, and that the cluster is running.",
+    "deadline exceeded": "Check the network, and that a majority of the members is running.",
+    "unknown service": "--rdzv-endpoint needs the client port, which is usually 2379.",
+    "unknown authority": "Give the cluster's CA as ca_cert in --rdzv-conf.",
+    "certificate required": "Give ssl_cert and ssl_cert_key in --rdzv-conf.",
+    "bad certificate": "Check ssl_cert and ssl_cert_key in --rdzv-conf.",
+    "handshake failed: EOF": "If the cluster does not use TLS, remove the TLS settings.",
+    "error reading from server": "If the cluster uses TLS, give ca_cert or protocol=https.",
+    errors.UserEmpty.text: "Authentication is enabled: give user in --rdzv-conf.",
+    errors.AuthFailed.text: "Check the password of the user {user!r}.",
+    errors.PermissionDenied.text: "The user needs readwrite permission for the prefix {prefix}/.",
+    errors.LeaseNotFound.text: "The job's keys have expired (ttl={ttl}): start the job again.",
+}
+
+T = TypeVar("T")
+log = logging.getLogger("trioetcd.torchrun")
+
+
+class Connection:
+    """A client that waits through outages, because torchrun ends a job at its first error."""
+
+    def __init__(self, settings: Settings, failure: type[Exception]) -> None:
+        """`failure` is the exception that `call` raises.  The connection opens on first use."""
+        self._failure = failure
+        self._settings = settings
+        self._has_connected = False
+        self.client = blocking.open_client(
+            *settings.urls,
+            user=settings.user,
+            password=settings.password,
+            tls=settings.tls,
+            timeout=ATTEMPT_SECONDS,
+        )
+
+    def call(self, request: Callable[[blocking.Client], T]) -> T:
+        """Run `request`, which must be safe to repeat, until it gets a response.
+
+        Raises:
+            failure: the cluster has refused the request, or `read_timeout` has passed.
+        """
+        patience = self._settings.read_timeout
+        deadline = time.monotonic() + patience
+        has_warned = False
+        while True:
+            try:
+                result = request(self.client)
+            except errors.EtcdError as error:
+                cause = self._explain(error)
+                if not self._is_temporary(error):
+                    raise self._failure(cause) from None
+                if time.monotonic() >= deadline:
+                    raise self._failure(f"{cause} Gave up after read_timeout={patience}.") from None
+                if not has_warned:
+                    log.warning("%s Retrying for up to %d s.", cause, patience)
+                    has_warned = True
+                time.sleep(RETRY_PAUSE_SECONDS)
+            else:
+                self._has_connected = True
+                return result
+
+    def _is_temporary(self, error: errors.EtcdError) -> bool:
+        if not self._has_connected and "certificate" in str(error):
+            return False  # a wrong setting, and not an outage
+        return isinstance(error, errors.NoAnswer | errors.TooManyRequests)
+
+    def _explain(self, error: errors.EtcdError) -> str:
+        if isinstance(error, errors.CallTimeout) and isinstance(error.__cause__, errors.EtcdError):
+            error = error.__cause__
+        settings = self._settings
+        advice = next((advice for part, advice in _ADVICE.items() if part in str(error)), "")
+        advice = advice.format(user=settings.user, prefix=settings.prefix, ttl=settings.ttl)
+        return f"A request to etcd at {','.join(settings.urls)} failed: {error}. {advice}".rstrip()
