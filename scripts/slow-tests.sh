@@ -20,6 +20,7 @@ ON_PYPY=(tests/cli/serve/test_whole_life.py tests/testing/test_nodes.py tests/cl
     tests/actors/backend/test_{actor,cursors,slow_snapshots}.py tests/actors/mvcc/test_store.py
     tests/actors/raft/test_{raft,thesis}.py tests/actors/wal/test_{disk,log}.py
     tests/wire/pb/test_lenient_parser.py tests/wire/tls/test_engine.py)
+TORCH=torch==2.13.0 # for tests/interop/torchrun; too large for scripts/requirements.txt
 ONLY_REALTIME_FAILED=75 # pytest's exit status; see tests/selection.py
 
 work=$(mktemp -d)
@@ -129,6 +130,9 @@ install_system_packages
 unpack prometheus usr/bin/promtool
 unpack nginx usr/sbin/nginx
 install_from_conda_forge || skip "those packages, which could not be installed with micromamba."
+# Unlike uv, pip follows the machine's pip configuration, which may offer the smaller CPU build.
+.venv/bin/pip install -q --disable-pip-version-check --no-compile "$TORCH" ||
+    skip "$TORCH, which could not be installed."
 # Some tests run members as a user who may not write bytecode.
 .venv/bin/python -m compileall -q trioetcd actors wire
 
