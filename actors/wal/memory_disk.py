@@ -62,9 +62,9 @@ class FileTree(Generic[C]):
         if not any(is_under(name, old) for name in (*self._files, *self._directories)):
             raise FileNotFoundError(errno.ENOENT, "no such file or directory", old)
         move(self._files, old, new)
-        if old in self._directories:
-            self._directories.remove(old)
-            self._directories.add(new)
+        for directory in [one for one in self._directories if is_under(one, old)]:
+            self._directories.remove(directory)
+            self._directories.add(new + directory.removeprefix(old))
 
     def copy_access(self, source: str, target: str) -> None:
         """Files in memory have neither modes nor owners."""
