@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import shutil
-from contextlib import nullcontext
 from dataclasses import replace
-from functools import partial
 
 import pytest
 import trio
@@ -13,14 +10,11 @@ import trio
 from tests.sim.cluster import Cluster, run_cluster, simple_settings
 from tests.sim.damage.test_healing import damage, healings, refusal
 from tests.sim.member import FaultyMember
+from tests.sim.restores import restore_member, snapshot_of
 from tests.sim.test_join import by_hand, joining, outcome
 from tests.sim.test_repair import KEYS, scenario, until
 from tests.sim.test_scenarios import library
-from trioetcd.actors.cluster.initial_cluster import format_initial_cluster
 from trioetcd.errors import OtherHistory
-from trioetcd.server.offline.restore import RestoreTask, restore
-from trioetcd.testing.machine import Mount
-from trioetcd.wire.support.log import NullLog
 
 LATE_SECONDS = 10.0  # within which a late member and one other have a quorum
 
@@ -32,34 +26,6 @@ def allow_two_histories(cluster: Cluster) -> None:
 async def keys_at(cluster: Cluster, member: FaultyMember) -> set[bytes]:
     async with library(cluster, member) as client:
         return {kv.key for kv in await client.get_prefix("")}
-
-
-async def snapshot_of(cluster: Cluster) -> bytes:
-    async with (
-        cluster.connect(cluster.members[0]) as connection,
-        connection.stream("Maintenance/Snapshot", {}) as stream,
-    ):
-        return b"".join(response.blob for response in await stream.rest())
-
-
-async def restore_member(member: FaultyMember, snapshot: bytes) -> None:
-    await damage(member, "volume")
-    settings, disk = member.settings, member.disk
-    disk.mkdir("/saved")
-    disk.poke("/saved/db", snapshot)
-    listed = format_initial_cluster(settings.initial_cluster)
-    data = str(settings.data_dir)
-    task = RestoreTask(
-        "/saved/db",
-        data,
-        f"{data}/member/wal",
-        settings.name,
-        listed,
-        settings.cluster_token,
-        settings.peer_urls,
-    )
-    open_engine = partial(member.open_engine, Mount(disk, disk.crash))
-    restore(task, disk, open_engine, shutil.rmtree, NullLog(), nullcontext)
 
 
 # -- A member starts for the first time while another one is down
