@@ -74,7 +74,7 @@ def new_replica(membership: Membership, name: str, peer_urls: Iterable[str]) -> 
         why = f"{NAME_TAKEN} {name!r}: choose another name"
         raise Refused(Status.FAILED_PRECONDITION, why)
     urls = new_member(peer_urls, is_learner=True, unix_seconds=0).peer_urls
-    last = membership.last_serial(default=membership.cluster_id >> 33)
+    last = membership.last_serial(default=membership.first_serial)
     return Member(replica_id(last + 1), urls, is_learner=True, name=name)
 
 

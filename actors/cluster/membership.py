@@ -85,6 +85,9 @@ class Membership:
             return member_id in self.removed
         return any(member_id <= one for one in self.removed if has_replica_mark(one))
 
+    def has_heard_of(self, member_id: int) -> bool:
+        return member_id in self.members or self.is_removed(member_id)
+
     def last_serial(self, default: int) -> int:
         """The highest serial number that a replica has had."""
         used = filter(has_replica_mark, (*self.members, *self.removed))
@@ -94,6 +97,19 @@ class Membership:
     def era(self) -> int:
         """A number that `--force-new-cluster` raises above that of the former cluster."""
         return self.last_serial(0) // ERA_SERIALS
+
+    @property
+    def first_serial(self) -> int:
+        """The serial number after which those of this cluster's replicas begin."""
+        return self.cluster_id >> 33
+
+    def is_in_era(self, era: int) -> bool:
+        """Whether no `--force-new-cluster` lies between this member list and one of that era.
+
+        A list has the era 0 until its first replica is added, which is no force.
+        """
+        unforced = self.first_serial // ERA_SERIALS
+        return (self.era or unforced) == (era or unforced)
 
     @property
     def has_force_marker(self) -> bool:

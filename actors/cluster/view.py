@@ -5,7 +5,7 @@ Pure.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from trioetcd.actors.cluster.member import Member
@@ -73,29 +73,12 @@ class ClusterView:
 def witnesses_needed(voters: int, *, has_waited: bool) -> int:
     """How many intact members must deny that a member without data has run before.
 
-    `voters` counts that member, too.  At first every quorum has to be among the witnesses, which
-    is proof.  After a wait it is enough that they form a majority with the member, as in etcd:
-    otherwise two members of three would stay without a quorum while the third one is down.
+    `voters` counts that member, too.  A member that has run has published its client URLs, so a
+    quorum has that entry.  If the *witnesses*, which deny it, are so many that every quorum
+    contains one of them, then the entry cannot exist.  In a cluster of three that takes both other
+    members, because the member could have formed a quorum with either.
+
+    That proof would keep two members of three without a quorum while the third one is down.  So
+    after a wait, it is enough that the witnesses form a majority with the member, as in etcd.
     """
     return voters // 2 if has_waited else (voters + 1) // 2
-
-
-def has_outgrown(voters: Collection[int], copies: Collection[int]) -> bool:
-    """Whether members that run on earlier copies must give way to a cluster with these voters.
-
-    If the copies are its majority, the operator has rolled the whole cluster back.
-    """
-    return 2 * len(copies) <= len(voters)
-
-
-def has_to_yield(own_id: int, own_side: Iterable[Member], other: ClusterView) -> bool:
-    """Whether a member must stop serving next to `other`, which has a different history.
-
-    Members that were restored, or have lost their data, begin a new history in which the rest of
-    the older cluster has never run.  They may replace that cluster only if they are its majority.
-    `own_side` are the members that are known to have this member's history.
-    """
-    is_older = other.has_history and not other.awaits(own_id)
-    urls = [url for member in own_side for url in member.peer_urls]
-    taken_over = sum(share_url(voter.peer_urls, urls) for voter in other.voters)
-    return is_older and 2 * taken_over <= len(other.voters)

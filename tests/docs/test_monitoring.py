@@ -22,6 +22,7 @@ from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.wal.disk import Space
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import Transport
+from trioetcd.server.peer.protocol import Objection
 from trioetcd.server.storage.disk_policy import Usage
 from trioetcd.server.storage.disk_space import DiskSpace
 from trioetcd.wire.support.timing import long_steps
@@ -55,7 +56,7 @@ async def test_every_metric_is_there(autojump_clock, monkeypatch, tmp_path):
         await leader.caller.put(b"a", b"1")
         long_steps().ended("reads", began=trio.current_time() - 1)  # else there are none to show
         leader.node.parts.alarms.activate(1, NOSPACE)
-        leader.node.parts.rivals.note(1, ())
+        leader.node.parts.arbiter.note_objection(1, (), Objection.OTHER_HISTORY)
         found = await scrape(leader.node)
     for path in (ALERTS, DASHBOARD):
         asked = [pair for text in expressions(path) for pair in _SELECTED.findall(text)]

@@ -307,7 +307,7 @@ def test_a_replica_keeps_its_data_if_only_a_healed_voter_cannot_tell():
             pass  # it has the same id, and leaves
         healed = min(cluster.voters, key=lambda voter: voter.node.member_id)
         for voter in {first, healed}:
-            voter.node.parts.peer_filter._digests.differs = AsyncMock(return_value=False)
+            voter.node.parts.self_report._digests.differs = AsyncMock(return_value=False)
         with pytest.raises(StartError, match="lacks writes"), trio.fail_after(30):
             async with embedded(cluster, "app", disk=disk):
                 pass
@@ -341,7 +341,7 @@ def test_a_replica_does_not_remove_another_that_has_its_id_if_no_voter_can_tell(
         await set_back(cluster, old, 20)
         [other] = await replicas(cluster, "r1")
         assert other.node.member_id == own
-        cluster.voters[0].node.parts.peer_filter._digests.differs = AsyncMock(return_value=False)
+        cluster.voters[0].node.parts.self_report._digests.differs = AsyncMock(return_value=False)
         with pytest.raises(StartError, match="lacks writes"), trio.fail_after(30):
             async with embedded(cluster, "app", disk=disk):
                 pass
@@ -589,10 +589,10 @@ def test_a_deposed_leader_does_not_disown_a_replica_that_is_ahead_of_it():
             await client.put("a", "")
         assert old.node.parts.core.leading_term
         parts = replica.node.parts
-        standing = parts.peer_filter.standing().encode()
+        standing = parts.self_report.standing().encode()
         caller = Introduction(parts.cluster_id, parts.member_id, 0, standing=standing)
         with pytest.raises(EtcdError) as refusal:
-            await old.node.parts.peer_filter.require_same_history(caller)
+            await old.node.parts.arbiter.admit_call(caller)
         assert refusal.value.status is Status.UNAVAILABLE
 
     run_scenario(play)

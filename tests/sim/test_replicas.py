@@ -338,7 +338,7 @@ def test_a_replica_of_an_earlier_history_does_not_stop_a_new_cluster():
         cluster.network.heal()
         await trio.sleep(5)
         await put(cluster, 1)
-        assert not voter.node.parts.rivals.members
+        assert not voter.node.parts.client_refusal.rivals
 
     run_scenario(play, members=1)
 

@@ -6,6 +6,7 @@ Each rule is checked by itself here.  `tests/sim` has whole scenarios with damag
 from __future__ import annotations
 
 import errno
+from contextlib import nullcontext
 
 import pytest
 import trio
@@ -20,6 +21,7 @@ from trioetcd.server.peer.protocol import (
     STANDING,
     ForeignReplica,
     Introduction,
+    greeting,
 )
 from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.errors import EtcdError, NotLeader, Refused, Status
@@ -38,7 +40,7 @@ async def nodes():
 
 def introduction(sender: Node, to: Node, **changes: object) -> Introduction:
     """Return what `sender` sends with a new stream, with some fields of its standing changed."""
-    standing = sender.parts.peer_filter.standing()._replace(**changes)
+    standing = sender.parts.self_report.standing()._replace(**changes)
     ids = sender.parts.cluster_id, sender.parts.core.id, to.parts.core.id
     return Introduction(*ids, standing=standing.encode())
 
@@ -46,14 +48,14 @@ def introduction(sender: Node, to: Node, **changes: object) -> Introduction:
 async def test_all_members_refuse_the_earlier_process_of_a_healed_member(nodes, autojump_clock):
     leader, follower, healed = nodes
     others, committed = (leader, follower), leader.parts.core.log.committed
-    earlier = [await to.parts.peer_filter.admit(introduction(healed, to)) for to in others]
+    earlier = [await to.parts.arbiter.admit_stream(introduction(healed, to)) for to in others]
     healed.parts.raft.abstain("its log is cut short")
     await trio.sleep(1)
     assert healed.parts.healer.healings == 1
     assert healed.parts.core.log.offset > committed, "its snapshot includes a new entry, the fence"
     for to, check_earlier in zip(others, earlier, strict=True):
         assert to.parts.identity_file.is_saved
-        check_present = await to.parts.peer_filter.admit(introduction(healed, to))
+        check_present = await to.parts.arbiter.admit_stream(introduction(healed, to))
         check_present()
         with pytest.raises(Refused, match="another process was healed"):
             check_earlier()
@@ -62,7 +64,9 @@ async def test_all_members_refuse_the_earlier_process_of_a_healed_member(nodes, 
 async def test_a_member_abstains_if_its_log_is_older_than_its_last_healing(nodes, autojump_clock):
     parts = nodes[1].parts
     for ahead in (0, 1):
-        await parts.peer_filter.note_healed({parts.core.id: parts.core.log.committed + ahead})
+        healed_at = {parts.core.id: parts.core.log.committed + ahead}
+        with pytest.raises(Refused, match="last healing") if ahead else nullcontext():
+            await parts.arbiter.admit_stream(introduction(nodes[0], nodes[1], healed_at=healed_at))
         await trio.sleep(0.5)
         assert parts.healer.healings == ahead
 
@@ -75,37 +79,36 @@ async def test_only_the_leader_heals_and_only_the_process_at_the_peer_url(nodes,
             await follower.parts.healer.heal(request)
         with pytest.raises(Refused, match="another process runs under this member's name"):
             await leader.parts.healer.heal(request)
-    assert leader.parts.peer_filter.standing().healed_at == {}
+    assert leader.parts.self_report.standing().healed_at == {}
 
 
 async def test_streams_of_members_with_an_incomplete_or_foreign_log_are_refused(
     nodes, autojump_clock
 ):
     leader, caller, _ = nodes
-    peer_filter = leader.parts.peer_filter
-    origin = peer_filter.standing().origin
+    arbiter = leader.parts.arbiter
+    origin = leader.parts.self_report.standing().origin
 
-    check = await peer_filter.admit(introduction(caller, leader, token=7))
     with pytest.raises(Refused, match="abstains"):
-        check()
+        await arbiter.admit_stream(introduction(caller, leader, token=7))
 
     empty = origin._replace(first=0, is_settled=False)
     with pytest.raises(Refused, match="has no data of this cluster"):
-        await peer_filter.admit(introduction(caller, leader, origin=empty))
+        await arbiter.admit_stream(introduction(caller, leader, origin=empty))
 
     foreign = origin._replace(first=origin.first ^ 4)
     with pytest.raises(Refused, match="different histories"):
-        await peer_filter.require_same_history(introduction(caller, leader, origin=foreign))
+        await arbiter.admit_call(introduction(caller, leader, origin=foreign))
 
 
 async def test_a_voter_refuses_a_replica_whose_entries_it_lacks(nodes, autojump_clock):
     voter = nodes[0]
-    own = voter.parts.peer_filter.standing()
+    own = voter.parts.self_report.standing()
     index, digest = own.last_request
 
     async def call_as_replica(**changes: object) -> None:
         caller = introduction(voter, voter, is_replica=True, **changes)
-        await voter.parts.peer_filter.require_same_history(caller._replace(sender=replica_id(1)))
+        await voter.parts.arbiter.admit_call(caller._replace(sender=replica_id(1)))
 
     await call_as_replica()
     for changes in (
@@ -126,7 +129,7 @@ async def test_a_leader_without_a_quorum_sets_no_fence(autojump_clock):
         await trio.sleep(0.5)
         assert leader.parts.core.leading_term
         assert damaged.parts.core.abstainer is not None
-        assert leader.parts.peer_filter.standing().healed_at == {}
+        assert leader.parts.self_report.standing().healed_at == {}
 
 
 async def test_a_healing_is_refused_until_it_is_saved(autojump_clock, monkeypatch):
@@ -138,8 +141,8 @@ async def test_a_healing_is_refused_until_it_is_saved(autojump_clock, monkeypatc
             patch.setattr(identity, "store_identity", fail)
             for _ in range(2):  # the second time, the healing is in memory already
                 with pytest.raises(Refused, match="cannot save"):
-                    await node.parts.peer_filter.note_healed({7: 40})
-        await node.parts.peer_filter.note_healed({7: 40})
+                    await node.parts.arbiter.note_healed({7: 40})
+        await node.parts.arbiter.note_healed({7: 40})
         assert node.parts.identity_file.is_saved
 
 
@@ -159,7 +162,7 @@ async def test_a_healed_member_refuses_clients_until_its_snapshot_is_applied(
 
 async def test_a_leader_heals_no_member_whose_entries_it_lacks(nodes, autojump_clock, monkeypatch):
     leader, member, _ = (node.parts for node in nodes)
-    own = leader.peer_filter.standing()._replace(token=7)
+    own = leader.self_report.standing()._replace(token=7)
     for standing, why in (
         (own._replace(commit=own.commit + 1), "it lacks entry"),
         (
@@ -167,20 +170,20 @@ async def test_a_leader_heals_no_member_whose_entries_it_lacks(nodes, autojump_c
             "different histories",
         ),
     ):
-        monkeypatch.setattr(member.peer_filter, "standing", lambda standing=standing: standing)
+        monkeypatch.setattr(member.self_report, "standing", lambda standing=standing: standing)
         with pytest.raises(Refused, match=why):
             await leader.healer.heal(b"%x 7" % member.core.id)
-    assert leader.peer_filter.standing().healed_at == {}
+    assert leader.self_report.standing().healed_at == {}
 
 
 async def test_only_the_current_process_of_a_member_may_offer_a_tunnel(autojump_clock):
     async with open_node() as node:
-        await node.parts.peer_filter.note_healed({7: 40})
-        require = node.parts.peer_filter.require_current_process
-        require(introduction(node, node, commit=40)._replace(sender=7))
+        await node.parts.arbiter.note_healed({7: 40})
+        require = node.parts.arbiter.admit_tunnel
+        await require(introduction(node, node, commit=40)._replace(sender=7))
         for changes in ({"commit": 39}, {"commit": 40, "token": 1}):
             with pytest.raises(Refused):
-                require(introduction(node, node, **changes)._replace(sender=7))
+                await require(introduction(node, node, **changes)._replace(sender=7))
 
 
 async def test_an_open_stream_is_refused_once_its_sender_was_healed(nodes, autojump_clock):
@@ -189,7 +192,7 @@ async def test_an_open_stream_is_refused_once_its_sender_was_healed(nodes, autoj
     async with channel.stream(
         MESSAGES, metadata=introduction(sender, leader, commit=1).headers()
     ) as stream:
-        assert await stream.receive() == b""
+        assert await stream.receive() == greeting(leader.parts.arbiter.process)
         leader.parts.identity_file.identity.healed_at[sender.member_id] = 2
         await stream.send(b"")
         stream.done_sending()

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import count
 
 import trio
 import trio.testing
@@ -34,6 +35,7 @@ from trioetcd.server.node.ports import (
 )
 from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.links import Links, run_links
+from trioetcd.server.peer.protocol import Objection
 from trioetcd.server.peer.server import PeerService
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import not_found
@@ -147,13 +149,17 @@ class FakeIncoming:
 
 
 class OpenFilter:
-    async def require_same_history(self, caller: object) -> None:
+    _processes = count(1)
+
+    def __init__(self) -> None:
+        self.process = next(self._processes)
+
+    async def admit_call(self, caller: object) -> None:
         pass
 
-    def require_current_process(self, caller: object) -> None:
-        pass
+    admit_tunnel = admit_snapshot = admit_call
 
-    async def admit(self, caller: object) -> Callable[[], None]:
+    async def admit_stream(self, caller: object) -> Callable[[], None]:
         return lambda: None
 
     async def note_snapshot(self, sender: object) -> None:
@@ -201,7 +207,7 @@ class Member:
                 snapshots=self.source,
                 log=self.log,
                 election_timeout=ELECTION_TIMEOUT,
-                removed=self._removed,
+                objected=self._objected,
                 formats=formats,
                 needed_format=lambda: FIRST_FORMAT,
                 release=ETCD_VERSION,
@@ -209,13 +215,14 @@ class Member:
             )
         )
         self.registry = Registry()
+        self.filter = OpenFilter()
         self.service = PeerService(
             own,
             cluster_id,
             self.raft,
             self.members,
             self.links,
-            OpenFilter(),
+            self.filter,
             self.sink,
             InlineWorker(),
             self.log,
@@ -228,8 +235,8 @@ class Member:
         self._closing = trio.CancelScope()
         self._streams: list[Breakable] = []
 
-    def _removed(self) -> None:
-        self.told_removed += 1
+    def _objected(self, peer, urls, objection) -> None:
+        self.told_removed += objection is Objection.REMOVED
 
     async def run_links(
         self, *, task_status: trio.TaskStatus[Links] = trio.TASK_STATUS_IGNORED
@@ -262,7 +269,7 @@ class Member:
             async with trio.open_nursery() as nursery:
                 for one in (
                     port,
-                    *await tunnel_ports([port], self.links.tunnel_listeners, answers, self.log),
+                    *await tunnel_ports([port.tls], self.links.tunnel_listeners, answers, self.log),
                 ):
                     await nursery.start(one.run)
                 task_status.started(address_of(listeners[0], address))

@@ -122,7 +122,7 @@ def test_a_wiped_member_is_healed_only_once_its_peer_url_leads_to_it():
         member.replace_disk(member.settings)
         member.boot()
         await trio.sleep(15)
-        assert not leader.node.parts.peer_filter.standing().healed_at
+        assert not leader.node.parts.self_report.standing().healed_at
         cluster.network.calm()
         await trio.sleep(10)
         assert member.node.parts.healer.healings == 1

@@ -252,15 +252,15 @@ async def test_raft_is_notified_when_the_link_closes_before_or_during_the_snapsh
     async with scene(MemoryNetwork()) as play:
         one, _ = await play.pair()
         one.links.send([snapshot()])
-        one.links.follow({2: ["http://elsewhere:2380"]})
+        one.links.link(2).retire(0)
         assert await ended(one) == [False]
-        one.links.follow({2: [url_of(2)]})
         await one.unreached(2)
+        one.links.follow({2: [url_of(2)]})
         await one.reached(2)
         one.source.pieces = pieces(100)
         one.links.send([snapshot()])
         await trio.sleep(0.2)
-        one.links.follow({2: ["http://elsewhere:2380"]})
+        one.links.link(2).retire(0)
         assert await ended(one, 2) == [False, False]
         assert one.source.open_now == 0
 

@@ -13,7 +13,7 @@ from tests.wire.ca_files import Authority
 from trioetcd.actors.raft.types import HEALING
 from trioetcd.server.peer.dialing.connector import failure_of_call
 from trioetcd.server.peer.dialing.tunnels import TunnelListeners
-from trioetcd.server.peer.protocol import PROBE
+from trioetcd.server.peer.protocol import PROBE, greeting
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.errors import NotGRPC, TimedOut, UnansweredNotGRPC, Unavailable
 from trioetcd.wire.grpc.client.failures import from_status
@@ -74,7 +74,7 @@ async def test_tunnels_carry_everything_until_the_peer_url_works(fault: str, aut
         link = one.links.link(2)
         assert trio.current_time() < 4
         one.links.send([append(1, bytes(3 << 20)), snapshot()])
-        assert await one.links.call(2, PROBE, b"", 1) == b""
+        assert await one.links.call(2, PROBE, b"", 1) == greeting(two.filter.process)
         await trio.sleep(10)
         assert indexes(each for each in two.raft.messages if each.entries) == [1]
         assert one.raft.snapshots == [(2, True)]
@@ -168,8 +168,8 @@ def test_a_call_counts_as_rejected_only_if_a_member_has_sent_the_error(error, st
 
 
 @pytest.mark.parametrize("schemes", [["http"], ["https"], ["http", "https"]])
-async def test_tunnels_are_accepted_only_with_an_advertised_scheme(schemes):
+async def test_plain_tunnels_are_accepted_only_if_a_plain_url_is_advertised(schemes):
     """A plain tunnel would bypass the certificate checks of a member that has only TLS."""
     listeners = TunnelListeners([f"{scheme}://a:2380" for scheme in schemes])
     assert bool(await listeners.listen(secure=False)) == ("http" in schemes)
-    assert bool(await listeners.listen(secure=True)) == ("https" in schemes)
+    assert await listeners.listen(secure=True)

@@ -5,7 +5,8 @@ Waits on  raft; wal, to record that the log is incomplete; other members.
 Restarts  no: it fails only when the member cannot be healed, and has to stop.
 
 1. The member refuses clients.  Unless its files show that its log is incomplete, it records that.
-2. It asks all members who leads, and then the leader to heal it.
+2. It asks all members who leads, and then the leader to heal it.  If it may have writes that the
+   leader lacks, it first saves its database as a snapshot file.
 3. The leader checks that the member's peer URL leads to this process, and shuts out earlier ones.
 4. The leader commits an entry, and so is confirmed by a quorum without the member.
 5. It sends a snapshot that includes this entry.  Raft begins a new log with it, as a follower.
@@ -24,23 +25,24 @@ import trio
 from trioetcd.actors.cluster.origin import Relation
 from trioetcd.actors.raft.actor import Propose
 from trioetcd.actors.raft.types import HEALING, Message, MessageType, NodeID
+from trioetcd.server.healing.decision.voters import is_later_state
 from trioetcd.server.healing.standing import Standing, ask_standing, ask_standings
 from trioetcd.server.peer.direct_calls import lacks_method
 from trioetcd.server.peer.link import PeerLink
 from trioetcd.server.peer.protocol import HEAL, ForeignHistory
-from trioetcd.wire.errors import EtcdError, LogIncomplete, NotLeader, Refused, Status
+from trioetcd.wire.errors import EtcdError, NotLeader, Refused, Status
 
 if TYPE_CHECKING:
     from trioetcd.actors.raft.actor import RaftActor
     from trioetcd.actors.raft.core.abstainer import Abstainer
     from trioetcd.actors.raft.core.raft import Raft
     from trioetcd.actors.wal.actor import WalActor
-    from trioetcd.server.api.pipeline.admission import CallFilter
     from trioetcd.server.api.pipeline.proposals import Proposals
     from trioetcd.server.api.pipeline.reads import Reads
+    from trioetcd.server.healing.arbiter import Arbiter
+    from trioetcd.server.healing.client_refusal import ClientRefusal
+    from trioetcd.server.healing.given_up import GivenUpData
     from trioetcd.server.healing.origins import Origins
-    from trioetcd.server.healing.peer_filter import PeerFilter
-    from trioetcd.server.healing.rollbacks import Rollbacks
     from trioetcd.server.peer.links import Links
     from trioetcd.wire.support.log import Log
 
@@ -78,9 +80,9 @@ class Healer:
         wal: WalActor,
         links: Links,
         origins: Origins,
-        rollbacks: Rollbacks,
-        peer_filter: PeerFilter,
-        gate: CallFilter,
+        arbiter: Arbiter,
+        clients: ClientRefusal,
+        given_up: GivenUpData,
         reads: Reads,
         proposals: Proposals,
         applied: Callable[[int], Awaitable[None]],
@@ -102,9 +104,9 @@ class Healer:
         self._wal = wal
         self._links = links
         self._origins = origins
-        self._rollbacks = rollbacks
-        self._filter = peer_filter
-        self._gate = gate
+        self._arbiter = arbiter
+        self._clients = clients
+        self._given_up = given_up
         self._reads = reads
         self._proposals = proposals
         self._applied = applied
@@ -126,6 +128,7 @@ class Healer:
             while core.abstainer is not None:
                 await self._get_healed(core.abstainer)
                 await self._applied(core.log.offset)
+            self._arbiter.note_new_log()
             self._refuse_clients("")
             self.healings += 1
             self.has_unused_copy = False
@@ -134,13 +137,12 @@ class Healer:
     def _refuse_clients(self, reason: str, waiting: str = "a leader") -> None:
         self.reason = reason
         text = reason and f"{reason}; this member abstains, and waits for {waiting}"
-        self._gate.set_damage(text, LogIncomplete)
+        self._clients.note_log(text)
 
     async def _get_healed(self, abstainer: Abstainer) -> None:
         """Returns when raft has accepted a leader's snapshot."""
         reason = abstainer.reason
         self._refuse_clients(reason)
-        self._gate.close_streams(LogIncomplete)
         await self._wal.abandon_log()
         if not self._is_enabled:
             raise CannotHeal(without_healing(reason))
@@ -163,24 +165,16 @@ class Healer:
         """Ask for a snapshot.  Returns what the member waits for, or nothing if it has arrived."""
         responses = await ask_standings(self._links, self._links.peers_without_replicas)
         older = {peer for peer, response in responses.items() if _is_older(response)}
+        own = self._arbiter.own()
         standings = {
             peer: response
             for peer, response in responses.items()
             if isinstance(response, Standing)
-            and self._origins.relation_to(response.origin) is not Relation.FOREIGN
+            and own.relation_to(response.origin) is not Relation.FOREIGN
         }
         for leader in [peer for peer, standing in standings.items() if standing.leader == peer]:
             self._leader_seen_at = trio.current_time()
-            try:
-                request = b"%x %x" % (self._core.id, abstainer.token)
-                if self._rollbacks.is_later_state(standings[leader]):
-                    request += _DIVERGED
-                await self._links.call(leader, HEAL, request)
-            except EtcdError as error:
-                return f"the leader {leader:x} ({error})"
-            if standings[leader].origin.is_settled:
-                self._origins.adopt(standings[leader].origin)
-            return ""
+            return await self._request_healing(abstainer, leader, standings[leader])
         for peer in list(standings)[:1]:
             await self._links.add_members_of(peer)  # to name those that do not call
         if may_give_up and not responses and self._may_be_alone:
@@ -198,6 +192,27 @@ class Healer:
         if self.has_unused_copy and is_overdue:
             raise StartAgain("no leader has sent a new log; starting again to compare the copies")
         return _awaited(responses, standings)
+
+    async def _request_healing(self, abstainer: Abstainer, leader: NodeID, theirs: Standing) -> str:
+        """Returns like `_ask_leader`."""
+        request = b"%x %x" % (self._core.id, abstainer.token)
+        # After a restart, only the voters show that this member may have served as a copy.
+        if self._arbiter.is_outgrown or is_later_state(self._arbiter.own(), theirs):
+            try:
+                await self._given_up.save()
+            except (EtcdError, OSError) as error:
+                return (
+                    f"a snapshot of its own data to be saved ({error}); to recover without one, "
+                    "start it with an empty data directory"
+                )
+            request += _DIVERGED
+        try:
+            await self._links.call(leader, HEAL, request)
+        except EtcdError as error:
+            return f"the leader {leader:x} ({error})"
+        if theirs.origin.is_settled:
+            self._origins.adopt(theirs.origin)
+        return ""
 
     # -- The other side
 
@@ -220,7 +235,7 @@ class Healer:
             self._log.warning("healing a member whose log is incomplete", peer_id=f"{peer:x}")
             # That reopens the streams to all members, and nothing counts on a replica's word.
             if not core.configuration.is_replica(peer):
-                await self._filter.note_healed({peer: core.log.committed + 1})
+                await self._arbiter.note_healed({peer: core.log.committed + 1})
             await self._proposals.propose_as_leader("alarm", b"", term)  # lists the alarms
             self._confirmed[peer] = token
         link = self._links.link(peer)
@@ -246,7 +261,7 @@ class Healer:
             why = "another process runs under this member's name, and has its peer URL"
         elif peer not in self._core.configuration.members:
             why = "it does not know this member"
-        elif self._origins.relation_to(standing.origin) is Relation.FOREIGN:
+        elif self._arbiter.own().relation_to(standing.origin) is Relation.FOREIGN:
             why = ForeignHistory.text
         elif standing.commit > self._core.log.committed and not has_diverged:
             why = f"it lacks entry {standing.commit}, which this member has applied"

@@ -34,7 +34,7 @@ class Identity:
     origin: Origin = field(default_factory=Origin)
     # For each member that was healed: a process of its name with a lower commit index is outdated.
     healed_at: dict[NodeID, int] = field(default_factory=dict)
-    snapshot_request: tuple[int, int] = (0, 0)  # see `PeerFilter.note_snapshot`
+    snapshot_request: tuple[int, int] = (0, 0)  # see `Arbiter.note_snapshot`
     formats: dict[NodeID, int] = field(default_factory=dict)  # see `Formats.last_known`
 
     @classmethod

@@ -33,6 +33,8 @@ class Standing(NamedTuple):
     voters: frozenset[NodeID] = frozenset()  # as it has applied them; 0.5 does not say
     era: int = 0  # see `Membership.era`
     removed: frozenset[NodeID] = frozenset()  # only in the RPC: it could exceed a header's limit
+    process: int = 0  # a random number that differs after each startup; 0.6 does not say
+    is_moving: bool = False  # `member update` has changed its peer URLs while this process served
 
     def encode(self) -> bytes:
         lists = {
@@ -66,6 +68,8 @@ class Standing(NamedTuple):
                 frozenset(map(int, fields.get("voters", ()))),
                 int(fields.get("era", 0)),
                 frozenset(map(int, fields.get("removed", ()))),
+                int(fields.get("process", 0)),
+                bool(fields.get("is_moving")),
             )
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
             raise Refused(Status.INVALID_ARGUMENT, "not the standing of a member") from None

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 from trioetcd.server.metrics.families import Family, counter, gauge
 
 if TYPE_CHECKING:
+    from trioetcd.server.healing.client_refusal import ClientRefusal
     from trioetcd.server.healing.healer import Healer
     from trioetcd.server.healing.origins import Origins
-    from trioetcd.server.healing.rivals import Rivals
 
 
-def families(healer: Healer, origins: Origins, rivals: Rivals) -> Iterator[Family]:
+def families(healer: Healer, origins: Origins, clients: ClientRefusal) -> Iterator[Family]:
     is_abstaining = bool(healer.reason)
     yield gauge("trioetcd_log_incomplete", "Whether the member abstains.", is_abstaining)
     yield counter("trioetcd_log_healings_total", "Incomplete logs replaced.", healer.healings)
@@ -22,6 +22,6 @@ def families(healer: Healer, origins: Origins, rivals: Rivals) -> Iterator[Famil
         origin.add(1, origin=str(own))
     yield origin
     foreign = gauge("trioetcd_foreign_member", "Members with another history; 1 each.")
-    for member in sorted(rivals.members):
+    for member in sorted(clients.rivals):
         foreign.add(1, id=f"{member:x}")
     yield foreign

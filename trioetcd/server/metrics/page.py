@@ -54,7 +54,7 @@ class MetricsPage:
     def _sources(self) -> Iterator[Iterator[Family]]:
         yield self._member()
         yield self._storage()
-        yield healing.families(self._parts.healer, self._parts.origins, self._parts.rivals)
+        yield healing.families(self._parts.healer, self._parts.origins, self._parts.client_refusal)
         yield backup.families(self._parts.shipper)
         yield peers.families(self._parts.member_id, self._parts.membership, self._parts.links)
         yield rpc.families(self._services.registry, self._services.handling)

@@ -44,14 +44,17 @@ from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.audit import AuditFile
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.healing.arbiter import Arbiter
 from trioetcd.server.healing.beginning import first_in_log
+from trioetcd.server.healing.client_refusal import ClientRefusal
+from trioetcd.server.healing.clone_check import CloneCheck
+from trioetcd.server.healing.given_up import GivenUpData
 from trioetcd.server.healing.healer import Healer
 from trioetcd.server.healing.identity import IdentityFile
+from trioetcd.server.healing.inquiries import Inquiries
 from trioetcd.server.healing.origins import Origins
-from trioetcd.server.healing.peer_filter import PeerFilter
 from trioetcd.server.healing.request_digests import RequestDigests
-from trioetcd.server.healing.rivals import Rivals
-from trioetcd.server.healing.rollbacks import Rollbacks
+from trioetcd.server.healing.self_report import SelfReport
 from trioetcd.server.log_messages import ClusterLog
 from trioetcd.server.memory import without_collections
 from trioetcd.server.node.duties.compactor import ByAge, ByCount, Policy
@@ -117,6 +120,7 @@ class Components:
     """The parts of one member that its services share."""
 
     dispatcher: Dispatcher
+    client_refusal: ClientRefusal
 
     def __init__(
         self, settings: NodeSettings, storage: Storage, seams: Seams, log: Log, *, is_joining: bool
@@ -176,8 +180,9 @@ class Components:
         self._build_actors(storage)
         self._build_links(seams, log, is_joining)
         self._build_pipeline(settings)
+        self._build_arbiter(storage, log, process=start)
         self._build_repair(storage, log)
-        self._build_healing(storage, log)
+        self._build_healer(storage, log)
         self.duties: list[Duty] = [self._let_leases_run_out]
         self.timekeeper = Timekeeper(
             self.revision_times,
@@ -341,7 +346,7 @@ class Components:
             self.backend,
             self.raft,
             self.core,
-            self.gate,
+            self.client_refusal,
             self.links,
             self.membership,
             self.alarms,
@@ -356,41 +361,55 @@ class Components:
         if storage.rebuilt_after:
             self.repair.rebuilt_at_startup(storage.rebuilt_after)
 
-    def _build_healing(self, storage: Storage, log: Log) -> None:
-        raft, core, links, settings = self.raft, self.core, self.links, self.settings
-        path, worker = storage.paths.identity, self.file_worker
-        file = self.identity_file = IdentityFile(storage.identity, self.disk, path, worker, log)
-        read_first = partial(first_in_log, self.disk, self.log.directory)
-        self.rivals = Rivals(self.membership, raft.status, links, self.gate, log)
-        self.origins = Origins(
-            file, raft, core, self.membership, links, self.rivals, log, read_first
-        )
-        self.rollbacks = Rollbacks(
-            raft, core, self.membership, links, self.gate, self.reads.current
-        )
-        self.peer_filter = PeerFilter(
-            file,
-            self.origins,
-            self.rollbacks,
-            raft,
+    def _build_arbiter(self, storage: Storage, log: Log, *, process: int) -> None:
+        raft, core, links, membership = self.raft, self.core, self.links, self.membership
+        identity, disk, wal = storage.identity, self.disk, self.log.directory
+        file = IdentityFile(identity, disk, storage.paths.identity, self.file_worker, log)
+        origins = Origins(file, core, membership, links, partial(first_in_log, disk, wal))
+        digests = RequestDigests(core.log, identity, disk, wal, self.backend_worker)
+        report = SelfReport(
+            identity,
+            origins,
             core,
-            self.membership,
+            membership,
             links,
-            RequestDigests(
-                core.log, file.identity, self.disk, self.log.directory, self.backend_worker
-            ),
-            self.reads.current,
-            is_in_memory=not settings.data_dir,
+            digests,
+            process=process,
+            is_in_memory=not self.settings.data_dir,
+        )
+        inquiries = Inquiries(raft, core, links, digests, self.reads.current)
+        self.identity_file, self.origins, self.self_report = file, origins, report
+        self.clone_check = CloneCheck(report, inquiries, listens=self.settings.has_peers)
+        self.client_refusal = ClientRefusal(
+            self.gate, raft.status, report.facts, log, silence=links.timeouts.request
+        )
+        self.arbiter = Arbiter(
+            report,
+            inquiries,
+            origins,
+            file,
+            raft,
+            links,
+            self.client_refusal,
+            log,
+            self._note_removal,
+        )
+
+    def _build_healer(self, storage: Storage, log: Log) -> None:
+        settings, directory, lack = (
+            self.settings,
+            storage.paths.member,
+            self.disk_space.lack_of_room,
         )
         self.healer = Healer(
-            raft,
-            core,
+            self.raft,
+            self.core,
             self.wal,
-            links,
+            self.links,
             self.origins,
-            self.rollbacks,
-            self.peer_filter,
-            self.gate,
+            self.arbiter,
+            self.client_refusal,
+            GivenUpData(self.backend, self.disk, directory, self.backend_worker, lack, log),
             self.reads,
             self.proposals,
             self.apply_actor.wait_applied,
@@ -445,18 +464,16 @@ class Components:
                 snapshots=BackendSource(self.backend),
                 log=log,
                 election_timeout=self.settings.election_timeout,
-                removed=self.removed.set,
-                forced_out=self.forced_out.set,
+                objected=lambda *refusal: self.arbiter.note_objection(*refusal),
                 formats=self.formats,
                 needed_format=self.state.needed_format,
                 release=self.settings.release,
-                standing=lambda: self.peer_filter.standing().encode(),
+                standing=lambda: self.self_report.standing().encode(),
                 # A member that joins waits to be dialed, which tests its peer URLs.
                 initial_urls=() if is_joining else self._initial_urls(),
                 is_replica=self.membership.is_replica,
                 name_of=self._name_of,
                 fast_path=self.settings.fast_path,
-                refused_as_foreign=lambda *rival: self.rivals.note(*rival),
             ),
             catch_up,
         )
@@ -467,12 +484,17 @@ class Components:
     def _initial_urls(self) -> tuple[str, ...]:
         """The peer URLs of the other members in the settings, until the membership is known."""
         settings = self.settings
-        if self.membership.members:
+        if self.member_id in self.membership.members:
             return ()
         others = (
             urls for name, urls in settings.bootstrap_cluster.items() if name != settings.name
         )
         return tuple(url for urls in others for url in urls)
+
+    def _note_removal(self, is_forced_out: bool) -> None:
+        if is_forced_out:
+            self.forced_out.set()
+        self.removed.set()
 
     def _name_of(self, peer: int) -> str:
         member = self.membership.members.get(peer)
@@ -505,7 +527,10 @@ class Components:
         if target == membership.version == "3.4.0" and not membership.downgrade_target:
             self.snapshotter.drop_log()  # etcd 3.4 panics on the entry that ends the downgrade
         is_alone = self.rows.applied_index < self._alone_until
-        others = [] if is_alone else membership.all
+        # A new member replays the lists from before its addition.  If its cluster is a clone, they
+        # have the addresses of the original, so it only dials the members that call it meanwhile.
+        is_history = not membership.has_heard_of(self.member_id)
+        others = [] if is_alone or is_history else membership.all
         if self.is_replica:  # replicas have nothing to tell each other
             others = [one for one in others if not one.is_replica or one.id == self.member_id]
         self.links.follow({member.id: member.peer_urls for member in others})

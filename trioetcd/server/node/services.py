@@ -118,7 +118,7 @@ class Services:
             parts.raft,
             parts.membership,
             parts.links,
-            parts.peer_filter,
+            parts.arbiter,
             BackendTarget(parts.rows, parts.disk_space),
             parts.backend_worker,
             parts.log_to,
@@ -139,7 +139,7 @@ class Services:
             parts.repair.send_database,
         )
         others: dict[str, RPCHandler] = {
-            STANDING: parts.peer_filter.report_standing,
+            STANDING: parts.self_report.respond,
             HEAL: parts.healer.heal,
             VOTER_FORMATS: partial(report_formats, parts.membership, parts.formats),
             DISK_SPACE: partial(answer_report, parts),
@@ -201,7 +201,8 @@ def _make_cluster(parts: Components) -> ClusterService:
         max_learners=settings.max_learners,
         not_appending=parts.disk_space.policy.members_behind,
         formats=parts.formats,
-        require_fit=partial(require_fit_to_vote, parts.links, parts.peer_filter.standing),
+        require_fit=partial(require_fit_to_vote, parts.links, parts.self_report.standing),
+        clone_check=parts.clone_check,
     )
 
 

@@ -6,7 +6,7 @@
     ├─ derived                one_for_one, 5 in 60 s: rebuilt from the store
     │  ├─ lessor  watch-hub  reads  long-reads  compactor  monitor  timekeeper  backup
     ├─ peers                  one_for_one, 10 in 60 s: links to other members
-    │  └─ origins  rivals  rollbacks  links  link-ID …
+    │  └─ origins  refusal  arbiter  links  link-ID …
     ├─ edge                   one_for_one, no restarts: services for clients
     │  └─ proposals  leases  gate  audit  tracing
     └─ transport              one_for_one, no restarts: gRPC and HTTP ports (`ports.py`)
@@ -221,8 +221,8 @@ def peers(parts: Components, begin: Callable[[Child], None]) -> list[Child]:
     """`links` follows the membership, and starts a child for each other member."""
     return [
         Child("origins", parts.origins.run),
-        Child("rivals", parts.rivals.run),
-        Child("rollbacks", parts.rollbacks.run),
+        Child("refusal", parts.client_refusal.run),
+        Child("arbiter", parts.arbiter.run),
         Child("links", partial(run_links, parts.links, begin)),
     ]
 

@@ -17,7 +17,15 @@ from google.protobuf.message import DecodeError
 
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.view import ClusterView
-from trioetcd.server.peer.protocol import CONNECTED, MEMBERS, STANDING, Introduction, is_removal
+from trioetcd.server.peer.protocol import (
+    CONNECTED,
+    MEMBERS,
+    PROBE,
+    STANDING,
+    Introduction,
+    is_removal,
+    process_in,
+)
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.errors import CallReset, NotGRPC, TimedOut, Unavailable, Unreachable
 from trioetcd.wire.http2.headers import Headers
@@ -122,6 +130,15 @@ class DirectCalls:
             return CallerCheck.FOREIGN if is_foreign else None, b""
         except (BadURL, *_FAILURES):
             return None, b""
+
+    async def ask_process(self, url: str, caller: Introduction) -> int | None:
+        """The process that responds at a peer URL as the addressee; None if none does in time."""
+        with suppress(BadURL, *_FAILURES), trio.move_on_after(self.seconds):
+            try:
+                return process_in(await self._call(url, PROBE, caller.headers()))
+            except EtcdError as error:
+                return 0 if lacks_method(error) else None  # release 0.4 has no probe
+        return None
 
     async def passes_only_http1(self, url: str) -> bool:
         """Whether a trioetcd member responds at this peer URL to HTTP/1.1, and not to gRPC."""

@@ -22,6 +22,7 @@ from trioetcd.actors.apply.operation import change_quotas, make_long_names
 from trioetcd.actors.cluster.versions import LONG_NAMES, QUOTAS
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import HEALING, Message, MessageType, NodeID, SnapshotMetadata
+from trioetcd.server.peer.dialing.addresses import Addresses, Contact
 from trioetcd.server.peer.dialing.connector import PeerConnector, failure_of_call
 from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.dialing.reachability import DialFailure, Reachability
@@ -30,13 +31,9 @@ from trioetcd.server.peer.protocol import (
     MESSAGES,
     PROBE,
     VERSION,
-    ClusterMismatch,
-    ForcedOut,
-    ForeignHistory,
-    ForeignReplica,
+    Objection,
     TooOld,
     etcd_name,
-    is_removal,
 )
 from trioetcd.server.peer.send_queue import PeerSendQueue
 from trioetcd.server.peer.snapshot_turns import Pause
@@ -91,7 +88,7 @@ class MemberLink:
         self, peer: NodeID, urls: Sequence[str], settings: LinkSettings, traffic: Traffic
     ) -> None:
         self.peer = peer
-        self.urls = tuple(urls)
+        self.addresses = Addresses(tuple(urls))
         self.scope = trio.CancelScope()
         self.is_retiring = False
         self.active_since: float | None = None  # Trio's time; None: not connected
@@ -101,11 +98,20 @@ class MemberLink:
         self._log = settings.log.bind(peer_id=f"{peer:x}")
         self.reachability = Reachability(self._log, lambda: settings.name_of(peer), self.urls)
         self._connected = trio.Event()
-        self._url_index = 0  # index of the URL to use
+
+    @property
+    def urls(self) -> tuple[str, ...]:
+        return self.addresses.listed
 
     @property
     def _url(self) -> str:
-        return self.urls[self._url_index % len(self.urls)]
+        return self.addresses.url
+
+    def change_urls(self, urls: tuple[str, ...]) -> None:
+        """Use other peer URLs for new connections.  The open ones stay, as in etcd."""
+        self.addresses.change(urls)
+        self.reachability.urls = urls
+        self.reachability.clear()
 
     async def until_active(self) -> None:
         while self.active_since is None:
@@ -193,8 +199,8 @@ class PeerLink(MemberLink):
         self.control = PeerSendQueue("control", traffic, self._log_dropped)
         self.bulk = PeerSendQueue("entries", traffic, self._log_dropped)
         self.connector = PeerConnector(peer, settings)
-        self._tunneled: dict[PeerSendQueue, Channel] = {}  # of the open streams that use a tunnel
-        self._is_leaving_tunnels = False
+        self._channels: dict[PeerSendQueue, Channel] = {}  # of the open streams
+        self._is_changing_over = False
         self._headers = settings.introduction(peer)
         self._is_introduced = True  # the stream for entries has the latest introduction
         self._control_scope = trio.CancelScope()
@@ -207,10 +213,10 @@ class PeerLink(MemberLink):
     def send(self, message: Message) -> None:
         """Never waits; may drop the message."""
         if message.type is MessageType.PROPOSE and (
-            self._is_leaving_tunnels or not self.bulk.is_open
+            self._is_changing_over or not self.bulk.is_open
         ):
             # Raft does not resend proposals, so use the control stream, or wait for a connection.
-            is_sent = not self._is_leaving_tunnels and self.control.put(message)
+            is_sent = not self._is_changing_over and self.control.put(message)
             if not is_sent and len(self._proposals) < WAITING_PROPOSALS:
                 self._proposals.append((trio.current_time(), message))
         elif message.type in BULK:
@@ -225,6 +231,12 @@ class PeerLink(MemberLink):
                 self._snapshot_requested.set()
         else:
             self.control.put(message)
+
+    def change_urls(self, urls: tuple[str, ...]) -> None:
+        super().change_urls(urls)
+        if self.active_since is None:  # give up the attempts at the former URLs
+            self.reconnect()
+            self.retry()
 
     def reconnect(self) -> None:
         """Close all connections, and open new ones."""
@@ -314,53 +326,43 @@ class PeerLink(MemberLink):
         failures, is_control = 0, queue is self.control
         ping_timeout = self.timeouts.pong if is_control else self.timeouts.stall
         while True:
-            began, url_index, reason = trio.current_time(), self._url_index, _CANCELLED
+            began, reason = trio.current_time(), _CANCELLED
+            url = self.addresses.next_control_url() if is_control else self._url
             with self._connection_scope(is_control=is_control):
                 try:
-                    async with self.connector.channel(self._url, ping_timeout) as channel:
-                        reason = await self._run_stream(channel, queue)
+                    async with self.connector.channel(url, ping_timeout) as channel:
+                        reason = await self._run_stream(channel, url, queue)
                 except Unreachable as error:
                     reason = str(error)
                     if is_control and self.connector.failure is not None:
                         self._note_failure(self.connector.failure)
             was_stable = trio.current_time() - began > STABLE_SECONDS
             failures = 1 if was_stable else failures + 1
-            if self._url_index == url_index:  # unless the other stream has moved on to the next URL
-                self._url_index += 1
+            self.addresses.note_failure(url)
             self._log.debug("lost stream to peer", stream=queue.name, error=reason)
             with trio.move_on_after(self._settings.pause(failures)):
                 # The other stream has a connection, so try again at once.
                 await self._connected.wait()
 
-    async def _run_stream(self, channel: Channel, queue: PeerSendQueue) -> str:
+    async def _run_stream(self, channel: Channel, url: str, queue: PeerSendQueue) -> str:
         """Open a stream and send on it until it closes; return the reason."""
         reason, headers = _CANCELLED, self._settings.stream_introduction(self.peer)
         if queue is self.bulk:
             headers, self._is_introduced = (*headers, ENTRIES), True
         try:
             async with channel.stream(MESSAGES, metadata=headers) as stream:
-                with trio.move_on_after(self._settings.timeouts.connect):
-                    if await stream.receive() is not None:  # the other side has accepted the stream
-                        self._opened(queue, channel, stream)
-                if not queue.is_open:
-                    raise Unreachable("the peer did not accept the stream in time", maybe_sent=True)
+                contact = Contact(url, await self.connector.acceptance_of(stream))
+                if channel not in self.connector.tunneled:
+                    self._note_contact(contact, is_control=queue is self.control)
+                self._opened(queue, channel, stream)
                 reason = await self._send_batches(stream, queue)
         except EtcdError as error:
             reason = str(error)
             if queue is self.control:
                 at_url = self.connector.failure if channel in self.connector.tunneled else None
                 self._note_failure(at_url or failure_of_call(error))
-            if reason == ForcedOut.text:
-                self._settings.forced_out()
-            if is_removal(error):
-                self._settings.removed()
-            is_replica = self._settings.is_replica(self._settings.own)
-            # A restore usually gives the voters a new cluster id.
-            disowns = reason == ForeignReplica.text or (
-                is_replica and reason == ClusterMismatch.text
-            )
-            if disowns or reason == ForeignHistory.text:
-                self._settings.refused_as_foreign(self.peer, self.urls, disowns)
+            if url in self.urls:  # anything may run at a former URL by now
+                self._note_objection(error)
         finally:
             self._closed(queue, reason)
         return reason
@@ -376,8 +378,7 @@ class PeerLink(MemberLink):
             try:
                 await stream.receive()
             except EtcdError as error:
-                if is_removal(error):
-                    self._settings.removed()
+                self._note_objection(error)
                 ended = str(error)
             scope.cancel()
 
@@ -394,15 +395,27 @@ class PeerLink(MemberLink):
                     await trio.sleep_forever()  # `watch` gets the reason, and cancels this task
         return ended
 
+    def _note_objection(self, error: EtcdError) -> None:
+        if objection := Objection.of(error):
+            self._settings.objected(self.peer, self.urls, objection)
+
+    def _note_contact(self, contact: Contact, *, is_control: bool) -> None:
+        """Record where a stream that was dialed has been accepted.  Raises Unreachable."""
+        if not self.addresses.accepts(contact):
+            raise Unreachable("the member has left its former peer URL", maybe_sent=True)
+        if is_control:
+            if self.addresses.former not in (None, contact):
+                self.connector.renew_offers()  # they may be those of the former process
+            self.addresses.note_control(contact)
+
     def _opened(self, queue: PeerSendQueue, channel: Channel, stream: ClientStreamingCall) -> None:
         queue.open(stream)
         self._stream_opened("writer", for_entries=queue is self.bulk)
-        if channel in self.connector.tunneled:
-            self._tunneled[queue] = channel
+        self._channels[queue] = channel
         if queue is self.control:
-            self._rpc_channel, self._is_leaving_tunnels = channel, False
+            self._rpc_channel, self._is_changing_over = channel, False
             self._became_active()
-            if queue in self._tunneled:
+            if channel in self.connector.tunneled:
                 self._log.info("cannot dial the peer; using connections that it has opened")
             else:
                 self.reachability.clear()
@@ -416,11 +429,12 @@ class PeerLink(MemberLink):
         if not queue.is_open:
             return
         queue.close()
-        self._tunneled.pop(queue, None)
+        del self._channels[queue]
         self._stream_lost("writer", reason, for_entries=queue is self.bulk)
         self._settings.raft.unreachable(self.peer)
         if queue is self.control:
             self._rpc_channel = None
+            self.addresses.note_control(None)
             self.connector.renew_offers()
             self._close_data_channels()
             self._became_inactive(error=reason)
@@ -444,31 +458,36 @@ class PeerLink(MemberLink):
         async with opening as channel:
             return await channel.unary(path, request, metadata=self._headers, timeout=seconds)
 
-    # -- Returning from tunnels to the peer URL
+    # -- Changing over to a listed peer URL
 
     async def _retry_peer_url(self) -> None:
-        """While the member is connected although its peer URL has failed, try that URL again."""
-        connector = self.connector
+        """While the member is connected in another way than at a listed URL, try those URLs."""
         while True:
             await trio.sleep(REDIAL_SECONDS)
             await self.until_active()
-            if not (self._tunneled or connector.failure or self.reachability.failing_step):
+            uses_tunnel = not self.connector.tunneled.isdisjoint(self._channels.values())
+            is_detour = uses_tunnel or self._url not in self.urls
+            if not (is_detour or self.connector.failure or self.reachability.failing_step):
                 continue
-            with suppress(Unreachable):
-                async with connector.channel(self._url, self.timeouts.pong, may_tunnel=False):
-                    self.reachability.clear()
-            if connector.failure is not None:
-                self._note_failure(connector.failure)
-                self._url_index += 1
-            elif self._tunneled and not self.traffic.snapshots_sent.under_way:
-                await self._leave_tunnels()
+            url = self.addresses.listed_url
+            outcome = await self.connector.try_stream(url)
+            if url not in self.urls:
+                continue  # the URLs have changed again meanwhile
+            if isinstance(outcome, DialFailure):
+                self._note_failure(outcome)
+                self.addresses.note_failure(url)
+                continue
+            self.reachability.clear()
+            self.addresses.note_reached(outcome)
+            if is_detour and not self.traffic.snapshots_sent.under_way:
+                await self._change_over()
 
-    async def _leave_tunnels(self) -> None:
+    async def _change_over(self) -> None:
         """Reconnect once the member has received all proposals, which raft would not resend."""
         self._log.info("the peer can be dialed again; reconnecting")
-        self._is_leaving_tunnels = True
+        self._is_changing_over = True
         with suppress(EtcdError), trio.move_on_after(self.timeouts.ping):
-            for queue, channel in list(self._tunneled.items()):
+            for queue, channel in list(self._channels.items()):
                 was_sent = False
                 while not was_sent:
                     was_sent = queue.is_flushed

@@ -25,7 +25,7 @@ from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.dialing.tunnels import TunnelCall
 from trioetcd.server.peer.direct_calls import ONLY_HTTP1, DirectCalls, NoResponse
 from trioetcd.server.peer.link import CatchUp, PeerLink
-from trioetcd.server.peer.protocol import MemberRPCs
+from trioetcd.server.peer.protocol import Introduction, MemberRPCs
 from trioetcd.server.peer.traffic import Traffic, TrafficBook
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.http2.headers import Headers
@@ -131,6 +131,11 @@ class Links:
         link = self._links.get(peer)
         return None if link is None else link.active_since
 
+    def process_at_urls(self, peer: NodeID) -> int:
+        """The process that has last accepted a stream at a member's listed URLs, or 0."""
+        link = self._links.get(peer)
+        return 0 if link is None else link.addresses.process_at_listed
+
     @property
     def peers(self) -> list[NodeID]:
         """The members that there is a link to."""
@@ -206,6 +211,12 @@ class Links:
                     return view
         return None
 
+    async def ask_process(self, member: NodeID, url: str) -> int | None:
+        """The process that responds as this member at a peer URL, if any; never by a tunnel."""
+        settings = self._settings
+        calls = DirectCalls(settings.network, settings.tls, settings.rng, self.timeouts.probe)
+        return await calls.ask_process(url, Introduction(settings.cluster_id, settings.own, member))
+
     async def add_members_of(self, peer: NodeID) -> None:
         """Create links to the members that another one lists, while the membership is not known."""
         if not self._wanted and peer in self._callers:
@@ -257,27 +268,20 @@ class Links:
                 if not link.is_retiring:
                     log.info("removed remote peer", removed_remote_peer_id=f"{peer:x}")
                 link.retire(FAREWELL_TIMEOUTS * self._settings.election_timeout)
-            elif (
-                link.is_retiring
-                or link.urls != wanted[peer]
-                or link.etcd_release != self._kinds.etcd_release(peer)
-            ):
+            elif link.is_retiring or link.etcd_release != self._kinds.etcd_release(peer):
                 link.scope.cancel()
                 del self._links[peer]
         for peer, urls in wanted.items():
+            name, shown = f"{peer:x}", list(urls)
+            if peer not in known:
+                log.info("added remote peer", remote_peer_id=name, remote_peer_urls=shown)
+            elif known[peer].urls != urls:
+                fields = {"updated_remote_peer_id": name, "updated_remote_peer_urls": shown}
+                log.info("updated remote peer", **fields)
+                known[peer].change_urls(urls)
             if peer not in self._links:
                 link = self._links[peer] = self._new_link(peer, urls)
-                run = partial(self._run, link)
-                start_child(Child(f"link-{peer:x}", run, Restart.TRANSIENT))
-                name, shown = f"{peer:x}", list(urls)
-                if peer not in known:
-                    log.info("added remote peer", remote_peer_id=name, remote_peer_urls=shown)
-                elif known[peer].urls != urls:
-                    log.info(
-                        "updated remote peer",
-                        updated_remote_peer_id=name,
-                        updated_remote_peer_urls=shown,
-                    )
+                start_child(Child(f"link-{name}", partial(self._run, link), Restart.TRANSIENT))
 
     def _new_link(self, peer: NodeID, urls: tuple[str, ...]) -> AnyLink:
         traffic = self.traffic.of(peer)

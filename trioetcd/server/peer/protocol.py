@@ -13,6 +13,7 @@ Pure.
 from __future__ import annotations
 
 from collections.abc import Coroutine, Iterable
+from enum import Enum
 from typing import Any, NamedTuple, Protocol
 
 from trioetcd.actors.backend.buckets import MAX_KEY_BYTES
@@ -46,7 +47,7 @@ DISK_SPACE = f"{_SERVICE}/DiskSpace"  # exchanges reports; this and the next two
 DATABASE_SIZE = f"{_SERVICE}/DatabaseSize"
 DEFRAGMENT = f"{_SERVICE}/Defragment"
 TUNNEL = f"{_SERVICE}/Tunnel"  # 0.4.0 lacks this call and the next
-PROBE = f"{_SERVICE}/Probe"  # succeeds if the addressee is the member that the caller means
+PROBE = f"{_SERVICE}/Probe"  # succeeds at the member that the caller means; see `process_in`
 
 CHUNK, END = b"\0", b"\1"  # first byte of the messages in a snapshot's stream
 BATCH_BYTES = 1 << 20  # of raft messages in one batch; a larger one is sent alone
@@ -179,6 +180,30 @@ class UnlistedURL(Refused):
 
     def __init__(self) -> None:
         super().__init__(Status.FAILED_PRECONDITION, self.text)
+
+
+class Objection(Enum):
+    """The refusals of a stream that may have consequences for its sender, by their texts."""
+
+    REMOVED = Removed.text
+    FORCED_OUT = ForcedOut.text
+    OTHER_HISTORY = ForeignHistory.text
+    LACKS_WRITES = ForeignReplica.text
+    OTHER_CLUSTER = ClusterMismatch.text
+
+    @classmethod
+    def of(cls, error: EtcdError) -> Objection | None:
+        return next((one for one in cls if one.value == str(error)), None)
+
+
+def greeting(process: int) -> bytes:
+    """The response to a probe, and the message with which a member accepts a stream."""
+    return process.to_bytes(8)
+
+
+def process_in(greeting: bytes) -> int:
+    """The responder's `Standing.process`.  Releases up to 0.6 send an empty greeting, so 0."""
+    return int.from_bytes(greeting[:8])
 
 
 def is_removal(error: EtcdError) -> bool:

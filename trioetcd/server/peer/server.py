@@ -28,6 +28,7 @@ from trioetcd.server.peer.protocol import (
     Introduction,
     Removed,
     TooOld,
+    greeting,
     split_messages,
 )
 from trioetcd.server.peer.snapshots import receive_announcement, receive_database
@@ -69,13 +70,17 @@ class Links(Protocol):
 class Filter(Protocol):
     """Decides from a caller's log whether it may reach raft.  Its methods raise EtcdError."""
 
-    async def require_same_history(self, caller: Introduction) -> None: ...
+    process: int  # this member's; see `Standing`
 
-    def require_current_process(self, caller: Introduction) -> None:
-        """Check that the caller may receive what is meant for its member."""
+    async def admit_call(self, caller: Introduction) -> None:
+        """The first check of every call; one of the next three may follow."""
         ...
 
-    async def admit(self, caller: Introduction) -> Callable[[], None]:
+    async def admit_tunnel(self, caller: Introduction) -> None: ...
+
+    async def admit_snapshot(self, caller: Introduction) -> None: ...
+
+    async def admit_stream(self, caller: Introduction) -> Callable[[], None]:
         """Wait until a stream may begin, and return the check for each batch of messages."""
         ...
 
@@ -154,7 +159,7 @@ class PeerService:
                 local_member_server_version=ETCD_VERSION,
             )
             raise Refused(Status.FAILED_PRECONDITION, "incompatible version")
-        await self._filter.require_same_history(caller)  # another history's removals do not count
+        await self._filter.admit_call(caller)  # another history's removals do not count
         if self._members.is_removed(caller.sender):
             raise Removed
         if caller.to != self._own:
@@ -182,12 +187,12 @@ class PeerService:
         caller = Introduction.of(call.context.metadata)
         if (caller.cluster_id, caller.to) != (self._cluster_id, self._own):
             raise ClusterMismatch(f"this peer URL does not belong to member {caller.to:x}")
-        return b""
+        return greeting(self._filter.process)
 
     async def tunnel(self, stream: ServerStream) -> None:
         """Keep a tunnel that the caller offers, in case this member cannot dial the caller."""
         caller = await self._identify(stream.context)
-        self._filter.require_current_process(caller)
+        await self._filter.admit_tunnel(caller)
         await self._links.serve_tunnel(caller.sender, stream)
 
     async def messages(self, stream: ServerStream) -> None:
@@ -196,9 +201,9 @@ class PeerService:
         Those that do not fit into raft's inbox are dropped, because their sender resends them.
         """
         caller = await self.validate_caller(stream.context)
-        check = await self._filter.admit(caller)
+        check = await self._filter.admit_stream(caller)
         check()
-        await stream.send(b"")  # tells the sender that the stream is accepted
+        await stream.send(greeting(self._filter.process))  # accepts the stream
         traffic = self._traffic.of(caller.sender)
 
         def deliver(batch: bytes) -> None:
@@ -227,7 +232,7 @@ class PeerService:
     async def snapshot(self, stream: ServerStream) -> None:
         """Receive a snapshot, one at a time.  Raft gets the message once the data is durable."""
         caller = await self.validate_caller(stream.context)
-        await self._filter.admit(caller)
+        await self._filter.admit_snapshot(caller)
         self._require_idle()
         message = await receive_announcement(stream)
         self._require_idle()  # again: a sender that never announces must not block others

@@ -27,6 +27,11 @@ class PeerTimeouts:
         return self.ping / 2
 
     @property
+    def probe(self) -> float:
+        """For a look at a peer URL, for which a caller waits within its own `connect`."""
+        return self.connect / 2
+
+    @property
     def request(self) -> float:
         """For one RPC; the same as a client's request timeout."""
         return 5.0 + 2 * self.election

@@ -90,7 +90,7 @@ class DiskState:
     log_fits_database: bool = False
     database_problem: str = ""  # also where the log is incomplete
     last_entry: tuple[int, int] = (0, 0)  # the term and the index, if the log fits the database
-    is_outgrown: bool = False  # the only listed voter has met later ones; see `Rollbacks`
+    is_outgrown: bool = False  # the only listed voter has given way by the rule `outgrown`
 
     @property
     def member_id(self) -> NodeID:

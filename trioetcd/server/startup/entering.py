@@ -46,7 +46,7 @@ class Entrance:
         node = self._node
         async with move_on_when(node.stopped):
             if self._is_copy and self._settings.has_peers:
-                await trio.sleep(LISTEN_SECONDS)  # for members that joined later; see `Rollbacks`
+                await trio.sleep(LISTEN_SECONDS)  # for later members; see the rule `outgrown`
             await self._gate.until_undamaged()
             await node.defragment_at_start()
             if self._settings.check_initially:
@@ -55,6 +55,7 @@ class Entrance:
             if self._join_request is not None:
                 await self._require_contact(self._join_request)
             await node.publish()
+            node.parts.self_report.note_entry()
             await self._promote_if_due()
             await self._gate.until_undamaged()  # it may have met another history before its own
         if node.stopped.is_set():

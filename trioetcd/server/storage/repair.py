@@ -37,8 +37,8 @@ if TYPE_CHECKING:
     from trioetcd.actors.kernel import Worker
     from trioetcd.actors.raft.actor import RaftActor
     from trioetcd.actors.raft.core.raft import Raft
-    from trioetcd.server.api.pipeline.admission import CallFilter
     from trioetcd.server.api.pipeline.proposals import Proposals
+    from trioetcd.server.healing.client_refusal import ClientRefusal
     from trioetcd.server.peer.links import Links
     from trioetcd.wire.support.log import Log
 
@@ -47,7 +47,6 @@ FIRST_PAUSE, MAX_PAUSE = 0.1, 5.0  # seconds after all members have failed to se
 WARNING_PAUSE = 1.0  # failures before so long a pause are normal: links are still being opened
 REBUILD_PAUSE = 60.0  # seconds after a failed rebuild; the disk may have been full
 ASKED_SECONDS = 3 * MAX_PAUSE  # for which a member that has asked for a copy counts as damaged
-_SUSPECT = "the database may be damaged, and is being checked"
 _REPAIRED = "repaired the database; check the disk"
 
 
@@ -76,7 +75,7 @@ class Repair:
         backend: BackendActor,
         raft: RaftActor,
         core: Raft,
-        gate: CallFilter,
+        clients: ClientRefusal,
         links: Links,
         membership: Membership,
         alarms: Alarms,
@@ -92,7 +91,7 @@ class Repair:
         self._backend = backend
         self._raft = raft
         self._core = core
-        self._gate = gate
+        self._clients = clients
         self._links = links
         self._membership = membership
         self._alarms = alarms
@@ -116,9 +115,8 @@ class Repair:
         backend = self._backend
         self._raft.state_usable(not backend.damage)
         self.damage = backend.damage or self.damage
-        self._gate.set_damage(self.damage or (_SUSPECT if backend.is_suspect else ""))
+        self._clients.note_database(self.damage, backend.is_suspect)
         if backend.damage:
-            self._gate.close_streams()
             self._found.set()
 
     def rebuilt_at_startup(self, damage: str) -> None:

@@ -26,13 +26,11 @@ from trioetcd.server.api.pipeline.request_parser import parse_flat
 from trioetcd.server.api.pipeline.response_sizes import returns
 from trioetcd.wire.errors import (
     EtcdError,
-    LogIncomplete,
     MemberDamaged,
     MemberDiskFull,
     NoLeader,
     NoSpace,
     NotSupportedForLearner,
-    OtherHistory,
     damaged_midway,
 )
 from trioetcd.wire.grpc.metadata import Metadata
@@ -58,8 +56,6 @@ _MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"
 _DEFRAGMENT = "/etcdserverpb.Maintenance/Defragment"
 _HEALTH = "/grpc.health.v1.Health/"
 
-_REFUSALS = OtherHistory, LogIncomplete, MemberDamaged  # the first that applies is reported
-
 Abort = Callable[[EtcdError], None]
 """Ends a stream with an error."""
 
@@ -76,7 +72,6 @@ class CallFilter:
     ) -> None:
         self.damage = ""  # why the database must not be read
         self.refusal = MemberDamaged  # the error for that
-        self._damages: dict[type[MemberDamaged], str] = {}
         self.is_removed = False  # also if only another member has said so
         self.is_aside = False  # it applies no entries, for lack of disk space
         self.awaits_auth = False  # its cluster may be new, and has yet to enable authentication
@@ -102,11 +97,12 @@ class CallFilter:
         return bool(self.damage) or self.is_aside
 
     def set_damage(self, damage: str, error: type[MemberDamaged] = MemberDamaged) -> None:
-        """Refuse all calls with `error` for this reason; an empty one ends that."""
-        if damage != self._damages.get(error, ""):
-            self._damages[error] = damage
-            self.refusal = next((one for one in _REFUSALS if self._damages.get(one)), MemberDamaged)
-            self.damage = self._damages.get(self.refusal, "")
+        """Refuse all calls with `error` for this reason; an empty one ends that.
+
+        `ClientRefusal` decides on the reason.
+        """
+        if (damage, error) != (self.damage, self.refusal):
+            self.damage, self.refusal = damage, error
             self._announce_change()
 
     def set_aside(self, is_aside: bool) -> None:
@@ -123,7 +119,7 @@ class CallFilter:
         while self.damage:
             await self.damage_changed.wait()
 
-    def close_streams(self, reason: type[EtcdError] = MemberDamaged) -> None:
+    def close_streams(self, reason: type[EtcdError]) -> None:
         """Abort all streams."""
         for abort in [*self._streams, *self._other_streams]:
             abort(reason())

@@ -43,6 +43,7 @@ from trioetcd.server.api.pipeline.permissions import AUTHORIZATION, BEARER, Perm
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse, parse_flat
 from trioetcd.server.api.services.maintenance import transfer_leadership
+from trioetcd.server.healing.clone_check import CloneCheck
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import PROMOTE, TOKEN
 from trioetcd.server.peer.voter_formats import voter_formats
@@ -101,6 +102,7 @@ class ClusterService:
         not_appending: Callable[[], set[NodeID]],
         formats: Formats,
         require_fit: Callable[[Member], Awaitable[None]],
+        clone_check: CloneCheck,
     ) -> None:
         """`strict`: refuse changes that would lose the quorum (`--strict-reconfig-check`).
 
@@ -108,6 +110,7 @@ class ClusterService:
         `require_fit` raises EtcdError for a replica that must not become a voter.
         """
         self._require_fit = require_fit
+        self._clone_check = clone_check
         self._dispatcher = dispatcher
         self._membership = membership
         self._raft = raft
@@ -164,6 +167,7 @@ class ClusterService:
             unix_seconds=int(self._unix_seconds()),
             auto_promote=auto_promote,
         )
+        await self._clone_check.before_addition()
         if self._strict:
             with self._logging_refusal("add", "majority", requested_member_add=f"{member.id:x}"):
                 check_add(self._membership, member, self._connected())
@@ -178,6 +182,7 @@ class ClusterService:
     async def add_replica(self, call: UnaryCall) -> bytes:
         """Add a replica.  It changes no quorum, so voters may be down."""
         request = parse(learnerpb.AddReplicaRequest, call)
+        await self._clone_check.before_addition()
         async with self._adding_replica:
             while True:
                 await self._reads.current()
@@ -263,6 +268,7 @@ class ClusterService:
     async def member_update(self, call: UnaryCall) -> bytes:
         request = parse(etcdserverpb.MemberUpdateRequest, call)
         check_urls_for_etcd(request.peerURLs, self._links.etcd_members.values())
+        await self._clone_check.before_update()
         await self._change(update(request.ID, request.peerURLs))
         response = etcdserverpb.MemberUpdateResponse(members=self._members())
         return self._headers.write(0) + response.SerializeToString()

@@ -13,10 +13,18 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.actors.raft.types import NodeID
+from trioetcd.server.peer.dialing.addresses import Contact
 from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.dialing.reachability import DialFailure
 from trioetcd.server.peer.dialing.tunnels import TunnelNetwork
-from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES, PROBE, TUNNEL, UnlistedURL
+from trioetcd.server.peer.protocol import (
+    MAX_MESSAGE_BYTES,
+    MESSAGES,
+    PROBE,
+    TUNNEL,
+    UnlistedURL,
+    process_in,
+)
 from trioetcd.wire.errors import EtcdError, NoAnswer, Status, Unanswered
 from trioetcd.wire.grpc.client.errors import NotGRPC, TimedOut, Unreachable
 from trioetcd.wire.net.network import (
@@ -31,6 +39,7 @@ from trioetcd.wire.net.network import (
 from trioetcd.wire.support.tasks import background_tasks
 
 if TYPE_CHECKING:  # a member without others needs no client: imported where it is used
+    from trioetcd.wire.grpc.client.calls import ClientStreamingCall
     from trioetcd.wire.grpc.client.channel import Channel
 
 
@@ -107,6 +116,36 @@ class PeerConnector:
 
     # -- The peer URL
 
+    async def try_stream(self, url: str) -> Contact | DialFailure:
+        """Find out whether a URL accepts a stream, while the link keeps its connections."""
+        settings, timeouts = self._settings, self._timeouts
+        try:
+            address = parse_url(url)
+        except BadURL as error:
+            return DialFailure(DialStep.LOOKUP, str(error))
+        async with self._open(settings.network, address, timeouts.ping, timeouts.pong) as channel:
+            if failure := await self._connect(channel):
+                return failure
+            headers = settings.stream_introduction(self._peer)
+            try:
+                async with channel.stream(MESSAGES, metadata=headers) as stream:
+                    contact = Contact(url, await self.acceptance_of(stream))
+            except EtcdError as error:
+                return failure_of_call(error)
+        self._note_reached(address)
+        return contact
+
+    def _note_reached(self, address: Address) -> None:
+        self.failure, self._reached_at = None, address
+        self._reached.set()
+
+    async def acceptance_of(self, stream: ClientStreamingCall) -> int:
+        """Return the process that accepts a stream of messages.  Raises EtcdError."""
+        with trio.move_on_after(self._timeouts.connect):
+            if (greeting := await stream.receive()) is not None:
+                return process_in(greeting)
+        raise Unreachable("the peer did not accept the stream in time", maybe_sent=True)
+
     async def _dial(self, channel: Channel, *, may_tunnel: bool) -> DialFailure | None:
         """Connect at the peer URL, and record the outcome."""
 
@@ -121,8 +160,7 @@ class PeerConnector:
                 nursery.start_soon(give_up_for_tunnel, nursery.cancel_scope)
             failure = self.failure = await self._connect(channel)
         if failure is None:
-            self._reached_at = channel.address
-            self._reached.set()
+            self._note_reached(channel.address)
         return failure
 
     async def _connect(self, channel: Channel) -> DialFailure | None:

@@ -12,9 +12,7 @@ from trioetcd.actors.cluster.versions import Formats
 from trioetcd.actors.raft.types import Message, NodeID
 from trioetcd.actors.snapshot.transfer import SnapshotSource
 from trioetcd.server.peer.dialing.tunnels import TunnelListeners
-from trioetcd.server.peer.protocol import (
-    Introduction,
-)
+from trioetcd.server.peer.protocol import Introduction, Objection
 from trioetcd.server.peer.snapshot_turns import SnapshotTurns
 from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.wire.http2.headers import Headers
@@ -52,7 +50,8 @@ class LinkSettings:
     snapshots: SnapshotSource
     log: Log
     election_timeout: float
-    removed: Callable[[], None]  # called when another member reports that this one was removed
+    # Gets a member that has refused a stream, its URLs, and its reason.
+    objected: Callable[[NodeID, tuple[str, ...], Objection], None]
     formats: Formats  # format versions of the other members
     needed_format: Callable[[], int]  # the lowest format that can read a snapshot of this member
     release: str  # reported to etcd members
@@ -62,9 +61,6 @@ class LinkSettings:
     ] = ()  # of the other members, as the flags of a new member list them
     is_replica: Callable[[NodeID], bool] = lambda _: False
     name_of: Callable[[NodeID], str] = lambda _: ""  # for the log
-    # Gets a member that has another history, its URLs, and whether it lacks this replica's writes.
-    refused_as_foreign: Callable[[NodeID, tuple[str, ...], bool], None] = lambda *_: None
-    forced_out: Callable[[], None] = lambda: None  # `removed` follows, because of `ForcedOut`
     fast_path: bool = True  # see `NodeSettings`
     turns: SnapshotTurns = field(default_factory=SnapshotTurns)
 

@@ -29,7 +29,7 @@ class Reachability:
     def __init__(self, log: Log, name: Callable[[], str], urls: tuple[str, ...]) -> None:
         self._log = log
         self._name = name
-        self._urls = urls
+        self.urls = urls
         self.clear()
 
     def clear(self) -> None:
@@ -61,7 +61,7 @@ class Reachability:
         self._log.warning(
             text,
             peer_name=self._name(),
-            urls=list(self._urls),
+            urls=list(self.urls),
             step=failure.step.value,
             error=failure.error,
         )

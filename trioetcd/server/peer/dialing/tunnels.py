@@ -100,8 +100,8 @@ class TunnelListeners:
         self._network = MemoryNetwork()
 
     async def listen(self, *, secure: bool) -> list[trio.abc.Listener[trio.abc.Stream]]:
-        """Listen for tunnels with or without TLS, if this member advertises such a peer URL."""
-        if not any(parse_url(url).secure == secure for url in self._own_urls):
+        """Listen for tunnels with TLS, or without TLS if this member advertises such a peer URL."""
+        if not secure and all(parse_url(url).secure for url in self._own_urls):
             return []
         return await self._network.listen(Address(path=(_TLS if secure else _PLAIN).decode()))
 

@@ -21,6 +21,7 @@ from trioetcd.actors.raft.types import DeclineReason, Message, MessageType, Node
 from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.dialing.reachability import DialFailure
 from trioetcd.server.peer.link import MemberLink
+from trioetcd.server.peer.protocol import Objection
 from trioetcd.server.peer.rafthttp.client import BROKEN, Caller, Dialer
 from trioetcd.server.peer.rafthttp.messages import (
     BadMessage,
@@ -194,7 +195,7 @@ class EtcdLink(MemberLink):
                     self._settings.raft.unreachable(self.peer)
             else:
                 if response.status == 403 and b"removed member" in response.body:  # or a wrong id
-                    self._settings.removed()
+                    self._settings.objected(self.peer, self.urls, Objection.REMOVED)
 
     # -- Receiving
 
@@ -210,7 +211,7 @@ class EtcdLink(MemberLink):
             await trio.sleep(RETRY_SECONDS)
 
     def _failed(self, what: str, error: Exception) -> None:
-        self._url_index += 1
+        self.addresses.note_failure(self._url)
         self._log.debug("lost stream to peer", stream=what, error=repr(error))
 
     async def _receive(self, kind: str, on_step: Callable[[DialStep], None]) -> None:
@@ -224,7 +225,7 @@ class EtcdLink(MemberLink):
                 await exchange.end()
                 response = await exchange.response()
                 if response.status == 410:
-                    self._settings.removed()
+                    self._settings.objected(self.peer, self.urls, Objection.REMOVED)
                 if response.status != 200:
                     self._log.debug(
                         "the peer refused a stream", stream=kind, status=response.status

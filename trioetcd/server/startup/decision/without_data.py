@@ -2,7 +2,7 @@
 
 A member that has voted or acknowledged entries must not begin again under its old id: it could
 vote twice in one term, and a majority could lose acknowledged writes.  Only the other members know
-whether it has run.  If none of them responds now, `healing/origins.py` asks when they connect.
+whether it has run.  If none of them responds now, `enter_history` asks when they connect.
 
 Pure.
 Source: etcd server/etcdserver/bootstrap.go (bootstrapNewClusterNoWAL), cluster_util.go
@@ -24,9 +24,9 @@ from trioetcd.actors.cluster.member import Member, cluster_id
 from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.healing.decision.histories import already_bootstrapped
 from trioetcd.server.healing.healer import without_healing
 from trioetcd.server.healing.identity import Identity
-from trioetcd.server.healing.origins import already_bootstrapped
 from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.startup.disk_state import DiskState
 from trioetcd.server.startup.plan import Action, Plan

@@ -1,0 +1,261 @@
+"""The verdicts on peers, from plain values.  Member 1 judges; `tests/sim/operators` has stories."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import product
+
+import pytest
+
+from trioetcd.actors.cluster.change_checks import first_of_next_era
+from trioetcd.actors.cluster.member import Member
+from trioetcd.actors.cluster.membership import ERA_SERIALS, Membership
+from trioetcd.actors.cluster.origin import EMPTY, Origin
+from trioetcd.actors.cluster.view import ClusterView
+from trioetcd.server.healing.decision import facts
+from trioetcd.server.healing.decision.facts import Own, Peer
+from trioetcd.server.healing.decision.histories import why_to_refuse_clients
+from trioetcd.server.healing.decision.rules import Occasion, judge
+from trioetcd.server.healing.decision.verdict import ACCEPTED, Action, Question
+from trioetcd.server.healing.standing import Standing
+from trioetcd.server.peer.protocol import Objection
+from trioetcd.wire.replica_ids import serial_of
+
+CLUSTER = 0xC << 60
+FOUNDED, RESTORED = Origin(EMPTY, 6, is_settled=True), Origin(10, 6, is_settled=True)
+FOREIGN = Origin(EMPTY, 14, is_settled=True)
+ELSEWHERE = ("http://elsewhere:2380",)
+FIRST_ERA = Membership(None, CLUSTER).first_serial // ERA_SERIALS
+FORCED_ERA = serial_of(first_of_next_era(Membership(None, CLUSTER))) // ERA_SERIALS
+CALLS = [one for one in Occasion if one is not Occasion.REFUSAL]
+BOTH = False, True
+
+
+def member(number: int, *, has_run: bool = True, is_moved: bool = False) -> Member:
+    urls = ELSEWHERE if is_moved else (f"http://m{number}:2380",)
+    return Member(number, urls, client_urls=("http://host:2379",) * has_run)
+
+
+def standing(voters, **fields) -> Standing:
+    return Standing(FOUNDED, 10, 0, 0, {}, voters=frozenset(voters))._replace(**fields)
+
+
+def own(voters=(1, 2, 3), *, removed=(), never_run=(), says=None, **fields) -> Own:
+    membership = Membership(None, CLUSTER)
+    membership.members = {one: member(one, has_run=one not in never_run) for one in voters}
+    membership.removed = set(removed)
+    return Own(1, member(1).peer_urls, standing(voters, **says or {}), membership, **fields)
+
+
+def peer(number=2, voters=(1, 2, 3), *, says=None, **fields) -> Peer:
+    theirs = standing(voters, **{"process": 7} | (says or {}))
+    return replace(Peer(number, member(number).peer_urls, theirs), **fields)
+
+
+def view(*members: Member) -> ClusterView:
+    return ClusterView(CLUSTER, members)
+
+
+# -- Nothing is wrong
+
+
+@pytest.mark.parametrize("occasion", CALLS)
+def test_a_member_of_a_healthy_cluster_is_accepted_without_any_question(occasion):
+    for leader, theirs, commit, era, (seen, connected) in product(
+        range(4), range(4), (5, 10, 15), (0, FIRST_ERA), [(0, ()), (7, (2,)), (8, ())]
+    ):
+        me = own(active_leader=leader, connected=frozenset(connected))
+        caller = peer(says={"leader": theirs, "commit": commit, "era": era}, process_at_urls=seen)
+        assert judge(me, caller, occasion) == ACCEPTED
+
+
+@pytest.mark.parametrize("occasion", CALLS)
+def test_a_member_that_is_behind_listens_to_a_leader_that_it_does_not_know(occasion):
+    for leader, era in product((0, 4), (0, FIRST_ERA)):
+        caller = peer(4, (1, 2, 3, 4), says={"leader": 4, "era": era})
+        assert judge(own(active_leader=leader), caller, occasion).action is Action.ACCEPT
+
+
+def test_a_member_of_an_early_release_is_accepted_although_it_was_healed():
+    me = own(says={"healed_at": {2: 5}}, active_leader=3)
+    assert judge(me, Peer(2, ()), Occasion.MESSAGES) == ACCEPTED
+
+
+# -- Other voters
+
+
+def test_a_member_gives_way_only_to_a_later_state_of_its_own_cluster():
+    for era, is_moved, is_diverged, has_view, has_removed_one in product(
+        (0, FIRST_ERA, FORCED_ERA), BOTH, BOTH, BOTH, BOTH
+    ):
+        diverged = {2: frozenset({1, 2, 3})} if is_diverged else {}
+        me = own((1,), removed=[3] * has_removed_one, active_leader=1, diverged=diverged)
+        listed = view(member(1, is_moved=is_moved)) if has_view else None
+        caller = peer(says={"era": era, "healed_at": {1: 99}}, view=listed)
+        is_own = not (era == FORCED_ERA or is_moved or has_removed_one)
+        expected = Action.GIVE_WAY if is_own and is_diverged and has_view else Action.REFUSE
+        assert judge(me, caller, Occasion.STREAM).action is expected
+
+
+@pytest.mark.parametrize(
+    ("theirs", "removed", "diverged", "gives_way"),
+    [
+        ((1, 2, 3, 4, 5), (), (4, 5), False),  # the majority was rolled back
+        ((1, 2, 3, 4, 5), (), (3, 4), True),
+        ((1, 2, 3, 4), (), (3, 4), True),
+        ((1, 2, 4, 5, 6), (3,), (4,), True),
+        ((1, 2, 4, 5, 6), (), (4,), False),  # this side has added member 3 since
+        ((2, 3, 4, 5, 6), (1,), (4,), False),
+    ],
+)
+def test_copies_give_way_unless_they_are_a_majority(theirs, removed, diverged, gives_way):
+    me = own(diverged=dict.fromkeys(diverged, frozenset(theirs)))
+    caller = peer(4, theirs, says={"removed": frozenset(removed)}, view=view(member(1)))
+    assert judge(me, caller, Occasion.STREAM).rule == ("outgrown" if gives_way else "diverged")
+
+
+@pytest.mark.parametrize("objection", [Objection.REMOVED, Objection.FORCED_OUT])
+def test_only_a_listed_member_can_tell_a_voter_of_its_removal(objection):
+    for sender, is_voter in product((2, 9), BOTH):
+        verdict = judge(own(is_voter=is_voter), peer(sender, objection=objection), Occasion.REFUSAL)
+        assert (verdict.action is Action.EXIT) == (sender == 2 or not is_voter)
+
+
+# -- Addresses
+
+
+@pytest.mark.parametrize("occasion", [Occasion.TUNNEL, Occasion.STREAM, Occasion.SNAPSHOT])
+@pytest.mark.parametrize(
+    ("says", "seen", "responders", "rule"),
+    [
+        ({}, 0, (), "unlisted-url"),
+        ({}, 0, (7,), ""),
+        ({}, 7, (), ""),
+        ({}, 0, (8,), "twin"),
+        ({"process": 0}, 0, (), "unlisted-url"),
+        ({"process": 0}, 0, (0,), ""),
+        ({"is_moving": True}, 0, (), ""),
+        ({"is_moving": True}, 8, (), "unlisted-url"),
+        ({"has_listed_url": True, "commit": 11}, 8, (8,), ""),
+        ({"has_listed_url": True, "commit": 10}, 0, (), "unlisted-url"),
+        ({"commit": 11}, 0, (), "unlisted-url"),
+    ],
+)
+def test_a_caller_at_another_url_needs_a_reason(occasion, says, seen, responders, rule):
+    caller = peer(urls=ELSEWHERE, says=says, process_at_urls=seen, responders=frozenset(responders))
+    assert judge(own(), caller, occasion).rule == rule
+
+
+@pytest.mark.parametrize(
+    ("knows", "responders", "rule"),
+    [
+        ({"connected": frozenset({2})}, (8,), "twin"),
+        ({"connected": frozenset({2})}, (7,), ""),  # it has restarted after a power loss
+        ({"connected": frozenset({2})}, (), ""),  # and its DNS record is stale
+        ({"twins": frozenset({7})}, (), "twin"),
+        ({"twins": frozenset({7})}, (7,), ""),  # its DNS record has changed since
+    ],
+)
+def test_of_two_processes_with_the_same_url_the_one_that_responds_counts(knows, responders, rule):
+    me, caller = own(**knows), peer(process_at_urls=8)
+    assert judge(me, caller, Occasion.STREAM).question is Question.RESPONDERS
+    assert (
+        judge(me, replace(caller, responders=frozenset(responders)), Occasion.STREAM).rule == rule
+    )
+
+
+# -- Rivals
+
+
+def rival_verdict(me: Own, listed: ClusterView | None = None):
+    return judge(me, peer(says={"origin": FOREIGN}, view=listed), Occasion.CALL)
+
+
+@pytest.mark.parametrize(("size", "needed"), [(2, 1), (3, 2), (4, 2), (5, 3)])
+def test_clients_are_refused_if_half_of_the_voters_are_rivals(size, needed):
+    me = own(range(1, size + 1))
+    for count in range(size):
+        rivals = dict.fromkeys([99, *range(2, count + 2)], rival_verdict(me))
+        assert bool(why_to_refuse_clients(me, rivals, is_led=False)) == (count >= needed)
+        among_twins = replace(me, connected=frozenset(rivals))
+        assert not why_to_refuse_clients(among_twins, rivals, is_led=False)
+
+
+@pytest.mark.parametrize(
+    ("me", "listed", "stops"),
+    [
+        (own((1,)), (member(1), member(2), member(3)), True),
+        (own((1,)), (member(1), member(2)), True),
+        (own((1, 3)), (member(1), member(2), member(3)), False),
+        (own((1, 3), never_run=[3]), (member(1), member(2), member(3)), True),
+        (own((1,), removed=[2]), (member(1), member(2), member(3)), False),
+        (own((1,)), (member(1, has_run=False), member(2), member(3)), False),
+        (own((1,)), (member(1, is_moved=True), member(2), member(3)), False),
+        (own((1,)), (member(1), member(2, is_moved=True), member(3)), False),
+        (own((1,)), (member(2),), False),
+        (own(never_run=[2]), (member(2),), True),
+        (own(), (member(2), member(4), member(5)), False),
+    ],
+)
+def test_a_quorum_refuses_clients_only_next_to_its_own_older_cluster(me, listed, stops):
+    rivals = {2: rival_verdict(me, view(*listed))}
+    assert bool(why_to_refuse_clients(me, rivals, is_led=True)) == stops
+
+
+@pytest.mark.parametrize("objection", [Objection.LACKS_WRITES, Objection.OTHER_CLUSTER])
+def test_a_disowned_replica_serves_while_a_leader_and_most_voters_accept_it(objection):
+    me, voter = own((2, 3, 4), says={"is_replica": True}), peer(objection=objection)
+    assert judge(own(), voter, Occasion.REFUSAL) == ACCEPTED
+    for voters, is_led in product([(2,), (2, 3)], BOTH):
+        rivals = dict.fromkeys(voters, judge(me, voter, Occasion.REFUSAL))
+        serves = not why_to_refuse_clients(me, rivals, is_led=is_led)
+        assert serves == (is_led and len(voters) == 1)
+
+
+# -- A member without data, in a cluster of five
+
+
+def having_seen(*have_run: int) -> ClusterView:
+    return view(*(member(one, has_run=one in have_run) for one in range(1, 6)))
+
+
+def entering(views, *, has_waited=False, origin=FOUNDED, last_entry=(0, 0), **fields) -> Action:
+    me = own((), says={"origin": Origin(EMPTY), "last_entry": last_entry}, is_voter=False, **fields)
+    testimony = facts.Testimony(views.get(2), dict.fromkeys(range(2, 6)) | views, has_waited)
+    return judge(me, peer(says={"origin": origin}, testimony=testimony), Occasion.STREAM).action
+
+
+@pytest.mark.parametrize(
+    ("witnesses", "has_waited", "action"),
+    [
+        ((2, 3, 4), False, Action.ADOPT),
+        ((2, 3), False, Action.ASK),
+        ((2, 3), True, Action.ADOPT),
+        ((2,), True, Action.ASK),
+        ((2, 5), True, Action.ASK),  # member 5 has lost its own data
+        ((3, 4), True, Action.ASK),  # the caller has not said who the voters are
+    ],
+)
+def test_enough_voters_must_deny_that_a_new_member_has_run(witnesses, has_waited, action):
+    assert entering(dict.fromkeys(witnesses, having_seen(2, 3, 4)), has_waited=has_waited) is action
+
+
+def test_a_member_that_has_run_before_gives_way_unless_it_was_restored():
+    views = {2: having_seen(2, 3), 3: having_seen(1, 2, 3), 4: having_seen(4)}
+    assert entering(views) is Action.GIVE_WAY
+    assert entering(views, has_snapshot=True, has_waited=True) is Action.ASK
+    assert entering(views | {5: having_seen(5)}, has_snapshot=True) is Action.ADOPT
+    assert entering({2: having_seen(1, 2)}, has_snapshot=True) is Action.KEEP_APART
+
+
+@pytest.mark.parametrize(
+    ("last_entry", "origin", "action"),
+    [
+        ((0, 0), RESTORED, Action.ADOPT),
+        ((1, 1), FOUNDED, Action.ADOPT),
+        ((1, 1), RESTORED, Action.GIVE_WAY),
+    ],
+)
+def test_a_log_is_continued_only_from_the_same_initial_data(last_entry, origin, action):
+    views = dict.fromkeys((2, 3, 4), having_seen(2, 3, 4))
+    assert entering(views, origin=origin, last_entry=last_entry) is action

@@ -1,0 +1,293 @@
+"""Has every peer judged, and carries out the verdicts.  The rules are in `decision`.
+
+Inbox     none: the peer port and the links call its methods.
+Waits on  raft, for linearizable reads; other members; a worker, to save the identity file.
+Restarts  yes: a peer that is refused calls again, and is then judged again.
+
+Nothing else makes a running member abstain or exit on a peer's word.  etcd and releases before 0.4
+send no standing, and are accepted.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+import trio
+
+from trioetcd.actors.raft.types import NodeID
+from trioetcd.server.healing.decision.facts import Own, Peer, Testimony
+from trioetcd.server.healing.decision.rules import Occasion, judge
+from trioetcd.server.healing.decision.verdict import Action, Question, Verdict
+from trioetcd.server.healing.standing import Standing
+from trioetcd.server.peer.dialing.link_settings import LISTEN_SECONDS, MAX_PAUSE
+from trioetcd.server.peer.protocol import Introduction, Objection
+from trioetcd.wire.errors import Refused, Status
+
+if TYPE_CHECKING:
+    from trioetcd.actors.raft.actor import RaftActor
+    from trioetcd.server.healing.client_refusal import ClientRefusal
+    from trioetcd.server.healing.identity import IdentityFile
+    from trioetcd.server.healing.inquiries import Inquiries
+    from trioetcd.server.healing.origins import Origins
+    from trioetcd.server.healing.self_report import SelfReport
+    from trioetcd.server.peer.links import Links
+    from trioetcd.wire.support.log import Log
+
+ASK_SECONDS = 0.1  # before a question is repeated
+MAX_REMEMBERED = 64  # twins, and warnings that have been logged
+_UNDECIDED = "this member has no data, and has not found out yet whether it is new"
+
+
+class Arbiter:
+    """Implements `PeerService`'s `Filter`."""
+
+    _tasks: trio.Nursery  # while `run` runs, which outlasts the peer port and the links
+
+    def __init__(
+        self,
+        report: SelfReport,
+        inquiries: Inquiries,
+        origins: Origins,
+        file: IdentityFile,
+        raft: RaftActor,
+        links: Links,
+        clients: ClientRefusal,
+        log: Log,
+        removed: Callable[[bool], None],
+    ) -> None:
+        """`removed` ends the member, and is told whether the cluster lacks some of its writes."""
+        self.process = report.process
+        self._report = report
+        self._inquiries = inquiries
+        self._origins = origins
+        self._file = file
+        self._healed_at = file.identity.healed_at
+        self._raft = raft
+        self._links = links
+        self._clients = clients
+        self._log = log
+        self._removed = removed
+        self._reviews: dict[tuple[NodeID, Question], trio.Event] = {}  # each is set at its end
+        self._warned: deque[tuple[NodeID, str]] = deque(maxlen=MAX_REMEMBERED)
+        # `Own` explains these three.
+        self._left_histories: set[int] = set()
+        self._twins: deque[int] = deque(maxlen=MAX_REMEMBERED)
+        self._diverged: dict[NodeID, frozenset[NodeID]] = {}
+        self.is_outgrown = False  # it has given way with writes of its own, and is not healed yet
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        async with trio.open_nursery() as self._tasks:
+            task_status.started()
+            await trio.sleep_forever()
+
+    def own(self) -> Own:
+        return replace(
+            self._report.facts(),
+            left_histories=frozenset(self._left_histories),
+            twins=frozenset(self._twins),
+            diverged=self._diverged,
+        )
+
+    # -- Occasions.  A call that is not accepted raises EtcdError.
+
+    async def admit_call(self, caller: Introduction) -> None:
+        peer = await self._hear(caller, Occasion.CALL)
+        if peer and not peer.standing.is_replica:
+            self._origins.note_caller(peer.id, peer.standing.origin)
+
+    async def admit_tunnel(self, caller: Introduction) -> None:
+        if await self._hear(caller, Occasion.TUNNEL) is None:
+            raise Refused(Status.INVALID_ARGUMENT, "a tunnel needs the standing of a member")
+
+    async def admit_snapshot(self, caller: Introduction) -> None:
+        if peer := await self._hear(caller, Occasion.SNAPSHOT):
+            await self.note_healed(peer.standing.healed_at)
+
+    async def admit_stream(self, caller: Introduction) -> Callable[[], None]:
+        """Wait until the stream may begin, and return the check for each batch of its messages."""
+        peer = await self._hear(caller, Occasion.STREAM) or Peer(caller.sender, caller.urls)
+        self._clients.forget_rival(peer.id)
+        await self.note_healed(peer.standing.healed_at)
+        accepted_with: object = None
+
+        def check() -> None:
+            nonlocal accepted_with  # batches are too frequent to judge each of them
+            findings = self._healed_at.get(peer.id), self._diverged.get(peer.id)
+            if (facts := (self._report.raft_facts(), findings)) != accepted_with:
+                _require_acceptance(self._decide(peer, Occasion.MESSAGES))
+                accepted_with = facts
+
+        return check
+
+    def note_objection(self, sender: NodeID, urls: tuple[str, ...], objection: Objection) -> None:
+        """Handle the reason for which a peer has refused this member's stream."""
+        self._decide(Peer(sender, urls, objection=objection), Occasion.REFUSAL)
+
+    # -- From a call to a verdict
+
+    async def _hear(self, caller: Introduction, occasion: Occasion) -> Peer | None:
+        """Return the caller once it is accepted, or None if it sends no standing."""
+        if not caller.standing:
+            return None
+        process = self._links.process_at_urls(caller.sender)
+        theirs = Standing.decode(caller.standing)
+        peer = Peer(caller.sender, caller.urls, theirs, process_at_urls=process)
+        deadline = trio.current_time() + self._links.timeouts.request
+        while (verdict := self._decide(peer, occasion)).action is Action.ASK:
+            assert verdict.question is not None
+            if verdict.question is not Question.TESTIMONY:
+                peer = await self._answer(verdict.question, peer, occasion)
+            elif trio.current_time() < deadline:
+                # Not in this task: on a slow link the caller gives up before the responses come.
+                await self._begin_review(verdict.question, peer, occasion).wait()
+            else:
+                raise Refused(Status.UNAVAILABLE, _UNDECIDED)
+        _require_acceptance(verdict)
+        return peer
+
+    def _decide(self, peer: Peer, occasion: Occasion) -> Verdict:
+        """Judge the peer and act.  A provisional verdict is reviewed in the background."""
+        verdict = judge(self.own(), peer, occasion)
+        self._act(verdict, peer)
+        if verdict.question and verdict.action is not Action.ASK:
+            self._begin_review(verdict.question, peer, occasion)
+        return verdict
+
+    def _begin_review(self, question: Question, peer: Peer, occasion: Occasion) -> trio.Event:
+        if (peer.id, question) not in self._reviews:
+            self._reviews[peer.id, question] = trio.Event()
+            self._tasks.start_soon(self._review, question, peer, occasion)
+        return self._reviews[peer.id, question]
+
+    async def _review(self, question: Question, peer: Peer, occasion: Occasion) -> None:
+        """Ask until the question is settled, or for a request timeout, and act on the answer."""
+        deadline = trio.current_time() + self._links.timeouts.request
+        try:
+            while True:
+                peer = await self._answer(question, peer, occasion)
+                verdict = judge(self.own(), peer, occasion)
+                if verdict.question is not question:
+                    break
+                if trio.current_time() >= deadline:
+                    self._warn_once(verdict, peer)
+                    return
+                await trio.sleep(ASK_SECONDS if verdict.action is Action.ASK else MAX_PAUSE)
+            if self._decide(peer, occasion).error:
+                await trio.sleep(MAX_PAUSE)  # the peer keeps calling, on several connections
+            elif verdict.action is Action.GIVE_WAY:
+                with trio.move_on_at(deadline):
+                    await self._raft.wait_abstaining()  # or the waiting calls would ask again
+        finally:
+            self._reviews.pop((peer.id, question)).set()
+
+    async def _answer(self, question: Question, peer: Peer, occasion: Occasion) -> Peer:
+        def suffices(testimony: Testimony) -> bool:
+            verdict = judge(self.own(), replace(peer, testimony=testimony), occasion)
+            return verdict.question is not Question.TESTIMONY
+
+        inquiries = self._inquiries
+        match question:
+            case Question.WRITES:
+                return replace(peer, has_other_writes=await inquiries.has_other_writes(peer))
+            case Question.RESPONDERS:
+                urls = self.own().membership.members[peer.id].peer_urls
+                return replace(peer, responders=await inquiries.responders(peer.id, urls))
+            case Question.TESTIMONY:
+                return replace(peer, testimony=await inquiries.testimony(peer, suffices))
+            case Question.VIEW:
+                return await inquiries.with_view(peer)
+            case Question.DIVERGENCE:
+                await inquiries.until_voters_are_current()
+                if self.own().misses_any(peer.standing.voters):
+                    self._diverged[peer.id] = peer.standing.voters
+                return peer
+
+    # -- From a verdict to its effects
+
+    def _act(self, verdict: Verdict, peer: Peer) -> None:
+        match verdict.action:
+            case Action.ADOPT:
+                self._origins.adopt(peer.standing.origin)
+                self._links.retry()
+            case Action.REFUSE:
+                self._refuse(verdict, peer)
+            case Action.KEEP_APART | Action.STOP_SERVING:
+                if verdict.rule == "kept-restore":
+                    self._left_histories.add(peer.standing.origin.first)
+                self._clients.note_rival(peer.id, verdict)
+            case Action.GIVE_WAY if verdict.rule != "outgrown":
+                self._raft.abstain(verdict.reason)
+            case Action.GIVE_WAY if not self.is_outgrown:
+                self.is_outgrown = True
+                self._clients.note_log(verdict.reason)
+                self._tasks.start_soon(self._abstain_after_other_copies, verdict.reason)
+            case Action.EXIT:
+                self._removed(peer.objection is Objection.FORCED_OUT)
+
+    def _refuse(self, verdict: Verdict, peer: Peer) -> None:
+        self._warn_once(verdict, peer)
+        process = peer.standing.process
+        if verdict.rule == "twin" and process and process not in self._twins:
+            self._twins.append(process)
+        elif verdict.rule == "not-compared":
+            self._links.try_urls(peer.id, peer.urls)  # the voter may have moved meanwhile
+        elif verdict.rule == "unproven" and self._links.active_since(peer.id) is not None:
+            # The caller has accepted this member's streams when neither had data.  Only a new
+            # stream tells it of the history.
+            self._links.reconnect(peer.id)
+
+    def _warn_once(self, verdict: Verdict, peer: Peer) -> None:
+        if verdict.reason and (peer.id, verdict.reason) not in self._warned:
+            self._warned.append((peer.id, verdict.reason))
+            name, urls = f"{peer.id:x}", list(peer.urls)
+            self._log.warning(verdict.reason, remote_peer_id=name, remote_peer_urls=urls)
+
+    async def _abstain_after_other_copies(self, reason: str) -> None:
+        """Other copies on this side need this member's vote for their own linearizable read."""
+        try:
+            if len(self.own().standing.voters - self._diverged.keys()) > 1:
+                await trio.sleep(2 * LISTEN_SECONDS)
+        finally:
+            self._raft.abstain(reason)
+
+    # -- Records
+
+    def note_new_log(self) -> None:
+        """Forget the findings about the log that a healing has replaced."""
+        self.is_outgrown, self._diverged = False, {}
+
+    async def note_snapshot(self, sender: Introduction) -> None:
+        """Record the last request of a snapshot's sender: the log will have none of its entries."""
+        if sender.standing:
+            self._file.identity.snapshot_request = Standing.decode(sender.standing).last_request
+            await self._file.require_saved(lambda identity: identity.snapshot_request)
+
+    async def note_healed(self, healed_at: Mapping[NodeID, int]) -> None:
+        """Shut out the earlier processes of these members; durable when this returns.
+
+        Entries travel only on streams that were opened after this knowledge, and so pass it on.
+
+        Raises:
+            Refused: the record cannot be saved.  This member must then receive no entries from
+                after the healing, because a restart would make it accept an earlier process.
+        """
+        for member, index in healed_at.items():
+            if index > self._healed_at.get(member, 0):
+                self._healed_at[member] = index
+                self._links.reconnect(member)  # its URL may lead to another process now
+                self._links.introduce_again()
+                self._raft.unreachable(member)  # a replica forgets what the earlier one has said
+        is_removed = self.own().membership.is_removed
+        for member in [*filter(is_removed, self._healed_at)]:
+            del self._healed_at[member]
+        await self._file.require_saved(
+            lambda saved: {one: at for one, at in saved.healed_at.items() if not is_removed(one)}
+        )
+
+
+def _require_acceptance(verdict: Verdict) -> None:
+    if verdict.action is not Action.ACCEPT:
+        raise verdict.error or Refused(Status.UNAVAILABLE, f"the member abstains: {verdict.reason}")

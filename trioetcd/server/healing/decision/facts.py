@@ -1,0 +1,89 @@
+"""The inputs of `judge`: what this member knows about itself, and about one peer.  Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from trioetcd.actors.cluster.member import Member
+from trioetcd.actors.cluster.membership import Membership
+from trioetcd.actors.cluster.origin import Origin, Relation, relation
+from trioetcd.actors.cluster.view import ClusterView
+from trioetcd.actors.raft.types import NodeID
+from trioetcd.server.healing.standing import Standing
+from trioetcd.server.peer.protocol import Objection
+
+# For a peer that has sent no standing.  No record of a healing makes this commit index outdated.
+_UNTOLD = Standing(Origin(), commit=1 << 64, leader=0, token=0, healed_at={})
+
+
+@dataclass(frozen=True)
+class Own:
+    """This member at one moment."""
+
+    id: NodeID
+    urls: tuple[str, ...]  # the peer URLs that it advertises
+    standing: Standing  # what it tells its peers
+    membership: Membership  # its member list, which the rules only read
+    # It votes, does not abstain, and has a database that can say who else votes.
+    is_voter: bool = True
+    # The leader that it has heard within an election timeout, or 0.  An only voter leads itself.
+    active_leader: NodeID = 0
+    has_snapshot: bool = False  # its log begins with one; before any request, that means a restore
+    connected: frozenset[NodeID] = frozenset()  # the peers that accept its streams
+
+    # What earlier verdicts have established:
+    left_histories: frozenset[int] = frozenset()  # their first requests; see `kept-restore`
+    twins: frozenset[int] = frozenset()  # processes; see `twin`
+    # The peers that still knew more voters after a linearizable read here, with those voters.
+    diverged: Mapping[NodeID, frozenset[NodeID]] = field(default_factory=dict)
+
+    @property
+    def abstains(self) -> bool:
+        return bool(self.standing.token)
+
+    @property
+    def listing(self) -> Member | None:
+        """Its own entry.  A new member has none until it has applied its own addition."""
+        return self.membership.members.get(self.id)
+
+    @property
+    def addresses(self) -> tuple[str, ...]:
+        """The peer URLs under which its cluster may know it."""
+        return self.urls + (self.listing.peer_urls if self.listing else ())
+
+    def relation_to(self, origin: Origin) -> Relation:
+        found = relation(self.standing.origin, origin)
+        has_left = found is Relation.UNPROVEN and origin.first in self.left_histories
+        return Relation.FOREIGN if has_left else found
+
+    def misses_any(self, voters: frozenset[NodeID]) -> bool:
+        """Whether one of these voters is neither a voter here, nor has been removed."""
+        return not all(map(self.membership.is_removed, voters - self.standing.voters))
+
+
+class Testimony(NamedTuple):
+    """The member lists from which a member without data learns whether it has run before."""
+
+    of_caller: ClusterView | None
+    of_voters: Mapping[NodeID, ClusterView | None]  # None for a voter that has not responded
+    has_waited: bool  # the member has been asking for long enough to do without a proof
+
+
+@dataclass(frozen=True)
+class Peer:
+    """A process that claims to be another member of this cluster."""
+
+    id: NodeID
+    urls: tuple[str, ...]  # the peer URLs that it advertises, or at which it was dialed
+    standing: Standing = _UNTOLD
+    objection: Objection | None = None  # with which it has refused this member's stream
+    # The process that this member's link has last found at the peer's listed URLs, or 0.
+    process_at_urls: int = 0
+
+    # The answers to each `Question`; None until it has been asked.
+    has_other_writes: bool | None = None
+    responders: frozenset[int] | None = None
+    testimony: Testimony | None = None
+    view: ClusterView | None = None

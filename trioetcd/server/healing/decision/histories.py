@@ -1,0 +1,238 @@
+"""The rules for peers whose logs may not belong to this member's history.
+
+A cluster that is bootstrapped or restored twice with the same flags gets the same ids both times,
+and even the same indexes and terms.  Raft would take the two logs for one, and the members would
+differ for good.  The *origin* (`actors/cluster/origin.py`) tells the histories apart.  A peer with
+another origin is a *rival*.  Members never give up data for a rival; at most they refuse clients.
+
+Pure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from trioetcd.actors.cluster.origin import Relation
+from trioetcd.actors.cluster.urls import share_url
+from trioetcd.actors.cluster.view import ClusterView, witnesses_needed
+from trioetcd.actors.raft.types import NodeID
+from trioetcd.server.healing.decision.facts import Own, Peer, Testimony
+from trioetcd.server.healing.decision.verdict import Action, Question, Verdict, ask, refuse
+from trioetcd.server.peer.protocol import ForcedOut, ForeignHistory, ForeignReplica, Objection
+
+_RIVAL = (
+    "refused a member whose data have another history: it was bootstrapped or restored "
+    "separately; keep the data of both, and run `trioetcd ctl doctor`"
+)
+_DISOWNED = Verdict(
+    Action.KEEP_APART,
+    "disowned",
+    "the cluster lacks writes of this replica, because the cluster was restored, rolled back, "
+    "bootstrapped again or started with --force-new-cluster; save what you need, and start the "
+    "replica without data",
+)
+
+
+def already_bootstrapped(member_id: int) -> str:
+    """Why a member without data abstains; it begins with etcd's words."""
+    return f"member {member_id:x} has already been bootstrapped, but its data directory is empty"
+
+
+# -- Rivals
+
+
+def compare_origins(own: Own, peer: Peer) -> Verdict | None:
+    """Refuse a rival, so that the two logs are never mixed."""
+    is_rival = own.relation_to(peer.standing.origin) is Relation.FOREIGN
+    return _against_rival(own, peer) if is_rival else None
+
+
+def _against_rival(own: Own, peer: Peer) -> Verdict:
+    verdict = Verdict(Action.KEEP_APART, "other-history", _RIVAL, ForeignHistory())
+    if peer.view is None:
+        return replace(verdict, question=Question.VIEW)
+    if _is_own_cluster(own, peer, peer.view) and _is_minority_of(own, peer.view):
+        return replace(verdict, action=Action.STOP_SERVING, rule="older-history")
+    return verdict
+
+
+def _is_own_cluster(own: Own, peer: Peer, theirs: ClusterView) -> bool:
+    """Whether the rival belongs to the cluster in which this member ran before its history began.
+
+    For example, a cluster has grown from three members to five.  Two of the first three lose their
+    volumes and bootstrap again, so they have a quorum and serve an empty store.  The other three
+    have never run in that new history, whereas they have seen the two run, at these addresses.
+
+    A copy in staging fails one of these tests.  Either this history has seen its member run, or it
+    is not at the address that its own list has, or it has moved this member to another address.
+    """
+    here, there = own.membership.members.get(peer.id), theirs.member(peer.id)
+    if (here and here.has_published) or not (there and share_url(there.peer_urls, peer.urls)):
+        return False
+    if (listing := theirs.member(own.id)) is not None:
+        return listing.has_published and share_url(listing.peer_urls, own.addresses)
+    # The rival has removed this member.  It counts only at an address that this member lists.
+    return theirs.has_history and here is not None and share_url(here.peer_urls, peer.urls)
+
+
+def _is_minority_of(own: Own, theirs: ClusterView) -> bool:
+    """Whether this history lacks a majority of the older cluster's voters.
+
+    With a majority, the operator has restored the cluster, and the rest of it has no quorum.
+    """
+    urls = [
+        url
+        for member in own.membership.all
+        if member.id == own.id or member.has_published or member.id in own.connected
+        for url in member.peer_urls
+    ]
+    taken_over = sum(share_url(voter.peer_urls, urls) for voter in theirs.voters)
+    return 2 * taken_over <= len(theirs.voters)
+
+
+def why_to_refuse_clients(own: Own, rivals: Mapping[NodeID, Verdict], *, is_led: bool) -> str:
+    """What the verdicts on all rivals add up to; empty if this member serves.
+
+    `is_led`: it has heard a leader within a request timeout.
+
+    If half of the voters are rivals, this member has no quorum anyway.  It then also refuses
+    serializable reads, which would show data that the cluster does not have.  A rival does not
+    count if it was removed, or if its member accepts this one's streams: the rival is then only a
+    copy that runs under the same id.
+    """
+    counted = {
+        peer: verdict
+        for peer, verdict in rivals.items()
+        if not (own.membership.is_removed(peer) or peer in own.connected)
+    }
+    voters = {voter.id for voter in own.membership.voters}
+    is_outvoted = 2 * len(voters & counted.keys()) >= len(voters) > 0
+    if _DISOWNED in counted.values():
+        # A cluster that was forced or restored may have kept only one of a replica's voters.
+        return _DISOWNED.reason if is_outvoted or not is_led else ""
+    if not (is_outvoted or any(one.action is Action.STOP_SERVING for one in counted.values())):
+        return ""
+    shown = ", ".join(f"{peer:x}" for peer in sorted(counted))
+    return (
+        f"its data have another history than those of {shown}, because they were bootstrapped "
+        "or restored separately; this member keeps its data, but refuses clients; it may have "
+        "the only copy, so run `trioetcd ctl doctor` and choose which history to keep"
+    )
+
+
+# -- A member that has nothing of its cluster's history
+
+
+def enter_history(own: Own, peer: Peer) -> Verdict | None:
+    """Let a member without any request adopt its caller's history, but only if it is new to it.
+
+    An empty directory looks the same whether the member is new or has lost its volume.  In the
+    second case, it could vote for a leader that lacks a write which it had acknowledged.  Every
+    member publishes its client URLs through the log when it starts, so the voters know.
+    """
+    theirs = peer.standing
+    is_outside = theirs.origin.is_settled and own.relation_to(theirs.origin) is Relation.UNPROVEN
+    if not is_outside or theirs.is_replica or own.abstains:
+        return None
+    if peer.testimony is None:
+        return ask(Question.TESTIMONY)
+    return _from_testimony(own, peer, peer.testimony)
+
+
+def _from_testimony(own: Own, peer: Peer, testimony: Testimony) -> Verdict:
+    listed, views, has_waited = testimony
+    # A caller whose database is lost or outdated cannot say who the voters are.
+    if listed is None or not (listed.has_history and listed.member(own.id)):
+        return _awaiting([peer.id])
+    has_run = any(view and view.has_seen_run(own.id) for view in (listed, *views.values()))
+    if has_run and not own.has_snapshot:
+        return Verdict(Action.GIVE_WAY, "lost-data", already_bootstrapped(own.id))
+    # Giving way would undo a restore.  Only the caller's own list counts here: the caller may have
+    # been restored, too, while other voters still have the history of before.
+    if listed.has_seen_run(own.id):
+        return Verdict(Action.KEEP_APART, "kept-restore", _RIVAL, ForeignHistory())
+    # A voter that does not know of its own startup has lost its data, and is no witness.
+    witnesses = [
+        voter
+        for voter, view in views.items()
+        if view and view.has_seen_run(voter) and not view.has_seen_run(own.id)
+    ]
+    needed = witnesses_needed(len(views) + 1, has_waited=has_waited and not has_run)
+    if len(witnesses) < min(needed, len(views)):
+        return _awaiting([voter for voter in views if voter not in witnesses])
+    # A member that has bootstrapped next to restored ones has the same first entries as they do.
+    # The leader would append to that log, and never send the restored keys.
+    if own.standing.last_entry > (0, 0) and own.standing.origin.seed != peer.standing.origin.seed:
+        reason = "the cluster's initial data differ from this member's"
+        return Verdict(Action.GIVE_WAY, "other-seed", reason)
+    return Verdict(Action.ADOPT, "new-member")
+
+
+def _awaiting(voters: list[NodeID]) -> Verdict:
+    shown = ", ".join(f"{voter:x}" for voter in voters)
+    reason = "this member has no data, and waits for other voters to confirm that it is new"
+    return ask(Question.TESTIMONY, f"{reason}: {shown}")
+
+
+def require_origin(own: Own, peer: Peer) -> Verdict | None:
+    """Refuse a caller until `enter_history` has let it in, so that its votes do not count."""
+    found = own.relation_to(peer.standing.origin)
+    if found is Relation.SAME or (found is Relation.UNPROVEN and own.abstains):
+        return None
+    return refuse("unproven", "the caller has no data of this cluster, and may have lost them")
+
+
+# -- Members that may have the only copy of some writes
+
+
+def compare_replica(own: Own, peer: Peer) -> Verdict | None:
+    """Refuse a replica that has committed what this member lacks.
+
+    Voters that were rolled back use the same indexes and terms again, and would append to the
+    replica's log.  The replica never becomes a rival, because it must not stop a voter.
+    """
+    if not peer.standing.is_replica:
+        return None
+    is_foreign = own.relation_to(peer.standing.origin) is Relation.FOREIGN
+    if is_foreign or own.membership.is_of_earlier_era(peer.id) or peer.has_other_writes:
+        return refuse("replica-has-more", ForeignReplica())
+    return ask(Question.WRITES) if peer.has_other_writes is None else None
+
+
+def await_comparison(own: Own, peer: Peer) -> Verdict | None:
+    """A replica with entries listens only to a voter that has passed it in `compare_replica`."""
+    is_at_risk = own.standing.is_replica and own.standing.commit and not own.abstains
+    if not is_at_risk or peer.id in own.connected:
+        return None
+    return refuse("not-compared", "this replica waits until the caller has compared their logs")
+
+
+def compare_removed_member(own: Own, peer: Peer) -> Verdict | None:
+    """Tell a member that `--force-new-cluster` has removed to keep writes that this member lacks.
+
+    The usual message for a removed member advises deleting the data directory.
+    """
+    if not own.membership.is_removed(peer.id):
+        return None
+    if peer.has_other_writes is None:
+        return ask(Question.WRITES)
+    return refuse("forced-out", ForcedOut()) if peer.has_other_writes else None
+
+
+# -- What a peer says about this member
+
+
+def weigh_objection(own: Own, peer: Peer) -> Verdict | None:
+    """Decide what follows from a peer's refusal of this member's stream.
+
+    A member also dials unknown callers back, and a forced copy in staging has removed all other
+    members of production.  So a removal counts only if a listed member reports it, as in etcd.
+    """
+    if peer.objection is Objection.OTHER_HISTORY:
+        return _against_rival(own, peer)
+    if peer.objection in (Objection.LACKS_WRITES, Objection.OTHER_CLUSTER):
+        # A restore usually gives the voters of a replica a new cluster id.
+        return _DISOWNED if own.standing.is_replica else None
+    is_credible = peer.id in own.membership.members or not own.is_voter
+    return Verdict(Action.EXIT, "removed") if is_credible else None

@@ -1,0 +1,75 @@
+"""Decides what a running member does about a peer: accept it, refuse it, or give way to it.
+
+Raft assumes that each member id belongs to one process, which never forgets anything.  Operators
+break both assumptions when they copy, restore or empty a data directory.  Raft cannot notice that,
+because the ids, terms and indexes still fit.  So each stream begins with its sender's `Standing`,
+and `judge` compares that with this member's own, before any message reaches raft.
+
+The rules ask three things, each in a module of its own:
+
+    histories   Do both logs begin with the same request?
+    processes   Is the caller the one process that may speak for its member?
+    voters      Have the two logs parted since, so that each has a quorum of its own?
+
+Refusing a peer is always safe, since to Raft it looks like a partition.  Giving way is dangerous,
+because a copy in staging has the same ids and the same origin as production.  So a member gives
+way only on the word of its own cluster, and where that is in doubt it merely refuses the peer.
+
+Pure; `Arbiter` acts on the verdicts.  docs/internals/peers.md has all rules in one table.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import Flag, auto
+
+from trioetcd.server.healing.decision import histories, processes, voters
+from trioetcd.server.healing.decision.facts import Own, Peer
+from trioetcd.server.healing.decision.verdict import ACCEPTED, Action, Verdict
+
+
+class Occasion(Flag):
+    """What the peer does."""
+
+    CALL = auto()  # any call with a standing; it is judged again if it is one of the next three
+    TUNNEL = auto()  # it offers to receive what is meant for its member
+    SNAPSHOT = auto()  # it sends a database, perhaps to repair or to heal this member
+    STREAM = auto()  # it opens a stream of raft messages
+    MESSAGES = auto()  # it continues such a stream; its standing is still that of the opening
+    REFUSAL = auto()  # it has refused this member's stream
+
+
+Rule = Callable[[Own, Peer], Verdict | None]
+_OPENING = Occasion.STREAM | Occasion.SNAPSHOT
+_RAFT = Occasion.STREAM | Occasion.MESSAGES
+
+# The order matters: a peer's word about this member counts only after the peer has been checked.
+RULES: tuple[tuple[Occasion, Rule], ...] = (
+    (Occasion.REFUSAL, histories.weigh_objection),
+    (Occasion.CALL, histories.compare_replica),
+    (Occasion.CALL, histories.compare_origins),
+    (Occasion.CALL, histories.compare_removed_member),
+    (_OPENING | Occasion.TUNNEL, processes.check_address),
+    (_OPENING, histories.enter_history),
+    (_OPENING, histories.require_origin),
+    (_OPENING | Occasion.MESSAGES, voters.compare_members),
+    (_OPENING, voters.compare_leaders),
+    (_OPENING, processes.check_own_healing),
+    (_OPENING, histories.await_comparison),
+    (_RAFT | Occasion.TUNNEL, processes.check_healing),
+    (_RAFT, processes.check_own_abstention),
+)
+
+
+def judge(own: Own, peer: Peer, occasion: Occasion) -> Verdict:
+    """Return the verdict of the first rule that does not accept the peer.
+
+    If all rules accept the peer, the verdict may still have a question that one has left open.
+    """
+    accepted = ACCEPTED
+    for occasions, rule in RULES:
+        if occasion in occasions and (verdict := rule(own, peer)):
+            if verdict.action is not Action.ACCEPT:
+                return verdict
+            accepted = verdict
+    return accepted

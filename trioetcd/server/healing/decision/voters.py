@@ -1,0 +1,124 @@
+"""The rules for peers that have this member's origin, but other members.
+
+Raft changes the voters one at a time, so that consecutive quorums overlap.  A copy of a data
+directory escapes from that.  Suppose that A began alone, and B and C joined later.  A copy of A
+from before is a quorum by itself, and so are B and C.  Both sides commit, and their logs part.
+
+Terms and log lengths cannot show which side is the copy, since both keep writing.  The voters can:
+a cluster remembers every voter that it has had, as a voter or as a removed member.
+
+Two different stories end with B calling A, which has never heard of B:
+
+- A was rolled back.  It has to give way, or its clients miss all writes since the copy.
+- A is production, and B has joined a clone of A in staging.  A has to keep serving.
+
+In the second story, B's cluster was forced, or lists A at the clone's address.  The clone sees to
+that: it accepts no new member while it is listed at another's address (`clone_check.py`).
+
+Pure.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from trioetcd.actors.cluster.urls import share_url
+from trioetcd.actors.cluster.view import ClusterView
+from trioetcd.actors.raft.types import NodeID
+from trioetcd.server.healing.decision.facts import Own, Peer
+from trioetcd.server.healing.decision.verdict import ACCEPTED, Action, Question, Verdict, refuse
+from trioetcd.server.healing.standing import Standing
+
+_OTHER_VOTERS = (
+    "the two members have different voters and different leaders; if this lasts, one of them runs "
+    "on an earlier copy of its data"
+)
+_SEPARATE = (
+    "the two members belong to separate clusters that began as copies of each other: check the "
+    "peer URLs in `trioetcd ctl member list` of both, and stop members that neither one needs"
+)
+
+
+def compare_members(own: Own, peer: Peer) -> Verdict | None:
+    """Judge a caller that knows of members which this voter does not.
+
+    Usually this member is only behind.  If it has a leader, it will catch up from that leader, and
+    can refuse the caller meanwhile.  Without a leader it has to listen, because the caller may be
+    the only member that can bring it up to date.  A linearizable read decides: if the caller still
+    knows more voters afterwards, then a quorum here lacks a committed change, and the logs differ.
+    """
+    if not own.is_voter:
+        return None
+    theirs, is_unknown = peer.standing, not own.membership.has_heard_of(peer.id)
+    # Only the survivor of a force, and members added to it later, continue in the new era.
+    if is_unknown and peer.id in theirs.voters and not own.membership.is_in_era(theirs.era):
+        return refuse("forced-apart", _SEPARATE, _SEPARATE)
+    knows_more = own.misses_any(theirs.voters)
+    if knows_more and peer.id in _diverged(own):
+        return _against_diverged(own, peer)
+    is_refused = (knows_more or is_unknown) and _follows_another(own, peer.id)
+    verdict = refuse("stranger", _OTHER_VOTERS) if is_refused else ACCEPTED
+    return replace(verdict, question=Question.DIVERGENCE) if knows_more else verdict
+
+
+def _diverged(own: Own) -> set[NodeID]:
+    return {peer for peer, voters in own.diverged.items() if own.misses_any(voters)}
+
+
+def _against_diverged(own: Own, peer: Peer) -> Verdict:
+    """Keep the logs apart even during an election here, and decide which side continues."""
+    if peer.view is None:
+        return replace(refuse("diverged", _OTHER_VOTERS), question=Question.VIEW)
+    if not _has_outgrown(own, peer.standing, peer.view):
+        return refuse("diverged", _SEPARATE, _SEPARATE)
+    reason = (
+        "its data are an earlier copy, from before its cluster grew "
+        f"(member {peer.id:x} knows more voters); "
+        "recovery sets aside the writes that it has accepted since it started from that copy"
+    )
+    return Verdict(Action.GIVE_WAY, "outgrown", reason)
+
+
+def _has_outgrown(own: Own, theirs: Standing, view: ClusterView) -> bool:
+    """Whether the peer's cluster is this member's own, and has continued without this side.
+
+    If this side is a majority of the peer's voters, the operator has rolled the whole cluster
+    back.  The peer's side then has no quorum, and giving way would stop the only side that has one.
+    """
+    listing = view.member(own.id)
+    is_listed_here = listing is not None and share_url(listing.peer_urls, own.addresses)
+    own_side = (own.standing.voters - _diverged(own)) & theirs.voters
+    is_minority = 2 * len(own_side) <= len(theirs.voters)
+    return is_listed_here and is_minority and is_later_state(own, theirs)
+
+
+def is_later_state(own: Own, theirs: Standing) -> bool:
+    """Whether a peer's voters have grown out of this member's.  `theirs` includes its removals.
+
+    They have not if this side has since added or removed a voter, or if either side was forced.
+    """
+    return (
+        own.id in theirs.voters
+        and own.standing.voters - theirs.removed < theirs.voters
+        and not any(map(own.membership.is_removed, theirs.voters))
+        and own.membership.is_in_era(theirs.era)
+    )
+
+
+def compare_leaders(own: Own, peer: Peer) -> Verdict | None:
+    """Refuse a caller that follows another leader with other voters.
+
+    This protects the cluster from a copy that has not given way yet.  The copy may have a higher
+    term, and would depose the leader.  Raft protects a leader from removed servers in the same way
+    (thesis §4.2.3).  A caller that is only behind soon loses its leader, and is then accepted.
+    """
+    theirs = peer.standing
+    leader = peer.id if theirs.voters == {peer.id} else theirs.leader
+    has_other_voters = peer.id in theirs.voters and theirs.voters != own.standing.voters
+    if own.is_voter and has_other_voters and leader and _follows_another(own, leader):
+        return refuse("other-leader", _OTHER_VOTERS)
+    return None
+
+
+def _follows_another(own: Own, leader: NodeID) -> bool:
+    return own.active_leader not in (0, leader)

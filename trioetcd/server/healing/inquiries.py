@@ -1,0 +1,103 @@
+"""Answers the questions that `judge` asks about a peer, from the log and from other members."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+import trio
+
+from trioetcd.actors.raft.types import NodeID
+from trioetcd.server.healing.decision.facts import Peer, Testimony
+from trioetcd.server.healing.standing import Standing, ask_standing
+from trioetcd.server.peer.dialing.link_settings import MAX_PAUSE
+from trioetcd.wire.errors import EtcdError, Refused
+from trioetcd.wire.support.fan_out import ask_all
+
+if TYPE_CHECKING:
+    from trioetcd.actors.raft.actor import RaftActor
+    from trioetcd.actors.raft.core.raft import Raft
+    from trioetcd.server.healing.request_digests import RequestDigests
+    from trioetcd.server.peer.links import Links
+
+
+class Inquiries:
+    def __init__(
+        self,
+        raft: RaftActor,
+        core: Raft,
+        links: Links,
+        digests: RequestDigests,
+        catch_up: Callable[[], Awaitable[object]],
+    ) -> None:
+        """`catch_up` waits as a linearizable read does, or raises EtcdError."""
+        self._raft = raft
+        self._core = core
+        self._links = links
+        self._digests = digests
+        self._catch_up = catch_up
+        self._first_testimony_at = math.inf
+
+    async def has_other_writes(self, peer: Peer) -> bool:
+        """Whether the peer has committed what this log lacks.  Raises EtcdError for a replica."""
+        if not peer.standing.is_replica:
+            with suppress(Refused):
+                return await self._digests.differs(*peer.standing.last_request)
+            return True  # this log is unreadable, so the peer had better keep its data
+        if not await self._lacks_writes_of(peer.standing):
+            return False
+        # This member may be behind, even as a leader, or may have lost its data.
+        self._links.add_caller(peer.id, peer.urls)
+        await self._catch_up()
+        return await self._lacks_writes_of(peer.standing)
+
+    async def _lacks_writes_of(self, replica: Standing) -> bool:
+        is_shorter = self._core.log.last_index < replica.commit
+        return is_shorter or await self._digests.differs(*replica.last_request)
+
+    async def responders(self, member: NodeID, urls: Sequence[str]) -> frozenset[int]:
+        """The processes that respond as this member at these URLs."""
+        found = await ask_all(urls, lambda url: self._links.ask_process(member, url))
+        return frozenset(process for process in found.values() if process is not None)
+
+    async def testimony(self, peer: Peer, suffices: Callable[[Testimony], bool]) -> Testimony:
+        """Ask the peer for its voters, and these for their member lists until that `suffices`."""
+        self._first_testimony_at = min(self._first_testimony_at, trio.current_time())
+        ask = self._links.ask_members
+        listed = await ask(peer.urls, peer.id)
+        voters = listed.voters if listed and listed.member(self._core.id) else ()
+        urls = {voter.id: voter.peer_urls for voter in voters if voter.id != self._core.id}
+        silent = dict.fromkeys(urls)
+        views = await ask_all(
+            urls,
+            lambda voter: ask(urls[voter], voter),
+            until=lambda views: suffices(Testimony(listed, {**silent, **views}, has_waited=False)),
+        )
+        waited = trio.current_time() - self._first_testimony_at
+        return Testimony(listed, silent | views, waited >= self._links.timeouts.connect)
+
+    async def until_voters_are_current(self) -> None:
+        """Wait until a quorum confirms that this member has applied all changes of the voters."""
+        core = self._core
+        while True:
+            await self._raft.wait_leader()
+            with suppress(EtcdError):
+                await self._catch_up()
+                last_change = max(core.log.committed_change, core.log.offset)
+                if core.has_state and last_change <= core.log.applied:
+                    return
+            await trio.sleep(MAX_PAUSE)
+
+    async def with_view(self, peer: Peer) -> Peer:
+        """Add the peer's member list and its removals, as far as it responds."""
+        view = await self._links.ask_members(peer.urls, peer.id)
+        if view is None or view.responder not in (0, peer.id):
+            return peer
+        theirs = peer.standing
+        if theirs.voters and not self._core.configuration.voters <= theirs.voters:
+            with suppress(EtcdError):  # it is asked again when it next calls
+                theirs = theirs._replace(removed=(await ask_standing(self._links, peer.id)).removed)
+        return replace(peer, standing=theirs, view=view)

@@ -1,0 +1,102 @@
+"""Collects what a running member knows about itself, for its peers and for `judge`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import trio
+
+from trioetcd.actors.cluster.urls import share_url
+from trioetcd.actors.raft.types import NodeID
+from trioetcd.server.healing.decision.facts import Own
+from trioetcd.server.healing.standing import Standing
+from trioetcd.wire.replica_ids import has_replica_mark
+
+if TYPE_CHECKING:
+    from trioetcd.actors.cluster.membership import Membership
+    from trioetcd.actors.raft.core.raft import Raft
+    from trioetcd.server.healing.identity import Identity
+    from trioetcd.server.healing.origins import Origins
+    from trioetcd.server.healing.request_digests import RequestDigests
+    from trioetcd.server.peer.links import Links
+
+
+class SelfReport:
+    def __init__(
+        self,
+        identity: Identity,
+        origins: Origins,
+        core: Raft,
+        membership: Membership,
+        links: Links,
+        digests: RequestDigests,
+        *,
+        process: int,
+        is_in_memory: bool,
+    ) -> None:
+        self._identity = identity
+        self._origins = origins
+        self._core = core
+        self._membership = membership
+        self._links = links
+        self._digests = digests
+        self.process = process  # see `Standing`
+        self._is_in_memory = is_in_memory
+        self._urls_at_entry: tuple[str, ...] | None = None
+
+    def note_entry(self) -> None:
+        """Record that a quorum has accepted this process, and that its member list is current."""
+        self._urls_at_entry = self._listed_urls
+
+    @property
+    def _listed_urls(self) -> tuple[str, ...]:
+        listing = self._membership.members.get(self._core.id)
+        return () if listing is None else listing.peer_urls
+
+    def standing(self) -> Standing:
+        core = self._core
+        return Standing(
+            self._origins.own,
+            core.log.committed,
+            core.leader,
+            core.abstainer.token if core.abstainer else 0,
+            self._identity.healed_at,
+            is_replica=has_replica_mark(core.id) and not core.configuration.is_voter(core.id),
+            is_in_memory=self._is_in_memory,
+            last_request=self._digests.last(),
+            last_entry=(core.log.last_term, core.log.last_index),
+            has_listed_url=share_url(self._listed_urls, self._links.own_urls),
+            voters=core.configuration.voters,
+            era=self._membership.era,
+            process=self.process,
+            is_moving=self._urls_at_entry not in (None, self._listed_urls),
+        )
+
+    async def respond(self, request: bytes) -> bytes:
+        """The RPC `STANDING`."""
+        return self.standing()._replace(removed=frozenset(self._membership.removed)).encode()
+
+    def facts(self) -> Own:
+        """The present state, without what earlier verdicts have established."""
+        core, links = self._core, self._links
+        return Own(
+            core.id,
+            links.own_urls,
+            self.standing(),
+            self._membership,
+            is_voter=core.configuration.is_voter(core.id) and core.has_state and not core.abstainer,
+            active_leader=self._active_leader(),
+            has_snapshot=core.log.offset > 0,
+            connected=frozenset(one for one in links.peers if links.active_since(one) is not None),
+        )
+
+    def raft_facts(self) -> tuple[object, ...]:
+        """A cheap value that changes when raft changes a fact by which open streams are judged."""
+        core = self._core
+        return core.role_state, core.configuration, core.has_state, self._active_leader()
+
+    def _active_leader(self) -> NodeID:
+        core = self._core
+        if core.role_state.in_lease(trio.current_time()):
+            return core.leader
+        return core.id if core.configuration.is_alone(core.id) else 0
