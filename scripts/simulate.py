@@ -7,12 +7,14 @@
     python scripts/simulate.py --bulk                     # thousands of keys, much at once
     python scripts/simulate.py --recipes                  # the client's recipes, with its faults
     python scripts/simulate.py --recipes lock,stm --recipe-faults client-pause,lost-response
+    python scripts/simulate.py --operators                # procedures on production and staging
     python scripts/simulate.py --seed 48213 --trace       # one seed again, line by line
 
 It prints the seeds that break a promise (see tests/sim/simulation.py), and exits with status 1 if
 there are any.  A final table shows in how many of the passing seeds each feature and fault was
 chosen, in how many it took effect, and how many times in all.
-Without any option that selects a scenario, every fifth seed runs half of the recipes.
+Without any option that selects a scenario, every fifth seed runs half of the recipes, and every
+tenth the operators' procedures.
 A seed means the same run only with the same code and the same options.
 """
 
@@ -31,6 +33,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from tests.sim.bulk import Bulk, simulate_bulk
 from tests.sim.faults import FAULTS
 from tests.sim.features import FEATURES
+from tests.sim.operators.simulation import OperatorScenario, simulate_operators
 from tests.sim.recipes.faults import RECIPE_FAULTS
 from tests.sim.recipes.simulation import RecipeScenario, simulate_recipes
 from tests.sim.recipes.workloads import RECIPES
@@ -41,7 +44,9 @@ from trioetcd.testing.trace import Trace
 REPORT_EVERY = 100  # seeds
 MESSAGE_CHARACTERS = 1000  # that are shown of a failure
 RECIPES_EVERY = 5  # seeds of the default simulation
-AnyScenario = Scenario | Bulk | RecipeScenario
+OPERATORS_EVERY = 10  # likewise
+PROCEDURES = OperatorScenario().procedures
+AnyScenario = Scenario | Bulk | RecipeScenario | OperatorScenario
 
 
 def arguments() -> argparse.Namespace:
@@ -59,6 +64,13 @@ def arguments() -> argparse.Namespace:
     )
     parser.add_argument(
         "--recipe-faults", type=partial(names_in, RECIPE_FAULTS), help=", ".join(RECIPE_FAULTS)
+    )
+    parser.add_argument(
+        "--operators",
+        nargs="?",
+        const=PROCEDURES,
+        type=partial(names_in, PROCEDURES),
+        help=", ".join(PROCEDURES),
     )
     chosen = parser.add_argument_group("chosen by the seed unless given")
     chosen.add_argument("--members", type=int, help="voters")
@@ -78,6 +90,12 @@ def names_in(known: Collection[str], text: str) -> tuple[str, ...]:
 
 
 def scenario_of(options: argparse.Namespace) -> AnyScenario:
+    if options.operators:
+        if options.bulk or options.features or options.faults or options.recipes is not None:
+            sys.exit(
+                "--operators cannot be combined with --bulk, --features, --faults or --recipes"
+            )
+        return OperatorScenario(members=options.members, procedures=options.operators)
     if options.recipes is not None or options.recipe_faults is not None:
         if options.bulk or options.features or options.faults:
             sys.exit("--recipes cannot be combined with --bulk, --features or --faults")
@@ -99,6 +117,10 @@ def scenario_of(options: argparse.Namespace) -> AnyScenario:
 def run(seed: int, scenario: AnyScenario, trace: Trace | None = None) -> Outcome:
     if scenario == Scenario() and (seed + 1) % RECIPES_EVERY == 0:
         scenario = RecipeScenario(size=len(RECIPES) // 2)  # costs as much as another seed
+    elif scenario == Scenario() and (seed + 2) % OPERATORS_EVERY == 0:
+        scenario = OperatorScenario()
+    if isinstance(scenario, OperatorScenario):
+        return simulate_operators(seed, scenario, trace)
     if isinstance(scenario, RecipeScenario):
         return simulate_recipes(seed, scenario, trace)
     if isinstance(scenario, Bulk):
@@ -163,11 +185,13 @@ def main() -> None:
     features, faults = [one.features for one in passed], [one.faults for one in passed]
     if isinstance(scenario, Scenario):
         print_coverage("feature", FEATURES, features)
-    if not isinstance(scenario, RecipeScenario):
+    if isinstance(scenario, Scenario | Bulk):
         print_coverage("fault", scenario.faults or FAULTS, faults)
     if isinstance(scenario, RecipeScenario) or scenario == Scenario():
         print_coverage("recipe", RECIPES, features)
         print_coverage("fault of recipes", RECIPE_FAULTS, faults)
+    if isinstance(scenario, OperatorScenario) or scenario == Scenario():
+        print_coverage("procedure", PROCEDURES, features)
     sys.exit(0 if len(passed) == options.seeds else 1)
 
 

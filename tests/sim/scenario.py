@@ -9,7 +9,7 @@ The exceptions in docs/guarantees.md are left out, and so are these cases:
 - outdated answer: an empty founder takes its old id from a member that has not yet applied its
   removal, and may exit before its next startup joins;
 - a member whose disk hangs while it is over its quota, so that the NOSPACE alarm stays;
-- restores from a snapshot or a backup, and `--force-new-cluster`.
+- restores from a snapshot or a backup, and `--force-new-cluster`; see `tests/sim/operators`.
 """
 
 from __future__ import annotations

@@ -86,15 +86,15 @@ def simulate(seed: int, scenario: Scenario | None = None, trace: Trace | None = 
                 seed, world.play, lambda _: settings, trace, real_storage=is_real, boot=False
             )
         except ExceptionGroup as group:
-            error = world.auditor.explain(_first_error(group))
+            error = world.auditor.explain(first_error(group))
         else:
             return world.outcome
     error.add_note(f"seed {seed} of {scenario}")
     raise error
 
 
-def _first_error(error: Exception) -> Exception:
-    return _first_error(error.exceptions[0]) if isinstance(error, ExceptionGroup) else error
+def first_error(error: Exception) -> Exception:
+    return first_error(error.exceptions[0]) if isinstance(error, ExceptionGroup) else error
 
 
 class _Simulation:

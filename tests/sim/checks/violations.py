@@ -49,6 +49,10 @@ class Stall(Violation):
     """Members do not serve although no fault prevents it."""
 
 
+class Disturbance(Violation):
+    """Work on one cluster has affected another cluster, which nobody has touched."""
+
+
 # Broken rules of Raft, which no client needs to have noticed yet
 
 

@@ -1,6 +1,7 @@
 """Planted bugs of the server."""
 
 from tests.sim.checks.violations import (
+    Disturbance,
     Divergence,
     DoubleVote,
     EarlyExpiry,
@@ -14,6 +15,7 @@ from tests.sim.checks.violations import (
     SelfInflictedDamage,
     SplitBrain,
     StaleRead,
+    Stall,
     TwoLeaders,
     UnconfirmedRead,
     UnsafeCommit,
@@ -25,6 +27,7 @@ from tests.sim.checks.violations import (
 )
 from tests.sim.planted.bug import Bug, Edit
 
+VERDICTS = "trioetcd/server/healing/decision"
 CORE = "actors/raft/core"
 PIPELINE = "trioetcd/server/api/pipeline"
 
@@ -416,17 +419,17 @@ MEMBERS = [
     _bug(
         "member-stays-alone-after-rollback",
         SplitBrain,
-        "trioetcd/server/healing/rollbacks.py",
-        "self._core.configuration.voters - theirs.removed < theirs.voters",
+        f"{VERDICTS}/voters.py",
+        "own.standing.voters - theirs.removed < theirs.voters",
         "False",
         _focus("", "first-member-rollback"),
     ),
     _bug(
         "member-votes-from-old-machine",
         SplitBrain,
-        "trioetcd/server/healing/peer_filter.py",
-        "raise UnlistedURL",
-        "pass",
+        f"{VERDICTS}/processes.py",
+        'refuse("unlisted-url", UnlistedURL())',
+        "None",
         _focus("", "member-runs-twice"),
     ),
     _bug(
@@ -439,4 +442,39 @@ MEMBERS = [
     ),
 ]
 
-BUGS = [*READS, *RAFT, *STORAGE, *LEASES, *WATCHES, *MEMBERS]
+OPERATORS = [
+    _bug(
+        "clone-hands-out-address",
+        Disturbance,
+        "trioetcd/server/healing/clone_check.py",
+        "if reason := why_not_to_add(own, own.listing, responders):",
+        'if reason := "":',
+        "--operators=clone,add --members=1",
+    ),
+    _bug(
+        "clone-outvotes-production",
+        Disturbance,
+        f"{VERDICTS}/histories.py",
+        " or peer in own.connected)",
+        ")",
+        "--operators=restored-clone --members=3",
+    ),
+    _bug(
+        "member-update-ends-link",
+        Stall,
+        "trioetcd/server/peer/links.py",
+        "elif link.is_retiring or",
+        "elif link.is_retiring or link.urls != wanted[peer] or",
+        "--operators=renumber --members=2",
+    ),
+    _bug(
+        "member-update-makes-old-machine",
+        Stall,
+        f"{VERDICTS}/processes.py",
+        "theirs.is_moving and not",
+        "False and not",
+        "--operators=renumber --members=2",
+    ),
+]
+
+BUGS = [*READS, *RAFT, *STORAGE, *LEASES, *WATCHES, *MEMBERS, *OPERATORS]

@@ -1,0 +1,159 @@
+"""Some seeds of the operators' simulation, and stories that its random steps do not reach."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from tests.sim.damage.images import Image
+from tests.sim.operators.procedures import list_each_other
+from tests.sim.operators.simulation import OperatorScenario, simulate_operators
+from tests.sim.operators.stories import grow, keep_watching, roll_back, run_story, stop
+from tests.sim.restores import restore_member
+from trioetcd.server.healing import clone_check
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_both_clusters_keep_serving_their_own_data(seed: int):
+    outcome = simulate_operators(seed)
+    assert sum(outcome.features.values()) == OperatorScenario().steps
+
+
+def test_a_seed_repeats_its_run():
+    assert simulate_operators(2).digest == simulate_operators(2).digest
+
+
+# -- Clones
+
+
+@pytest.mark.parametrize(("keeps_url", "is_running"), [(False, True), (False, False), (True, True)])
+def test_a_clone_gets_no_member_while_it_is_listed_at_another_address(keeps_url, is_running):
+    async def play(operator, site):
+        staging = await operator.clone(site, "staging", forces=False, keeps_url=keeps_url)
+        if not is_running:
+            await stop(*site.machines)
+        refusal = await staging.command("MemberAdd", peerURLs=["http://new:2380"])
+        assert f"member update {site.machines[0].id:x}" in str(refusal)
+        await operator.correct_address(staging)
+        await grow(operator, staging, 1)
+
+    run_story(play, 1)
+
+
+@pytest.mark.parametrize("members", [1, 3])
+def test_production_serves_although_a_forced_clone_hands_out_its_address(members, monkeypatch):
+    """Staging may run a release that lacks the check."""
+    monkeypatch.setattr(clone_check, "why_not_to_add", lambda *_: "")
+
+    async def play(operator, site):
+        async with keep_watching(site):
+            staging = await operator.clone(site, "staging", forces=True, keeps_url=False)
+            new = operator.new_machine()
+            new.configure(join=staging.machines[0].member.settings.client_urls)
+            await staging.require("MemberAdd", peerURLs=[new.listed_url])
+            operator.abandon(new, *staging.machines)
+            new.start()
+            await trio.sleep(10)
+            await stop(*staging.machines)
+            await trio.sleep(10)
+        await site.check()
+
+    run_story(play, members)
+
+
+@pytest.mark.parametrize("members", [1, 3])
+def test_members_need_not_advertise_their_listed_urls_after_the_first_startup(members):
+    async def play(operator, site):
+        await stop(*site.machines)
+        for machine in site.machines:
+            machine.configure(peer_urls=("http://localhost:2380",))
+            machine.start()
+        await site.check()
+        await grow(operator, site, 1)
+
+    run_story(play, members)
+
+
+def test_a_member_that_cannot_dial_itself_accepts_new_members():
+    async def play(operator, site):
+        site.cluster.network.block_dialing("m1", "m1")
+        await grow(operator, site, 1)
+
+    run_story(play, 1)
+
+
+# -- Moves
+
+
+def test_the_old_process_stops_counting_once_the_new_address_has_worked():
+    async def play(operator, site):
+        old, one, other = site.machines
+        new = operator.new_machine()
+        await site.require("MemberUpdate", ID=old.id, peerURLs=[new.listed_url])
+        await site.check()
+        await trio.sleep(1)
+        Image.of(old.member).install(new.member)
+        new.start()
+        site.machines[0] = new
+        await site.check()
+        await trio.sleep(3)
+        site.cluster.network.cut(["m1", "m2"], [new.member.name, "m3"])
+        await trio.sleep(20)
+        await site.require_write(other)
+        assert isinstance(await site.call(one, "KV/Put", key=b"apart"), Exception)
+
+    run_story(play, 3)
+
+
+def test_an_update_to_the_address_of_a_forced_clone_can_be_taken_back():
+    async def play(operator, site):
+        [clone] = (await operator.clone(site, "staging", forces=True, keeps_url=False)).machines
+        async with keep_watching(site):
+            for urls in (clone.member.settings.peer_urls, [clone.listed_url]):
+                await site.require("MemberUpdate", ID=clone.id, peerURLs=urls)
+                await trio.sleep(5)
+
+    run_story(play, 3)
+
+
+# -- Data that a member gives up
+
+
+@pytest.mark.parametrize("obstacle", ["none", "restart", "full disk", "replica"])
+def test_the_writes_of_an_outgrown_copy_can_be_restored(obstacle: str):
+    async def play(operator, site):
+        [first], copy = site.voters, Image.of(site.machines[0].member)
+        alone = site.copy("alone", [first])
+        later = await grow(operator, site, 2)
+        if obstacle == "replica":  # the first one changes the era, although it is no force
+            await stop(*await grow(operator, site, 1, replica=True))
+            site.machines.pop()
+        await stop(*later)
+        await roll_back({first: copy})
+        first.start()
+        await alone.check()
+        later[0].start()
+        await trio.sleep(3)
+        if obstacle == "restart":
+            await stop(first)
+            first.start()
+        later[1].start()
+        if obstacle == "full disk":
+            first.member.disk.room_bytes = 0
+            await trio.sleep(10)
+            assert "a snapshot of its own data" in first.member.node.parts.gate.damage
+            first.member.disk.room_bytes = None
+        await site.check()
+
+        [saved] = [
+            data for path, data in Image.of(first.member).files.items() if "given-up" in path
+        ]
+        alone.machines = [operator.new_machine()]
+        list_each_other(alone.machines)
+        await restore_member(alone.machines[0].member, saved)
+        alone.machines[0].start()
+        await alone.check()
+
+    run_story(play, 1)
