@@ -1,0 +1,44 @@
+"""A member that 0.6.0 has stopped because of a clone serves again with all its data."""
+
+from __future__ import annotations
+
+import time
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from tests.interop.processes import READY_SECONDS
+from tests.interop.test_procedures import RETRY_SECONDS, Machines, assert_cluster
+
+pytestmark = pytest.mark.realtime
+
+
+@pytest.mark.parametrize("is_upgraded", [False, True])
+def test_one_forced_startup_brings_the_member_back(is_upgraded, sources, tmp_path: Path):
+    with closing(Machines(f"trioetcd:{sources['868cae57']}", tmp_path)) as machines:
+        [production] = machines.cluster(1)
+        production.insist("put", "production", "")
+        production.stop()
+        clone = machines.copy_of(production)
+        clone.url = production.url  # for the moment, so that the new member starts at once
+        clone.start()
+        added = machines.add(clone)
+        added.stop()
+        clone.kill()
+        production.start()
+        production.insist("put", "later", "")
+
+        added.ready_line = "serving peer traffic"  # it gets no quorum
+        added.start()
+        deadline = time.monotonic() + READY_SECONDS
+        while "the log is not healed yet" not in "".join(production.log.copy()):
+            assert time.monotonic() < deadline, production.failed("has not given way")
+            time.sleep(RETRY_SECONDS)
+        added.kill()
+        production.kill()
+
+        production.kind = "trioetcd" if is_upgraded else production.kind
+        production.start_forced()
+        production.restart()
+        assert_cluster([production], "production", "later")
