@@ -25,6 +25,13 @@ UNITS = ROOT / "deploy" / "systemd"
 SESSIONS = (
     ("install.md", "../ctl.md", "../util.md", "clients.md", "users.md", "backup.md"),
     year(seed=1),
+    ("install.md", "staging.md"),
+    (
+        "install.md#The program, on each machine",
+        "install.md#Certificates",
+        "../../tests/docs/pages/plain_cluster.md",
+        "tls.md",
+    ),
     ("install.md", "../../tests/docs/pages/full_database.md", "space.md"),
     (
         "install.md",
