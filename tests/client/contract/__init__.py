@@ -1,0 +1,1 @@
+"""The contract of blocks, from docs/guarantees.md, on all three clients."""
