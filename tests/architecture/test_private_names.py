@@ -23,6 +23,7 @@ from tests.architecture.source import (
 from tests.architecture.test_packaging import NEEDS, locked_version
 
 ADAPTERS = {
+    "asyncio": "trioetcd/process/asyncio_internals.py",
     "trio": "trioetcd/process/trio_internals.py",
     "h2": "wire/http2/h2_adapter.py",
     "hpack": "wire/http2/headers.py",
@@ -34,9 +35,9 @@ ADAPTERS = {
 INTERNAL_MODULES = ("google.protobuf.internal", "hpack.huffman_table", "hpack.table")
 # Python and py-lmdb document these in spite of the underscore.
 DOCUMENTED = {"_asdict", "_current_frames", "_exit", "_fields", "_getframe", "_make", "_replace"}
-DOCUMENTED |= {"_field_defaults", "_thread", "_Database"}
-# The built-in half of `signal`, which loads and runs faster.
-BUILT_IN = {"_signal"}
+DOCUMENTED |= {"_field_defaults", "_get_running_loop", "_thread", "_Database"}
+# The built-in halves of `signal`, which is faster, and of `socket`, which gevent does not patch.
+BUILT_IN = {"_signal", "_socket"}
 
 
 def is_private(name: str) -> bool:
@@ -93,7 +94,7 @@ def test_only_adapters_use_private_names_of_libraries():
     assert set(found) == set(ADAPTERS.values())
 
 
-@pytest.mark.parametrize("library", sorted(ADAPTERS.keys() - {"torch"}))  # not a dependency
+@pytest.mark.parametrize("library", sorted(ADAPTERS.keys() - {"asyncio", "torch"}))  # no bounds
 def test_the_version_bound_ends_at_the_tested_minor_release(library: str):
     need = next(need for need in map(Requirement, NEEDS) if need.name == library)
     major, minor, *_ = Version(locked_version(library)).release

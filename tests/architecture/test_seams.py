@@ -15,6 +15,7 @@ ALLOWED: dict[str, dict[str, str]] = {
     "socket": {
         "wire/support/portability.py": "the calls that differ between operating systems",
         "trioetcd/process/gevent_support.py": "gives Trio the `select` that gevent has replaced",
+        "trioetcd/client/bridge/entry_queue.py": "wakes the thread of a blocking client",
         "wire/net/network.py": "the network seam",
         "wire/port/listener.py": "the network seam: connections that wait to be accepted",
         "trioetcd/embedding/socket_pairs.py": "the network seam between two threads",
@@ -57,6 +58,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/embedding/threaded_node.py": "waits for the end of the member's thread",
         "actors/kernel/sampler.py": "looks at threads, on one of them",
         "trioetcd/client/maintenance.py": "waits for the disk beside the program's loop",
+        "trioetcd/process/statements.py": "a variable for each thread, and none made",
         "trioetcd/process/signals.py": "signals come to the main thread only",
         "trioetcd/process/interrupts.py": "Ctrl-C comes to the main thread only",
         "trioetcd/cli/log_output.py": "a log file is compressed beside the server",

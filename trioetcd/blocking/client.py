@@ -1,9 +1,6 @@
 """Proxies of the Trio client for code that blocks: each method waits for its result.
 
 Coroutine functions become functions, async context managers and iterators become plain ones.
-
-A `with` block is held open by a Trio task.  When that task is cancelled from inside, as when a
-lease is lost, the current or next call in the block raises the block's error.
 """
 
 from __future__ import annotations
@@ -13,7 +10,7 @@ import os
 import re
 from collections import deque
 from collections.abc import Callable, Iterator
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, suppress
+from contextlib import AbstractContextManager, suppress
 from datetime import timedelta
 from functools import cache, partial, update_wrapper, wraps
 from math import inf
@@ -24,6 +21,7 @@ from typing import Any, Self, TypeVar
 import trio
 
 import trioetcd.client
+from trioetcd.blocking.blocks import Block
 from trioetcd.blocking.handles import CallbackWatch, Lock
 from trioetcd.blocking.jobs import JobCall, ThreadCaller
 from trioetcd.blocking.reads import with_direct_path
@@ -32,7 +30,6 @@ from trioetcd.client.background.work import BackgroundJob
 from trioetcd.client.bridge import limits, proxies
 from trioetcd.client.bridge.direct_reads import DIRECT_READS
 from trioetcd.client.bridge.proxies import (
-    HeldBlock,
     Mapped,
     has_waiting_methods,
     proxy_class,
@@ -43,11 +40,12 @@ from trioetcd.client.bridge.proxies import (
 from trioetcd.client.bridge.thread import ENDED, Loop, Portal, current_call
 from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.cache import Cache, open_cache
-from trioetcd.client.recipes.lock import DEFAULT_TTL, asking_task, enclosing_holders
+from trioetcd.client.recipes.lock import DEFAULT_TTL
 from trioetcd.client.recipes.settings import Settings, open_settings
 from trioetcd.client.transport.urls import User, addresses_and_user
 from trioetcd.client.values import Data, Value, to_bytes
 from trioetcd.client.watch import Batch
+from trioetcd.process.statements import Statement, tracked_exit
 from trioetcd.wire.net.network import RealNetwork
 from trioetcd.wire.net.proxy import check_proxy, with_proxy
 from trioetcd.wire.support import portability
@@ -138,11 +136,13 @@ class CopyBlock:
         self._latest: LocalCopy  # of `_block`
 
     def __enter__(self) -> Any:
+        statement = Statement(self)
         self._block = self._new_block(None)
-        self._first = self._latest = self._block.__enter__()
+        self._first = self._latest = self._block._enter(statement)
         self._first._reopen = self._reopen
         return self._first
 
+    @tracked_exit
     def __exit__(
         self,
         kind: type[BaseException] | None,
@@ -197,131 +197,12 @@ class Iteration(Proxy):
         return bool(self._found)
 
 
-class Block(limits.Limit):
-    """`with`: an async context manager that a Trio task enters and leaves."""
-
-    def __init__(self, portal: Portal, manager: AbstractAsyncContextManager[Any]) -> None:
-        super().__init__()
-        self._portal = portal
-        self._held = HeldBlock(manager)
-        self._is_held = self._is_lost = False
-        self._lease: Lease | None = None  # on which the block's value depends
-        self._ended = trio.Event()
-        self._caller: object  # the thread or greenlet that entered the block
-        self._holder: object  # identifies the block as the holder of a lock
-        self._enclosing: tuple[object, ...]  # the holders that cannot continue while it waits
-
-    def __enter__(self) -> Any:
-        """Raises what the manager raises."""
-        self._held.reserve()
-        self._identify_caller()
-        try:
-            value = self._portal.run(partial(self._portal.loop.nursery.start, self._hold))
-            limits.enter(self)
-            proxy = blocking(self._portal, value)
-            self._lease = proxy._lease if isinstance(proxy, Leased) else None
-            return proxy
-        except BaseException as error:
-            if self._is_held:  # Ctrl-C came after the Trio task had entered it
-                self.__exit__(type(error), error, error.__traceback__)
-            raise
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> bool:
-        limits.leave(self)
-        if self._portal.loop.is_foreign:  # a forked child exits; the block is its parent's
-            return False
-        try:
-            self._end(error)
-        except RuntimeError:  # the client was closed, which ended the block
-            if error is None:
-                raise
-            return False
-        except BaseException:  # from a signal handler
-            if not self._held.is_left:  # it came before the call was sent
-                self._end(error)
-            raise
-        if self._held.failure is not None and self._held.failure is not error:
-            raise self._held.failure
-        return isinstance(error, Exception) and self._held.failure is None
-
-    def _identify_caller(self) -> None:
-        """Find the blocks whose locks the caller would wait for in vain.
-
-        A pool's thread may have entered a block for another request, and a new thread may have
-        inherited its context.  So both must match, except in an event loop, which a wait stops.
-        """
-        self._caller = limits.current_caller()
-        self._holder = self._caller if limits.is_in_event_loop() else object()
-        blocks = (one for one in limits.entered() if isinstance(one, Block))
-        self._enclosing = tuple(one._holder for one in blocks if one._caller is self._caller)
-
-    def _check(self) -> None:
-        """Raises the manager's error, such as LeaseLost, if it was cancelled from inside."""
-        if self._portal.loop.is_foreign:  # the block does not limit a forked child
-            return
-        if self._lease is not None and self._lease.is_lost and not self._held.is_left:
-            self._is_lost = True  # `Leased.is_lost` shows this before Trio has called `_lose`
-        if self._is_lost:
-            self._end(None)
-            if self._held.failure is not None:
-                raise self._held.failure
-            raise RuntimeError("what the block held is lost")  # `__exit__` suppresses it
-
-    def _end(self, error: BaseException | None) -> None:
-        async def leave() -> None:
-            if self._lease is not None:  # after a pause, this task may run before the lease's timer
-                self._lease._lose_if_late()
-            self._held.leave(error)
-            try:
-                await self._ended.wait()
-            except trio.Cancelled:  # Ctrl-C
-                self._held.cancel()
-                raise
-
-        self._portal.run(leave, is_limited=False)
-
-    # -- In Trio
-
-    async def _hold(self, *, task_status: trio.TaskStatus[Any]) -> None:
-        def entered(value: Any) -> None:
-            self._is_held = True
-            if trio.current_effective_deadline() == -inf:
-                # A cancelled `nursery.start` waits for this task, which must not wait for the body.
-                self._lose()
-                abandon()
-            task_status.started(value)
-
-        def abandon() -> None:
-            self._held.leave(GeneratorExit())
-
-        asking_task.set(self._holder)
-        enclosing_holders.set(self._enclosing)
-        self._portal.loop.open.add(abandon)
-        try:
-            await self._held.hold(entered, self._lose)
-            if self._held.failure is not None and not self._is_held:
-                raise self._held.failure
-        finally:
-            self._portal.loop.open.discard(abandon)
-            self._ended.set()
-
-    def _lose(self) -> None:
-        self._is_lost = True
-        for call in tuple(self._calls):
-            call.cancel()
-
-
 class BlockingStream(Iteration, Block):
     """A block that is also an iterator: a watch."""
 
     def __init__(self, portal: Portal, target: Any) -> None:
         Iteration.__init__(self, portal, target)
-        Block.__init__(self, portal, target)
+        Block.__init__(self, blocking, portal, target)
         self._is_closed = False
         self._reader: trio.CancelScope | None = None  # of the Trio task that waits for an item
 
@@ -332,9 +213,7 @@ class BlockingStream(Iteration, Block):
     def close(self) -> None:
         """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
         self._is_closed = True
-        if not self._portal.loop.is_foreign:
-            with suppress(trio.RunFinishedError):
-                self._portal.loop.token.run_sync_soon(self._close_in_trio)
+        self._portal.loop.call_soon(self._close_in_trio)
 
     def __next__(self) -> Any:
         if self._is_closed:
@@ -376,7 +255,7 @@ def proxy_of(kind: type) -> Callable[[Portal, Any], Any] | None:
     if is_iterated:
         return proxy_class(kind, BlockingStream if is_block else Iteration, method)
     if is_block:
-        return Block
+        return partial(Block, blocking)
     is_ours = str(kind.__module__).startswith("trioetcd.")  # not a program's class of settings
     if kind is Lease or (is_ours and "lease" in getattr(kind, "__annotations__", ())):
         return proxy_class(kind, Leased, method)
@@ -511,7 +390,7 @@ class Opened(Proxy):
         self._begin = begin
         self._end = end
         self._begun: Portal | None = None
-        self._is_closed = False
+        self._is_closing = self._is_closed = False
 
     @property
     def _portal(self) -> Portal:  # type: ignore[override]
@@ -524,6 +403,8 @@ class Opened(Proxy):
                     portal = self._begin()
                     self._client = portal.loop.value if self._view is None else self._view()
                     self._begun = portal
+                    if self._is_closing:  # `close` has come too early to find this loop
+                        self.close()
                 begun = self._begun
         return begun
 
@@ -560,7 +441,9 @@ class Opened(Proxy):
         """A lock whose `value` others can see.  See `trioetcd.Client.leadership`."""
 
         def block(wait: float) -> Block:
-            return Block(self._portal, self._target.leadership(name, value, ttl=ttl, wait=wait))
+            manager = self._target.leadership(name, value, ttl=ttl, wait=wait)
+            manager.mark_used()  # `Lock` is entering it, even if a signal comes first
+            return Block(blocking, self._portal, manager)
 
         return Lock(block, wait)
 
@@ -570,7 +453,9 @@ class Opened(Proxy):
         In a forked child its first use waits up to a second for the current keys.  Until they
         arrive it has its parent's, and a growing `staleness`.
         """
-        return CopyBlock(lambda old: Block(self._portal, open_cache(self._target, prefix, old)))
+        return CopyBlock(
+            lambda old: Block(blocking, self._portal, open_cache(self._target, prefix, old))
+        )
 
     def settings(
         self, prefix: Data, kind: type[T], *, wait: float | timedelta = 0, fallback: T | None = None
@@ -582,7 +467,7 @@ class Opened(Proxy):
 
         def block(parent: Settings[T] | None) -> Block:
             opened = open_settings(self._target, prefix, kind, parent, wait=wait, fallback=fallback)
-            return Block(self._portal, opened)
+            return Block(blocking, self._portal, opened)
 
         return CopyBlock(block)
 
@@ -606,9 +491,12 @@ class Opened(Proxy):
 
     def __enter__(self) -> Self:
         """Raises BadURL, TLSError."""
-        _ = self._portal
+        statement, loop = Statement(self), self._portal.loop
+        if self._end is Loop.stop:  # a namespace does not own its loop
+            loop.statement = statement
         return self
 
+    @tracked_exit
     def __exit__(
         self,
         kind: type[BaseException] | None,
@@ -623,12 +511,9 @@ class Opened(Proxy):
         Before that, the running jobs of schedules and workers get their `grace`.  A job that takes
         longer keeps its claim in the background until its function returns.
         """
-        with _start_lock:  # another thread may be at its first call
-            begun = self._begun
-            if begun is None or begun.loop.is_foreign:
-                self._is_closed = True
+        self._is_closing = True
         try:
-            if begun is not None:
+            if (begun := self._begun) is not None:
                 self._end(begun.loop)
         finally:
             self._is_closed = True
@@ -675,9 +560,9 @@ def open_client(*urls: str, allow_plain: bool = False, **options: Any) -> Any:
     opened()  # raises TypeError for a wrong argument
 
     def begin() -> Portal:
-        loop = Loop(opened())
-        loop.start()
-        return Portal(loop)
+        portal = Portal(Loop(opened()))  # first, so that no exception leaves the loop running
+        portal.loop.start()
+        return portal
 
     return Client(begin, Loop.stop)
 

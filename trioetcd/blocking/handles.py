@@ -2,24 +2,25 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
-from contextlib import AbstractContextManager
 from contextvars import Context
 from threading import Thread
 from types import FrameType, TracebackType
 from typing import TYPE_CHECKING, NamedTuple, Self
 from weakref import WeakSet
 
+from trioetcd.blocking.blocks import Block
 from trioetcd.client.bridge import limits
 from trioetcd.client.errors import NotAcquired, log
 from trioetcd.client.values import Value
 from trioetcd.client.watch import Batch
+from trioetcd.process.statements import Statement, calling_frame, tracked_exit
 from trioetcd.wire.support import portability
 
 if TYPE_CHECKING:
     from trioetcd.blocking.interface import Hold, Lease, Watch
 
+NOT_ACQUIRED = "the lock is not acquired"
 STAYS_IN_PARENT = (
     "a watch with a callback stays with the parent process: call `watch_callback` after the fork"
 )
@@ -27,7 +28,7 @@ STAYS_IN_PARENT = (
 
 class _Acquired(NamedTuple):
     frame: FrameType  # of the function that acquired the lock
-    block: AbstractContextManager[Hold]
+    block: Block
     hold: Hold
 
 
@@ -42,11 +43,11 @@ class Lock:
     reading them raises RuntimeError.
     """
 
-    def __init__(self, block: Callable[[float], AbstractContextManager[Hold]], wait: float) -> None:
+    def __init__(self, block: Callable[[float], Block], wait: float) -> None:
         self._block = block
         self._wait = wait
         # More than one only if a caller has lost the lock to another and not released it yet.
-        self._acquired: list[_Acquired] = []
+        self._acquired: dict[Block, _Acquired] = {}
 
     def acquire(self, timeout: float | None = None, *, blocking: bool = True) -> bool:
         """Wait for the lock, and return whether it was acquired.
@@ -61,7 +62,7 @@ class Lock:
         if timeout is None or timeout is True or timeout == -1:  # the last two as in `threading`
             timeout = self._wait
         try:
-            self._enter(timeout if blocking else 0)
+            self._enter(timeout if blocking else 0, Statement())
         except NotAcquired:
             return False
         return True
@@ -77,7 +78,7 @@ class Lock:
 
     def is_acquired(self) -> bool:
         """Return whether the lock has been acquired, and has not been released or lost since."""
-        return any(not one.hold.is_lost for one in tuple(self._acquired))
+        return any(not one.hold.is_lost for one in self._unreleased())
 
     @property
     def hold(self) -> Hold:
@@ -109,23 +110,47 @@ class Lock:
         self.hold.proclaim(value)
 
     def __enter__(self) -> Hold:
-        return self._enter(self._wait)
+        return self._enter(self._wait, Statement(self))
 
+    @tracked_exit
     def __exit__(
         self,
         kind: type[BaseException] | None,
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> bool | None:
-        acquired = self._current()
-        self._acquired.remove(acquired)
-        return acquired.block.__exit__(kind, error, trace)
+        acquired = None
+        try:
+            acquired = self._current()
+            del self._acquired[acquired.block]
+            return acquired.block.__exit__(kind, error, trace)
+        except BaseException as raised:  # it may be a signal handler's, from before the exit
+            if acquired is None and str(raised) != NOT_ACQUIRED and self._unreleased():
+                acquired = self._current()
+            if acquired is not None:
+                self._abandon(acquired.block, raised)
+            raise
 
-    def _enter(self, wait: float) -> Hold:
-        block = self._block(wait)
-        hold = block.__enter__()
-        self._acquired.append(_Acquired(_calling_frame(), block, hold))
-        return hold
+    def _enter(self, wait: float, statement: Statement) -> Hold:
+        block, frame = self._block(wait), calling_frame()
+        hold: Hold = block._enter(statement)
+        try:
+            self._acquired[block] = _Acquired(frame, block, hold)
+            return hold
+        except BaseException as interruption:
+            self._abandon(block, interruption)
+            raise
+
+    def _abandon(self, block: Block, error: BaseException) -> None:
+        self._acquired.pop(block, None)
+        block._interrupt(error)
+
+    def _unreleased(self) -> list[_Acquired]:
+        """The acquisitions, without those whose statement has ended with no `__exit__`."""
+        for block in tuple(self._acquired):
+            if block._statement.has_ended:
+                self._acquired.pop(block, None)
+        return list(self._acquired.values())
 
     def _current(self) -> _Acquired:
         """The caller's own acquisition, or else the latest one.
@@ -133,20 +158,12 @@ class Lock:
         FastAPI resumes a dependency on any thread and in a new context.  Only the generator's frame
         then keeps a request that has lost the lock from releasing it for its successor.
         """
-        acquired = self._acquired[::-1]
+        acquired = self._unreleased()[::-1]
         if not acquired:
-            raise RuntimeError("the lock is not acquired")
+            raise RuntimeError(NOT_ACQUIRED)
         entered: tuple[object, ...] = limits.entered()
-        frame = _calling_frame()
+        frame = calling_frame()
         return max(acquired, key=lambda one: (one.block in entered, one.frame is frame))
-
-
-def _calling_frame() -> FrameType:
-    """The frame of the function that has called into this module."""
-    frame = sys._getframe(1)
-    while frame.f_globals is globals() and frame.f_back is not None:
-        frame = frame.f_back
-    return frame
 
 
 class CallbackWatch:

@@ -17,6 +17,7 @@ from trioetcd.blocking.handles import start_thread
 from trioetcd.client.background.caller import JobCaller, JobFunction
 from trioetcd.client.background.work import CutOff, Work
 from trioetcd.client.bridge import limits
+from trioetcd.client.bridge.entry_queue import EntryQueue
 from trioetcd.client.bridge.thread import Mailbox, current_work, has_program_ended, new_mailbox
 from trioetcd.client.errors import LeaseLost
 from trioetcd.client.lease import Lease
@@ -68,7 +69,7 @@ class ThreadCaller(JobCaller):
         self._mailboxes: list[Mailbox[JobCall | None]] = []  # one for each thread; None ends it
         self._free, self._idle = trio.open_memory_channel[Mailbox[JobCall | None]](inf)
 
-    def start_threads(self, work: Work, token: trio.lowlevel.TrioToken) -> None:
+    def start_threads(self, work: Work, token: EntryQueue) -> None:
         """Raises RuntimeError if the system cannot start that many threads."""
         self._work = work
         try:
@@ -78,7 +79,7 @@ class ThreadCaller(JobCaller):
             token.run_sync_soon(work.cut_off)
             raise
 
-    def _serve(self, token: trio.lowlevel.TrioToken) -> None:
+    def _serve(self, token: EntryQueue) -> None:
         mailbox: Mailbox[JobCall | None] = new_mailbox()
         current_work.set(self._work)
         with suppress(trio.RunFinishedError):

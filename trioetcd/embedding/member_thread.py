@@ -12,7 +12,6 @@ import outcome
 import trio
 
 from trioetcd.client.bridge.thread import Call, Loop, Portal
-from trioetcd.process.interrupts import Undisturbed
 from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
 
 ENDED = "the node is closed"
@@ -57,9 +56,7 @@ class MemberThread:
         self.require_running()
         if not is_in_trio():
             return self.portal.run(function)
-        call = Call(self._loop, function, inf)
-        with Undisturbed() as undisturbed:
-            result: outcome.Outcome[T] | None = call.run(undisturbed)
+        result: outcome.Outcome[T] | None = Call(self._loop, function, inf).run()
         assert result is not None
         return result.unwrap()
 
@@ -96,7 +93,7 @@ class MemberThread:
             try:
                 await done.wait()
             finally:
-                _run_soon(self._loop.token, scope.cancel)
+                self._loop.call_soon(scope.cancel)
         return result.unwrap()
 
     # -- On the thread

@@ -54,7 +54,8 @@ class ThreadedNode:
                 await self.thread.call(partial(self._serve_direct_reads, direct))
 
         self.thread.require_running()
-        options, direct = with_process(OPTIONS), ThreadConnection(self.thread.portal.loop.token)
+        options = with_process(OPTIONS)
+        direct = ThreadConnection(self.thread.portal.loop.token.run_sync_soon)
         async with (
             open_client(
                 URL, user=user, password=password, network=self._network, options=options

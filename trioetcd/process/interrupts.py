@@ -1,4 +1,9 @@
-"""Delays Ctrl-C until code that must not be interrupted has ended."""
+"""Delays Ctrl-C until code that must not be interrupted has ended.
+
+`signals.py` cannot wrap the handler of `asyncio.run`, which removes that handler at its end only if
+it is still installed itself.  The handler cancels a task, and raises KeyboardInterrupt at a second
+Ctrl-C.  So the asyncio client sets it aside while it works on Trio's state.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +24,7 @@ else:  # faster than `signal.signal`, which wraps it
 class Undisturbed:
     """Ctrl-C takes effect at the end of the block, or in a part of it that is `interruptible`.
 
-    A KeyboardInterrupt in between would break Trio, or lose the result of a call.
+    A KeyboardInterrupt in between would break Trio.
     """
 
     def __init__(self) -> None:
@@ -39,7 +44,7 @@ class Undisturbed:
             self._deliver()
 
     def __exit__(self, *_: object) -> None:
-        if self._is_needed:
+        if self._is_needed and getsignal(SIGINT) == self._defer:  # or the program has a new handler
             signal(SIGINT, self._handler)
         self._deliver()
 
@@ -55,7 +60,7 @@ class Undisturbed:
 
     @contextmanager
     def interruptible(self) -> Iterator[None]:
-        """Allow KeyboardInterrupt here, also for a Ctrl-C that came earlier in the block."""
+        """Allow KeyboardInterrupt here, also for a Ctrl-C that came earlier.  Public since 0.2."""
         self._is_interruptible = True
         try:
             self._deliver()

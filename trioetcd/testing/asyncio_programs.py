@@ -14,6 +14,7 @@ import sniffio
 import trio
 
 from trioetcd import aio
+from trioetcd.client.bridge.guest import in_loop
 from trioetcd.wire.support.tasks import outer_nursery
 
 POLL_SECONDS = 1.0  # between looks at sockets where Trio cannot wait for the selector: Windows
@@ -29,10 +30,10 @@ async def run_in_asyncio(program: Callable[[Any], Awaitable[T]], cluster: object
         async with outer_nursery() as nursery:
             nursery.start_soon(loop.run_in_trio)
             try:
-                return await aio.in_loop(loop, lambda: program(proxy))
+                return await in_loop(loop, lambda: program(proxy))
             finally:
                 with trio.CancelScope(shield=True):
-                    await aio.in_loop(loop, _cancel_other_tasks)
+                    await in_loop(loop, _cancel_other_tasks)
     finally:
         loop.close()
 

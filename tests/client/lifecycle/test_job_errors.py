@@ -84,3 +84,26 @@ def test_any_exception_fails_only_its_run(server, kind):
 def test_a_django_job_gets_a_new_database_connection(server, kind, tmp_path):
     require_module("django")
     assert output_of("-c", DJANGO + RUN, server.url, kind, tmp_path / "db") == ""
+
+
+ASYNC_DJANGO = """
+from asgiref.sync import sync_to_async
+
+async def awaited():
+    if kind == "trio":
+        return query()
+    await sync_to_async(query)()
+
+async def neighbour():  # whose connection the other job must not close
+    cursor = await sync_to_async(lambda: django.db.connection.cursor())()
+    await asyncio.sleep(0.05)
+    await sync_to_async(cursor.execute)("SELECT 1")
+
+jobs = [awaited] if sys.argv[2] == "trio" else [awaited, neighbour]
+"""
+
+
+@pytest.mark.parametrize("kind", ["trio", "asyncio"])
+def test_an_async_django_job_gets_a_new_database_connection(server, kind, tmp_path):
+    require_module("django")
+    assert output_of("-c", DJANGO + ASYNC_DJANGO + RUN, server.url, kind, tmp_path / "db") == ""

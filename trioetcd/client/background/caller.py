@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import inspect
-import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from math import inf
@@ -15,6 +14,7 @@ from typing import Any, TypeAlias
 
 import trio
 
+from trioetcd.process import django_connections
 from trioetcd.process.signals import is_in_job
 from trioetcd.wire.support.tasks import split
 
@@ -48,27 +48,24 @@ class JobCaller:
             trio.Cancelled: the function was interrupted, and may not have done its work.
         """
         if self.is_async:
-            await self._await(lambda: self._function(argument))
+            await self._await(lambda: self._function(argument), argument)
             return
         [result] = await trio.to_thread.run_sync(  # Trio refuses a bare coroutine as the result
             lambda: [self._call_on_thread(argument)], limiter=self._limiter
         )
         if inspect.isawaitable(result):
-            await self._await(lambda: result)
+            await self._await(lambda: result, argument)
 
     def close(self) -> None:
         """Free the caller's resources after its last call."""
 
-    async def _await(self, function: Callable[[], Awaitable[object]]) -> None:
-        await await_job(function, trio.Cancelled)
+    async def _await(self, function: Callable[[], Awaitable[object]], argument: Any) -> None:
+        with django_connections.on_this_thread():
+            await await_job(function, trio.Cancelled)
 
     def _call_on_thread(self, argument: Any) -> object:
-        with OrdinaryErrors():
-            _close_old_django_connections()
-            try:
-                return self._function(argument)
-            finally:
-                _close_old_django_connections()
+        with OrdinaryErrors(), django_connections.on_this_thread():
+            return self._function(argument)
         return None
 
 
@@ -82,12 +79,6 @@ async def await_job(
             await function()
     finally:
         is_in_job.set(False)
-
-
-def _close_old_django_connections() -> None:
-    """Do what Django does around a request.  Otherwise a thread keeps a lost connection forever."""
-    if close := getattr(sys.modules.get("django.db"), "close_old_connections", None):
-        close()
 
 
 class OrdinaryErrors:

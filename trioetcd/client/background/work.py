@@ -60,7 +60,9 @@ class Work:
         self.ended = trio.Event()
         # Awaited if functions still run after they were cut off.  The process may exit next.
         self.on_overrun: Callable[[], Awaitable[object]] = trio.lowlevel.checkpoint
-        self._token = trio.lowlevel.current_trio_token()
+        # How other threads reach Trio.  The blocking client has a way of its own.
+        self.call_soon: Callable[[Callable[[], None]], None]
+        self.call_soon = trio.lowlevel.current_trio_token().run_sync_soon
         self._grace_seconds = grace
         self._grace = trio.CancelScope()
         self._waits: dict[trio.CancelScope, None] = {}  # ordered, so that simulations repeat
@@ -126,7 +128,7 @@ class Work:
         self.is_stopping = True
         if not self.lifetime.has_ended:
             with suppress(trio.RunFinishedError):
-                self._token.run_sync_soon(self._stop_claiming)
+                self.call_soon(self._stop_claiming)
 
     def shut_down(self) -> None:
         """Stop claiming, and begin the grace period unless it has begun."""

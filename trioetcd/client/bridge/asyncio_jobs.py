@@ -14,6 +14,9 @@ from trioetcd.client.background.caller import JobCaller, JobFunction, await_job
 from trioetcd.client.background.work import CutOff, Work
 from trioetcd.client.base import BaseClient
 from trioetcd.client.bridge.guest import host_trio, in_loop, in_trio, is_paused
+from trioetcd.client.bridge.held_block import lease_of
+from trioetcd.client.bridge.proxies import target_of
+from trioetcd.process.django_connections import await_in_asyncio
 
 CLOSE_SECONDS = 1.0  # in which a program that has cancelled all tasks also closes its client
 
@@ -55,11 +58,10 @@ class AsyncioCaller(JobCaller):
             raise CutOff("the job's event loop is closed")
         await super().call(self._wrap(argument))
 
-    async def _await(self, function: Callable[[], Awaitable[object]]) -> None:
+    async def _await(self, function: Callable[[], Awaitable[object]], argument: Any) -> None:
+        job = partial(await_job, partial(await_in_asyncio, function), asyncio.CancelledError)
         try:
-            await in_loop(
-                self.loop, partial(await_job, function, asyncio.CancelledError), self._protect
-            )
+            await in_loop(self.loop, job, self._protect, lease_of(target_of(argument)))
         except Exception as error:
             # asyncio's own handler is not wrapped, and raises a second Ctrl-C in the running code.
             if self._work.closing.is_set() and isinstance(error.__cause__, KeyboardInterrupt):

@@ -11,6 +11,7 @@ from typing import Any
 import trio
 
 from trioetcd.client.base import BaseClient
+from trioetcd.client.bridge.asyncio_body import admit_call
 from trioetcd.client.bridge.direct_reads import NeedsGeneralPath, direct_reader
 from trioetcd.client.bridge.guest import host_trio
 from trioetcd.client.bridge.proxies import Proxy
@@ -29,6 +30,7 @@ def with_direct_path(function: Method, general: Method) -> Method:
         client: BaseClient = proxy._target
         if client._direct is not None and trio.lowlevel.in_trio_run() and not is_in_trio():
             host_trio()  # as every call does
+            await admit_call()
             with suppress(NeedsGeneralPath):
                 reader = direct_reader(client._endpoints, client._direct, _exchange)
                 return await function(reader, *arguments, **named)

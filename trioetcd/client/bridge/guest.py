@@ -12,12 +12,14 @@ import asyncio
 import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from contextvars import copy_context
+from contextvars import Context, copy_context
 from typing import Any, TypeVar
 
 import trio
 
+from trioetcd.client.bridge.asyncio_body import TaskBody, rank
 from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
+from trioetcd.client.lease import Lease
 from trioetcd.process import signals
 from trioetcd.process.interrupts import Undisturbed
 from trioetcd.process.trio_internals import SteadyClock, bypass_gevent, forget_run
@@ -36,7 +38,7 @@ def in_trio(function: Callable[[], Awaitable[T]], on_loss: Callable[[], object])
     answer.function = function
     with Undisturbed():
         if not trio.lowlevel.in_trio_run():
-            Guest().begin()
+            Context().run(Guest().begin)  # the run may outlast this caller
         if (pool := _pool.get()) is None:
             _pool.set(pool := TaskPool(_spawn))
         pool.start(answer, copy_context())
@@ -53,18 +55,22 @@ async def in_loop(
     loop: asyncio.AbstractEventLoop,
     function: Callable[[], Awaitable[T]],
     on_task: Callable[[asyncio.Task[T]], object] = lambda _: None,
+    lease: Lease | None = None,
 ) -> T:
     """Run an async function in an asyncio task, called from Trio.  `on_task` gets the new task.
 
-    If the function returns before a cancellation has reached its task, the result counts.
+    If the function returns before a cancellation has reached its task, the result counts.  A job
+    has a `lease`, and does not belong to the blocks in which its worker was started.
     """
-    ended, is_interrupted = trio.Event(), False
+    ended, body = trio.Event(), TaskBody(loop, None)
+    body.enter(lease)
     tasks: list[asyncio.Future[T]] = []
 
     async def run() -> T:
         return await function()  # in the task, which also catches what the call itself raises
 
     def begin() -> None:
+        body.govern_context(alone=lease is not None)
         try:
             tasks.append(task := loop.create_task(run()))
         except Exception as error:  # of the loop's task factory
@@ -72,22 +78,27 @@ async def in_loop(
             tasks[0].set_exception(error)
         else:
             on_task(task)
-        tasks[0].add_done_callback(lambda _: ended.set())
+            body.begin(task)
+        tasks[0].add_done_callback(end)
 
-    def cancel() -> None:
-        nonlocal is_interrupted
-        is_interrupted = tasks[0].cancel()
+    def end(_: object) -> None:
+        body.end(None)
+        ended.set()
 
     loop.call_soon(begin)
     try:
         await ended.wait()
     except trio.Cancelled:
-        if not loop.is_closed():
-            loop.call_soon(cancel)
+        body.lose()
         if not is_paused(loop):
             with trio.CancelScope(shield=True):
                 await ended.wait()
-        if is_interrupted or not ended.is_set() or tasks[0].cancelled() or tasks[0].exception():
+        if (
+            body.was_interrupted
+            or not ended.is_set()
+            or tasks[0].cancelled()
+            or tasks[0].exception()
+        ):
             raise
     return tasks[0].result()
 
@@ -112,14 +123,20 @@ class Answer(asyncio.Future[T], PooledCall):
 
     guest: Guest | None = None  # that runs for it
     on_loop_end: Callable[[], object] | None = None  # if `asyncio.run` cancels it while ending
+    _message: object = None  # of the cancellation; anyio recognizes its own by that
 
     def __init__(self, loop: asyncio.AbstractEventLoop, on_loss: Callable[[], object]) -> None:
         super().__init__(loop=loop)
         self.on_loss = on_loss
 
+    def cancelling(self) -> bool:
+        """Whether it has been asked to end, like `Task.cancelling`."""
+        return self._is_cancelled
+
     def cancel(self, msg: Any | None = None) -> bool:
         if self.done():
             return False
+        self._message = max(self._message, msg, key=rank) if self._is_cancelled else msg
         with Undisturbed():
             self.cancel_in_trio()
             if self.on_loop_end is not None and is_paused(self.get_loop()):
@@ -157,7 +174,7 @@ class Answer(asyncio.Future[T], PooledCall):
             if self.done() or self.get_loop().is_closed():
                 return
             if self._is_cancelled:
-                super().cancel()
+                super().cancel(self._message)
             else:
                 how(*arguments)
         finally:
@@ -171,6 +188,7 @@ class Guest:
     def __init__(self) -> None:
         self._answers = set[Answer[Any]]()  # of running tasks
         self._is_unneeded = False
+        self._context = Context()  # of the steps, which would otherwise pass on a caller's
         self._has_answered = False  # in the latest step
         self._task_ended = trio.lowlevel.ParkingLot()  # where the main task waits
         self._step: Callable[[], object] | None = None  # Trio's next step
@@ -189,7 +207,8 @@ class Guest:
             done_callback=self._ended,
             host_uses_signal_set_wakeup_fd=True,
         )
-        self._hooks = sys.get_asyncgen_hooks()
+        # The collector cannot see into the original tuple, and so could never free this run.
+        self._hooks = (*sys.get_asyncgen_hooks(),)
         sys.set_asyncgen_hooks(*loop_hooks)
         _guest.set(self)
         signals.call_in_host.set(self._call_in_running_loop)
@@ -266,7 +285,7 @@ class Guest:
                 self._is_scheduled[loop] = True
                 call_soon = loop.call_soon_threadsafe if from_thread else loop.call_soon
                 with suppress(RuntimeError):  # the loop is closed
-                    call_soon(self._run_step, loop)
+                    call_soon(self._run_step, loop, context=self._context)
 
     def _run_step(self, loop: asyncio.AbstractEventLoop) -> None:
         signals.update_handlers()

@@ -38,6 +38,9 @@ class Limit(ABC):
         self._calls = set[Cancellable]()  # under way
         self._has_ended = False
 
+    def _is_over(self) -> bool:
+        return self._has_ended
+
     @abstractmethod
     def _check(self) -> None:
         """Raise the error that calls in this block get, if there is one."""
@@ -50,13 +53,9 @@ def current_caller() -> object:
 
 def is_in_event_loop() -> bool:
     """Whether the caller is asyncio's, so that a blocking call stops all tasks of its thread."""
-    if (asyncio := sys.modules.get("asyncio")) is None:
-        return False
-    try:
-        asyncio.get_running_loop()
-    except (RuntimeError, AttributeError):  # the latter: another thread is still importing it
-        return False
-    return True
+    # Not `get_running_loop`: catching its RuntimeError could swallow that of a signal handler.
+    running_loop = getattr(sys.modules.get("asyncio"), "_get_running_loop", None)
+    return running_loop is not None and running_loop() is not None
 
 
 _entered = ContextVar[tuple[Limit, ...]]("entered", default=())  # the outermost first
@@ -75,8 +74,8 @@ def leave(limit: Limit) -> None:
 def entered() -> tuple[Limit, ...]:
     """The limits of the current context, without those that were left in another context."""
     limits = _entered.get()
-    if limits and any(limit._has_ended for limit in limits):
-        limits = tuple(limit for limit in limits if not limit._has_ended)
+    if limits and any(limit._is_over() for limit in limits):
+        limits = tuple(limit for limit in limits if not limit._is_over())
         _entered.set(limits)
     return limits
 

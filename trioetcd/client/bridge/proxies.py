@@ -9,14 +9,10 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterator
-from contextlib import AbstractAsyncContextManager
 from functools import cached_property
 from types import FunctionType
 from typing import TYPE_CHECKING, Any
 
-import trio
-
-from trioetcd.client.recipes.blocks import ENTERED_TWICE, RequiredBlock
 from trioetcd.client.transport.calls import Calls
 
 if TYPE_CHECKING:
@@ -117,77 +113,3 @@ class Mapped:
 
     def __getitem__(self, key: Data) -> KeyValue:
         return self._target[key]
-
-
-class HeldBlock:
-    """An async context manager that a Trio task holds open while its body runs elsewhere."""
-
-    def __init__(self, manager: AbstractAsyncContextManager[Any]) -> None:
-        self.failure: BaseException | None = None  # raised by the manager
-        self._manager = manager
-        self._left = trio.Event()
-        self._scope = trio.CancelScope()
-        self._raised: BaseException | None = None  # by the body
-        self._is_reserved = False
-
-    def reserve(self) -> None:
-        """Note that the program enters the block.
-
-        Raises:
-            RuntimeError: it has done so before.  The second exit would end the first body's block.
-        """
-        if self._is_reserved:
-            raise RuntimeError(ENTERED_TWICE)
-        self._is_reserved = True
-        if isinstance(self._manager, RequiredBlock):
-            self._manager.is_used = True
-
-    @property
-    def is_left(self) -> bool:
-        return self._left.is_set()
-
-    def leave(self, raised: BaseException | None) -> None:
-        """Let the manager exit: the body has ended, with this exception or None."""
-        self._raised = raised
-        self._left.set()
-
-    def cancel(self) -> None:
-        """Cut the manager's exit short."""
-        self._scope.cancel()
-
-    async def hold(self, entered: Callable[[Any], object], cancelled: Callable[[], object]) -> None:
-        """The Trio task: enter the manager, wait for `leave`, exit.
-
-        Calls `cancelled` when the block is cancelled from inside, as when a lease is lost.  The
-        manager exits only after `leave`, so that no lock is released while the body still runs.
-        """
-        try:
-            with self._scope:
-                async with self._manager as value:
-                    entered(value)
-                    await self._until_left(cancelled)
-                    if isinstance(self._raised, Exception):
-                        raise self._raised
-                    if self._raised is not None:
-                        await cancelled_in(self._scope)
-        except Exception as error:
-            self.failure = error
-
-    async def _until_left(self, cancelled: Callable[[], object]) -> None:
-        try:
-            await self._left.wait()
-        except trio.Cancelled:
-            if not self._left.is_set():
-                cancelled()
-                with trio.CancelScope(shield=True):
-                    await self._left.wait()
-            raise
-
-
-async def cancelled_in(scope: trio.CancelScope) -> None:
-    """End a block as cancelled: its body was cancelled elsewhere, or has ended the program.
-
-    Otherwise a queue, for example, would treat an interrupted job as finished.
-    """
-    scope.cancel()
-    await trio.lowlevel.checkpoint()

@@ -19,17 +19,20 @@ import trio
 
 from trioetcd.client.background.work import Work, drain
 from trioetcd.client.bridge import limits
+from trioetcd.client.bridge.entry_queue import EntryQueue
 from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
 from trioetcd.process import gevent_support, trio_internals
 from trioetcd.process.gevent_support import GreenletQueue
-from trioetcd.process.interrupts import Undisturbed
 from trioetcd.process.last_exit_handler import register_last
+from trioetcd.process.statements import Statement
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support import portability
 from trioetcd.wire.support.tasks import is_in_trio
 
 STOP_SECONDS = 20.0
 STOP_POLL_SECONDS = 0.05  # between looks at whether only overrunning jobs keep the thread alive
+JOIN_SECONDS = 1.0  # for the thread's last instructions, after Trio has ended
+REVIEW_SECONDS = 0.5  # between looks for statements that have ended without their `__exit__`
 ENDED = "the client is closed"
 FORKED = "this belongs to the parent process: in a child process, ask the client for a new one"
 T = TypeVar("T")
@@ -46,16 +49,20 @@ class Loop(Generic[T]):
 
     def __init__(self, manager: AbstractAsyncContextManager[T], *, ended: str = ENDED) -> None:
         self.value: T  # what the manager returned
-        self.token: trio.lowlevel.TrioToken
+        self.token = EntryQueue()
         self.nursery: trio.Nursery  # runs the calls and blocks of other threads
         self.pool = TaskPool(lambda work: self.nursery.start_soon(work))
-        self.open = set[Callable[[], object]]()  # ends open blocks; called in Trio by `stop`
+        # A function for each open block, which ends it if it is due, or if the argument is true.
+        self.blocks = set[Callable[[bool], None]]()
+        self.statement = Statement()  # whose end stops the loop
+        self.is_ending = False  # all calls and blocks have been cancelled
         self.is_foreign = False  # this is a forked child, and the thread is its parent's
         self.has_member = False  # the manager runs a server, which other loops may need
         self.ended = ended  # the message for calls after the end
         self._manager = manager
         self._starting = gevent_support.native("allocate_lock")()  # held until Trio is ready
-        self._is_ready = False
+        self._is_ready = self._is_stopping = False
+        self._thread_id = 0
         self._works: tuple[Work, ...] = ()  # scheduled jobs and queue workers
         self.is_lingering = False  # it has stopped, except for the claims of overrunning jobs
         self._scope = trio.CancelScope()
@@ -69,47 +76,57 @@ class Loop(Generic[T]):
         """Whether calls are refused."""
         return self.is_lingering or self not in _running
 
+    @property
+    def is_current_thread(self) -> bool:
+        """The program's code gets onto this thread when the collector closes a generator."""
+        return not self.has_ended and self._thread_id == gevent_support.native("get_ident")()
+
     def start(self) -> None:
         """Raises what the manager raises."""
-        with Undisturbed():
-            _running.add(self)
+        try:
             self._starting.acquire()
             self._thread.start()
             self._starting.acquire()
+        except BaseException:
+            self.cancel()
+            raise
         if self._failure is not None:
             raise self._failure
 
-    def cancel(self) -> None:
-        """Ask the thread to stop, without waiting for it."""
+    def call_soon(self, function: Callable[[], object]) -> None:
+        """Have the thread call a function, unless it has ended or is the parent's."""
         if not self.is_foreign:
             with suppress(trio.RunFinishedError):
-                self.token.run_sync_soon(self._end)
+                self.token.run_sync_soon(function)
+
+    def cancel(self) -> None:
+        """Ask the thread to stop, without waiting for it."""
+        self.call_soon(self._end)
 
     def begin_drain(self) -> None:
         """Begin the grace period of the background work, without waiting."""
-        with suppress(trio.RunFinishedError):
-            for work in () if self.has_ended else self._works:
-                self.token.run_sync_soon(work.shut_down)
+        for work in self._works:
+            self.call_soon(work.shut_down)
 
     def drain(self) -> None:
         """Shut the background work down, and wait for that.  Calls and blocks continue."""
         if self.has_ended or not self._works:
             return
-        with suppress(trio.RunFinishedError), Undisturbed() as undisturbed:
-            if (own := current_work.get(None)) in self._works:  # a job must not wait for itself
-                self.token.run_sync_soon(own.cut_off)
-            Call(self, lambda: drain(self._works), inf).run(undisturbed)
+        if (own := current_work.get(None)) in self._works:  # a job must not wait for itself
+            self.call_soon(own.cut_off)
+        with suppress(trio.RunFinishedError):
+            Call(self, lambda: drain(self._works), inf).run()
 
     def stop(self) -> None:
         """Drain, and then end all calls and blocks.  Raises the error that has ended Trio."""
-        if self.is_foreign:
+        self._is_stopping = True  # `_review` does the rest if this thread cannot
+        if self.is_foreign or self.is_current_thread:
             return
         try:
             self.drain()
         finally:
-            with Undisturbed():
-                self.cancel()
-                self._join()
+            self.cancel()
+            self._join()
 
     def _join(self) -> None:
         # Not `is_alive`, which is wrong before Python 3.13 once a signal has interrupted `join`.
@@ -119,13 +136,14 @@ class Loop(Generic[T]):
                 raise TimeoutError(f"the client has not ended after {STOP_SECONDS:g} s")
             self._thread.join(STOP_POLL_SECONDS)
         if not self.is_lingering:
-            self._thread.join(STOP_SECONDS)
+            self._thread.join(JOIN_SECONDS)
         if self._failure is not None:
             raise self._failure
 
     # -- On its thread
 
     def add_work(self, work: Work) -> None:
+        work.call_soon = self.call_soon
         self._works = (*self._works, work)
         self.nursery.start_soon(self._forget_when_ended, work)
 
@@ -134,6 +152,8 @@ class Loop(Generic[T]):
         self._works = tuple(other for other in self._works if other is not work)
 
     def _run(self) -> None:
+        self._thread_id = gevent_support.native("get_ident")()
+        _running.add(self)
         try:
             trio.run(self._hold, clock=trio_internals.SteadyClock())
         except BaseException as error:
@@ -143,17 +163,34 @@ class Loop(Generic[T]):
             self._report_ready()
 
     async def _hold(self) -> None:
-        self.token = trio.lowlevel.current_trio_token()
+        trio.lowlevel.spawn_system_task(self.token.serve)
         with self._scope:
             async with self._manager as self.value:
                 try:
                     async with trio.open_nursery() as self.nursery:
                         self._report_ready()
-                        await trio.sleep_forever()
+                        await self._review()
                 finally:
                     with trio.CancelScope(shield=True):
                         await drain(self._works)  # `drain` may have been interrupted
                     self.is_lingering = not all(work.ended.is_set() for work in self._works)
+
+    async def _review(self) -> None:
+        """End each block whose statement has ended, and finally the loop itself."""
+        try:
+            while True:
+                await trio.sleep(REVIEW_SECONDS)
+                self._review_blocks()
+                if self._is_stopping or self.statement.has_ended:
+                    self.begin_drain()
+                    if all(work.drained.is_set() for work in self._works):
+                        return
+        finally:
+            self._end()
+
+    def _review_blocks(self) -> None:
+        for review in tuple(self.blocks):
+            review(self.is_ending)
 
     def _report_ready(self) -> None:
         if not self._is_ready:
@@ -163,8 +200,8 @@ class Loop(Generic[T]):
     def _end(self) -> None:
         for work in self._works:
             work.cut_off()
-        for end in tuple(self.open):
-            end()
+        self.is_ending = True
+        self._review_blocks()
         self._scope.cancel()
 
 
@@ -197,8 +234,7 @@ class Portal:
             limits.check(around)
             if self.loop.is_lingering:
                 raise trio.RunFinishedError
-            with Undisturbed() as undisturbed:
-                how = call.run(undisturbed)
+            how = call.run()
             if how is None:
                 limits.check(around)
                 raise TimeoutError("the call has taken too long")
@@ -257,26 +293,25 @@ current_call: ContextVar[Call] = ContextVar("current_call")  # the one that a Tr
 class Callback:
     """A function that Trio's side has the calling thread run, such as an STM's."""
 
-    def __init__(self, function: Callable[[], Any], token: trio.lowlevel.TrioToken) -> None:
+    def __init__(self, function: Callable[[], Any], loop: Loop[Any]) -> None:
+        self.outcome: outcome.Outcome[Any] | None = None  # until Trio has taken it
         self._function = function
-        self._token = token
+        self._loop = loop
         self._has_run = trio.Event()
-        self._outcome: outcome.Outcome[Any]
 
     def run(self) -> None:
-        self._outcome = outcome.capture(self._function)
-        self._token.run_sync_soon(self._has_run.set)
-
-    def refuse(self) -> None:
-        """In Trio."""
-        self._outcome = outcome.Error(RuntimeError("the calling thread was interrupted"))
-        self._has_run.set()
+        try:
+            self.outcome = outcome.Value(self._function())
+        except Exception as error:
+            self.outcome = outcome.Error(error)
+        self._loop.call_soon(self._has_run.set)
 
     async def result(self) -> Any:
-        """In Trio."""
-        with trio.CancelScope(shield=True):  # the function cannot be cancelled
-            await self._has_run.wait()
-        return self._outcome.unwrap()
+        """In Trio.  A cancellation does not wait for the function, which may call `close`."""
+        await self._has_run.wait()
+        how, self.outcome = self.outcome, None
+        assert how is not None
+        return how.unwrap()
 
 
 class Call(PooledCall):
@@ -285,7 +320,7 @@ class Call(PooledCall):
     The outcome is None if the call was cancelled, and a trio.RunFinishedError if Trio has ended.
     """
 
-    _has_begun = _is_abandoned = False
+    _has_begun = False
     _asked: Callback | None = None  # the latest
 
     def __init__(
@@ -293,14 +328,13 @@ class Call(PooledCall):
     ) -> None:
         self.function = function
         self.seconds = seconds
-        self._token = loop.token
-        self._pool = loop.pool
+        self._loop = loop
         self._callbacks: Mailbox[Callback | None] = new_mailbox()  # None: the call has ended
         self._outcome: outcome.Outcome[Any] | None = None
 
     # -- In the calling thread
 
-    def run(self, undisturbed: Undisturbed) -> outcome.Outcome[Any] | None:
+    def run(self) -> outcome.Outcome[Any] | None:
         """Start the call and wait for it.  Raises trio.RunFinishedError.
 
         A signal handler's exception cancels the call, and is raised once the call has ended.
@@ -308,16 +342,17 @@ class Call(PooledCall):
         context = limits.context_for_trio()
         context.run(current_call.set, self)
         try:
-            self._token.run_sync_soon(self._begin, context)
-            with undisturbed.interruptible():
-                while (callback := self._next_callback()) is not None:
-                    callback.run()
+            self._loop.token.run_sync_soon(self._begin, context)
+            while (callback := self._next_callback()) is not None:
+                callback.run()
         except BaseException:
             with suppress(trio.RunFinishedError):
-                self._token.run_sync_soon(self._abandon)
+                self._loop.token.run_sync_soon(self._abandon)
                 while self._next_callback() is not None:
                     pass
             raise
+        if self._asked is not None and isinstance(self._asked.outcome, outcome.Error):
+            return self._asked.outcome  # the call has ended without it
         return self._outcome
 
     def _next_callback(self) -> Callback | None:
@@ -329,24 +364,20 @@ class Call(PooledCall):
 
     def cancel(self) -> None:
         """Any thread may cancel it."""
-        with suppress(trio.RunFinishedError):
-            self._token.run_sync_soon(self.cancel_in_trio)
+        self._loop.call_soon(self.cancel_in_trio)
 
     # -- In Trio
 
     def _abandon(self) -> None:
         """The calling thread was interrupted, possibly before it had sent the call."""
-        self._is_abandoned = True
         self.cancel_in_trio()
-        if self._asked is not None:
-            self._asked.refuse()
         if not self._has_begun:
             self.on_cancel()
 
     def _begin(self, context: Context) -> None:
         self._has_begun = True
         try:
-            self._pool.start(self, context)
+            self._loop.pool.start(self, context)
         except RuntimeError:  # the nursery is closed
             self.on_trio_exit()
 
@@ -372,8 +403,6 @@ class Call(PooledCall):
 
     async def ask(self, function: Callable[..., Any], *arguments: Any) -> Any:
         """Have the calling thread run a function.  Returns or raises what the function does."""
-        callback = self._asked = Callback(partial(function, *arguments), self._token)
-        if self._is_abandoned:
-            callback.refuse()
+        callback = self._asked = Callback(partial(function, *arguments), self._loop)
         self._callbacks.put(callback)
         return await callback.result()

@@ -5,6 +5,7 @@ Without its `with`, a lock, term or presence does nothing, and the code after it
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, suppress
 from functools import wraps
@@ -20,6 +21,7 @@ ENTRY_SECONDS = 5.0  # after which an item of a loop that has not been entered i
 ENTERED_TWICE = (
     "this context manager cannot be reused: call the client's method again for each `with`"
 )
+NEVER_ENTERED = "%s was never entered, so it had no effect: use `with` on it"
 T = TypeVar("T")
 
 
@@ -27,15 +29,22 @@ class RequiredBlock(Generic[T]):
     """An async context manager that logs a warning if it is dropped without having been entered."""
 
     def __init__(self, what: str, manager: Callable[[], AbstractAsyncContextManager[T]]) -> None:
-        self._what = what
         self._new_manager = manager
         self._manager: AbstractAsyncContextManager[T] | None = None
-        self.is_used = False
+        # Not `__del__`, which would run for each block, and discard a signal handler's exception.
+        self._warning = weakref.finalize(self, log.warning, NEVER_ENTERED, what)
+
+    @property
+    def is_used(self) -> bool:
+        return not self._warning.alive
+
+    def mark_used(self) -> None:
+        self._warning.detach()
 
     async def __aenter__(self) -> T:
         if self._manager is not None:
             raise RuntimeError(ENTERED_TWICE)
-        self.is_used = True
+        self.mark_used()
         self._manager = self._new_manager()
         return await self._manager.__aenter__()
 
@@ -50,7 +59,7 @@ class RequiredBlock(Generic[T]):
 
     def __call__(self, function: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
         """Decorate a function, as the context managers of `contextlib` do."""
-        self.is_used = True
+        self.mark_used()
 
         @wraps(function)
         async def in_block(*arguments: Any, **named: Any) -> Any:
@@ -58,10 +67,6 @@ class RequiredBlock(Generic[T]):
                 return await function(*arguments, **named)
 
         return in_block
-
-    def __del__(self) -> None:
-        if not self.is_used:
-            log.warning("%s was never entered, so it had no effect: use `with` on it", self._what)
 
 
 class BlockSequence:
@@ -77,7 +82,7 @@ class BlockSequence:
         """Raises RuntimeError if the previous item was not entered."""
         previous = self._last
         if previous is not None and not previous.is_used:
-            previous.is_used = True  # reported by this error
+            previous.mark_used()  # reported by this error
             raise RuntimeError(self._advice)
         block = self._last = RequiredBlock(self._what, manager)
         if previous is None:

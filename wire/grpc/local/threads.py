@@ -33,24 +33,25 @@ class ThreadCall:
 
 
 class ThreadConnection:
-    """Accepts calls from any thread, while `run` is running in the Trio run of `token`."""
+    """Accepts calls from any thread, while `run` is running on the server's thread."""
 
-    def __init__(self, token: trio.lowlevel.TrioToken) -> None:
-        self._token = token
+    def __init__(self, run_soon: Callable[..., None]) -> None:
+        """`run_soon` works like `TrioToken.run_sync_soon` of the server's Trio run."""
+        self._run_soon = run_soon
         self._connection: LocalConnection | None = None
         self._arrivals = deque[ThreadCall]()  # each has a waiting caller, which bounds the queue
 
     def start(self, call: ThreadCall) -> None:
         self._arrivals.append(call)
         try:
-            self._token.run_sync_soon(self._submit, idempotent=True)
+            self._run_soon(self._submit)
         except trio.RunFinishedError:
             call.deliver(None)
 
     def cancel(self, call: ThreadCall) -> None:
         """Tell the server that the caller has stopped waiting.  A result may still be delivered."""
         with suppress(trio.RunFinishedError):
-            self._token.run_sync_soon(self._close, call)
+            self._run_soon(self._close, call)
 
     # -- On the server's thread
 
@@ -63,6 +64,8 @@ class ThreadConnection:
             connection.close(CLOSED)
 
     def _submit(self) -> None:
+        if not self._arrivals:  # they were part of an earlier batch
+            return
         connection = self._connection
         for _ in range(len(self._arrivals)):
             call = self._arrivals.popleft()
@@ -74,6 +77,6 @@ class ThreadConnection:
             connection.submit()
 
     def _close(self, call: ThreadCall) -> None:
-        self._submit()  # Trio does not order idempotent callbacks with others
+        self._submit()  # a signal handler may have interrupted `start`
         if call.opened is not None:
             call.opened.close()

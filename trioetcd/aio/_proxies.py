@@ -1,0 +1,298 @@
+"""The asyncio versions of the Trio client's blocks, iterators and methods."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import sys
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, suppress
+from functools import cache, partial, wraps
+from types import TracebackType
+from typing import Any, ParamSpec, TypeVar
+
+import trio
+
+from trioetcd.client.background.work import BackgroundJob
+from trioetcd.client.base import BaseClient
+from trioetcd.client.bridge import proxies
+from trioetcd.client.bridge.asyncio_body import TaskBody, admit_call
+from trioetcd.client.bridge.asyncio_jobs import AsyncioCaller
+from trioetcd.client.bridge.asyncio_reads import with_direct_path
+from trioetcd.client.bridge.direct_reads import DIRECT_READS
+from trioetcd.client.bridge.guest import Answer, in_loop, in_trio
+from trioetcd.client.bridge.held_block import HeldBlock, lease_of
+from trioetcd.client.bridge.proxies import (
+    Mapped,
+    has_waiting_methods,
+    proxy_class,
+    starts_work,
+    takes_functions,
+    target_of,
+)
+from trioetcd.client.recipes.lock import asking_task
+from trioetcd.client.recipes.stm import call_async
+from trioetcd.client.transport.lifetime import Lifetime
+from trioetcd.process.interrupts import Undisturbed
+from trioetcd.wire.support.tasks import is_in_trio
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Block:
+    """An async context manager of the Trio client, entered by an asyncio task."""
+
+    def __init__(
+        self, manager: AbstractAsyncContextManager[Any], *, is_client: bool = False
+    ) -> None:
+        self._held = HeldBlock(manager)
+        self._is_client = is_client
+        self._body: TaskBody
+        self._running: Answer[None]  # of the Trio task that holds the block
+
+    async def __aenter__(self) -> Any:
+        """Raises what the manager raises."""
+        _require_asyncio()
+        loop, owner = asyncio.get_running_loop(), asyncio.current_task()
+        assert owner is not None
+        body = TaskBody(loop, sys.exception())
+        self._held.reserve(body.state)
+        await admit_call()
+        self._body, self._lifetime = body, Lifetime()
+        settled: asyncio.Future[Any] = loop.create_future()
+        hold = partial(self._hold, owner, settled)
+        self._running = run(hold, on_loss=self._close, is_first=self._is_client)
+        self._token = trio.lowlevel.current_trio_token()
+        self._running.add_done_callback(lambda _: _settle(settled, None))
+        try:
+            value = await settled
+        except BaseException as error:
+            await self.__aexit__(type(error), error, error.__traceback__)
+            raise
+        if not body.state.is_entered:
+            self._running.result()  # raises if Trio has ended
+            assert self._held.failure is not None
+            raise self._held.failure
+        if self._is_client and isinstance(value, BaseClient):
+            self._running.on_loop_end = value._jobs.cut_off  # Ctrl-C has interrupted the close
+        body.govern_context()
+        body.begin(owner)
+        return in_asyncio(value)
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> bool:
+        self._body.end(error)
+        if self._lifetime.is_foreign:  # a forked child exits; the block is its parent's
+            return False
+        if not _is_current(self._running.get_loop()):  # so this code cannot wait for the exit
+            with suppress(trio.RunFinishedError):
+                self._token.run_sync_soon(self._held.update)
+            return False
+        with Undisturbed():
+            self._held.update()
+        try:
+            await self._running
+        except asyncio.CancelledError as cancellation:
+            self._body.cancel(cancellation)
+        outcome = self._body.state.outcome(self._held.failure)
+        if outcome is not None and outcome is not error:
+            raise outcome
+        return outcome is not error
+
+    async def _hold(self, owner: asyncio.Task[Any], settled: asyncio.Future[Any]) -> None:
+        """In Trio."""
+
+        def on_entry(value: Any) -> None:
+            self._body.enter(lease_of(value))
+            _settle(settled, value)
+
+        asking_task.set(owner)
+        await self._held.hold(on_entry, self._body.lose)
+
+    def _close(self) -> None:
+        """The loop is closed, so the body will never continue."""
+        self._body.state.close()
+        self._held.update()
+
+
+def _settle(future: asyncio.Future[Any], value: Any) -> None:
+    if not future.done():
+        future.set_result(value)
+
+
+def _is_current(loop: asyncio.AbstractEventLoop) -> bool:
+    try:
+        return asyncio.get_running_loop() is loop
+    except RuntimeError:
+        return False
+
+
+class Proxy(proxies.Proxy):
+    """An asyncio version of a part of the client, or of the value of one of its blocks."""
+
+    def __init__(self, target: Any) -> None:
+        self._target = target
+
+    def _wrap(self, value: Any) -> Any:
+        return in_asyncio(value)
+
+    def __repr__(self) -> str:
+        return f"<asyncio's {self._target!r}>"
+
+
+class Collection(Mapped, Proxy):
+    """A proxy that supports `[]`, `in` and `len`: a cache."""
+
+
+class Iteration(Proxy):
+    """An async iterator.  After a cancelled `__anext__`, iteration continues without a gap."""
+
+    def __init__(self, target: Any) -> None:
+        super().__init__(target)
+        self._found = deque[Any]()  # also items whose reader was cancelled
+
+    def __aiter__(self) -> AsyncIterator[Any]:
+        return self
+
+    async def __anext__(self) -> Any:
+        await admit_call()
+        while not self._found:
+            await run(self._find)
+        return in_asyncio(self._found.popleft())
+
+    async def _find(self) -> None:
+        """In Trio."""
+        self._found.append(await anext(self._target))
+
+
+class Both(Iteration, Block):
+    """A block that is also an iterator: a watch."""
+
+    def __init__(self, target: Any) -> None:
+        Iteration.__init__(self, target)
+        Block.__init__(self, target)
+
+
+def in_asyncio(value: Any) -> Any:
+    """The asyncio version of an object of the Trio client; plain values are returned as is."""
+    if callable(value):
+        if inspect.iscoroutinefunction(value):
+            return partial(_call, value)
+        if inspect.ismethod(value) or inspect.isfunction(value):
+            return lambda *arguments, **named: in_asyncio(value(*arguments, **named))
+    proxy = _proxy_of(value.__class__)
+    return value if proxy is None else proxy(value)
+
+
+def proxy_of_async_methods(value: object) -> Any:
+    """The asyncio version of another object of Trio's side, such as a simulated cluster."""
+    return proxy_class(type(value), Proxy, _method)(value)
+
+
+@cache  # building a method takes longer than a call
+def _proxy_of(kind: type) -> Callable[[Any], Any] | None:
+    is_block, is_iterated = hasattr(kind, "__aenter__"), hasattr(kind, "__anext__")
+    if is_iterated:
+        return proxy_class(kind, Both if is_block else Iteration, _method)
+    if is_block:
+        return Block
+    if not has_waiting_methods(kind):
+        return None
+    return proxy_class(kind, Collection if hasattr(kind, "__getitem__") else Proxy, _method)
+
+
+def _method(function: Callable[..., Any]) -> Callable[..., Any]:
+    """The proxy's method for a method of the Trio client."""
+    if starts_work(function):
+        return _work_method(function)
+    if inspect.iscoroutinefunction(function):
+        for_trio = _for_trio if takes_functions(function) else target_of
+
+        @wraps(function)
+        async def awaited(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
+            if named:
+                named = {name: for_trio(value) for name, value in named.items()}
+            call = partial(function, proxy._target, *map(for_trio, arguments), **named)
+            await admit_call()
+            return in_asyncio(await run(call))
+
+        return with_direct_path(function, awaited) if function in DIRECT_READS else awaited
+
+    @wraps(function)
+    def called(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
+        named = {name: target_of(value) for name, value in named.items()}
+        return in_asyncio(function(proxy._target, *map(target_of, arguments), **named))
+
+    return called
+
+
+def _work_method(function: Callable[..., BackgroundJob]) -> Callable[..., BackgroundJob]:
+    """The proxy's method for `run_on_schedule` or `run_worker`."""
+
+    @wraps(function)
+    def start(proxy: Proxy, *arguments: Any, **named: Any) -> BackgroundJob:
+        _require_own_thread()
+        bound = inspect.signature(function).bind(proxy._target, *arguments, **named)
+        caller = AsyncioCaller(bound.arguments["function"], in_asyncio)
+        bound.arguments["function"] = caller
+        with Undisturbed():
+            job = function(*bound.args, **bound.kwargs)
+            caller.attach(job._work)
+        return job
+
+    return start
+
+
+def _for_trio(value: Any) -> Any:
+    """Wrap an argument that is a function, such as an STM's, so that it runs in asyncio."""
+    if callable(value) and not isinstance(value, type):
+        return _callable_from_trio(value)
+    return target_of(value)
+
+
+async def _call(function: Callable[..., Any], *arguments: Any, **named: Any) -> Any:
+    await admit_call()
+    return in_asyncio(await run(partial(function, *arguments, **named)))
+
+
+def _callable_from_trio(function: Callable[..., Any]) -> Callable[..., Any]:
+    loop = asyncio.get_running_loop()
+
+    async def called(*arguments: Any) -> Any:
+        wrapped = [in_asyncio(argument) for argument in arguments]
+        return await in_loop(loop, lambda: call_async(function, *wrapped))
+
+    return called
+
+
+def run(
+    function: Callable[[], Awaitable[T]],
+    *,
+    on_loss: Callable[[], object] = lambda: None,
+    is_first: bool = False,
+) -> Answer[T]:
+    """`in_trio`, which only `open_client` (`is_first`) may call first in a thread.
+
+    Raises:
+        RuntimeError: the caller runs in Trio, or the client was opened in another thread.
+    """
+    _require_asyncio()
+    if not is_first:
+        _require_own_thread()
+    return in_trio(function, on_loss)
+
+
+def _require_asyncio() -> None:
+    if is_in_trio():
+        raise RuntimeError("this client needs asyncio: in Trio, use trioetcd.open_client")
+
+
+def _require_own_thread() -> None:
+    if not trio.lowlevel.in_trio_run():
+        raise RuntimeError("the client is closed, or was opened in another thread")

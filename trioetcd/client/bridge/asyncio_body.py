@@ -1,0 +1,237 @@
+"""asyncio's side of a block: stops the tasks of a lost body, and tells whose a cancellation is.
+
+This module observes and acts.  `block_state.py` decides.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from contextvars import ContextVar
+from itertools import cycle
+from typing import Any
+
+from trioetcd.client.bridge.block_state import Activity, BlockState, Phase
+from trioetcd.client.errors import LeaseLost
+from trioetcd.client.lease import Lease
+from trioetcd.process import asyncio_internals as internals
+
+# Between two looks at a lost body.  The pauses are uneven, because a steady timer would always fire
+# just after a step that blocks the loop, which is when `wait_for` drops a cancellation.
+RECHECK_SECONDS = (0.25, 0, 0, 0, 0.001, 0.01)
+SPREAD_PASSES = 4  # of the loop, in which a new cancellation reaches the task of a `wait_for`
+
+_entered = ContextVar[tuple["TaskBody", ...]]("bodies", default=())  # the outermost first
+
+
+class LossMessage(str):
+    """The message of our own cancellations.  Each body recognizes its message by identity."""
+
+    __eq__, __hash__ = object.__eq__, object.__hash__
+
+
+class TaskBody:
+    """The code that an asyncio task runs in a block, or as a job."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, background: BaseException | None) -> None:
+        self.state = BlockState(background, is_cancellable=True)
+        self._loop = loop
+        self._lease: Lease | None = None
+        self._owner: asyncio.Task[Any] | None = None  # while the body runs
+        self._earlier = 0  # the owner's count of cancellations when the body began
+        self._sent = 0  # our share of that count
+        self._message = LossMessage("trioetcd has cancelled this block")
+        self._recorder: internals.CancelRecorder | None = None  # from our first cancellation on
+        # The tasks to stop, each with the first LeaseLost that it was seen to handle.
+        self._tasks: dict[asyncio.Task[Any], BaseException | None] = {}
+
+    # -- Events
+
+    def enter(self, lease: Lease | None) -> None:
+        self._lease = lease
+        self.state.enter(0 if lease is None else lease.id)
+
+    def govern_context(self, *, alone: bool = False) -> None:
+        """Check the calls of the current context, and of the tasks that it starts."""
+        _entered.set((self,) if alone else (*_open_bodies(), self))
+
+    def begin(self, owner: asyncio.Task[Any]) -> None:
+        self._owner, self._earlier = owner, owner.cancelling()
+        if self.state.phase is Phase.LOST:
+            self.lose()
+
+    def lose(self) -> None:
+        self.state.lose(self._loop.time())
+        with suppress(RuntimeError):  # the loop is closed
+            self._loop.call_soon(self._cancel_first)
+
+    def end(self, error: BaseException | None) -> None:
+        """Take our cancellations back.  Any that the task still counts are the host's."""
+        owner, self._owner = self._owner, None
+        if owner is not None and self._recorder is not None:
+            self._recorder.stop()
+            self._tasks.pop(owner, None)
+            for _ in range(self._sent):
+                owner.uncancel()
+            if isinstance(error, asyncio.CancelledError | None) or self.state.reports_loss(error):
+                is_hosts = owner.cancelling() > self._earlier
+                error = self._hosts(error, self._recorder.messages if is_hosts else None)
+        self.state.end(error)
+        if not isinstance(error, GeneratorExit):  # the collector runs in an arbitrary context
+            _entered.set(_open_bodies())
+
+    def cancel(self, error: asyncio.CancelledError) -> None:
+        """The task was cancelled while it waited for the manager's exit."""
+        earlier = self.state.cancellation
+        self.state.cancel(error if earlier is None else max(earlier, error, key=_rank_of_error))
+
+    @property
+    def was_interrupted(self) -> bool:
+        return self._sent > 0
+
+    def _hosts(
+        self, error: BaseException | None, messages: list[object] | None
+    ) -> BaseException | None:
+        """The host's exception that ours has replaced.  `messages` are its open cancellations."""
+        found = [one for one in self._causes([error]) if not isinstance(one, Exception)]
+        if messages is None:
+            found = [one for one in found if isinstance(one, SystemExit | KeyboardInterrupt)]
+        else:
+            found += map(_error_with, messages)
+        foreign = (one for one in found if _message_of(one) is not self._message)
+        return max(foreign, key=_rank_of_error, default=None)
+
+    # -- Stopping the tasks.  These are callbacks of the loop, so all tasks are suspended.
+
+    def _cancel_first(self) -> None:
+        if self._owner is not None and self._recorder is None:
+            self._tasks[self._owner] = None
+            self._recorder = internals.CancelRecorder(self._owner)
+            self._recorder.messages += self._messages_under_way()
+            self._cancel(self._owner)
+            pauses = cycle(RECHECK_SECONDS)
+            self._loop.call_later(next(pauses), self._recheck, pauses)
+
+    def _messages_under_way(self) -> Iterator[object]:
+        """The messages of the cancellations that ours may replace."""
+        for task in self._find_tasks():
+            yield from internals.pending_messages(task)
+            for error in self._causes(internals.exceptions_in(task)):
+                if isinstance(error, asyncio.CancelledError):
+                    yield _message_of(error)
+
+    def _recheck(self, pauses: Iterator[float]) -> None:
+        self._cancel_again()
+        if any(task is self._owner or task.cancelling() for task in self._tasks):
+            self._loop.call_later(next(pauses), self._recheck, pauses)
+
+    def _cancel_again(self) -> None:
+        for task in self._find_tasks():
+            if self.state.cancels(self._activity(task), self._loop.time()):
+                self._cancel(task)
+
+    def _cancel(self, task: asyncio.Task[Any]) -> None:
+        if task.cancel(self._message) and task is self._owner:
+            self._sent += 1
+
+    def _find_tasks(self) -> list[asyncio.Task[Any]]:
+        self._tasks = {task: error for task, error in self._tasks.items() if not task.done()}
+        tasks = list(self._tasks)
+        for task in tasks:  # which grows
+            for subtask in internals.subtasks_of(task):
+                if subtask not in self._tasks and not subtask.done():
+                    self._tasks[subtask] = None
+                    tasks.append(subtask)
+        return tasks
+
+    def _activity(self, task: asyncio.Task[Any]) -> Activity:
+        if task is not self._owner and not task.cancelling():
+            return Activity.HELPING
+        errors = self._causes(internals.exceptions_in(task))
+        if internals.awaits_cancellation(task) or any(not isinstance(e, Exception) for e in errors):
+            return Activity.UNWINDING
+        # A task that handles one LeaseLost after another is retrying, and not cleaning up.
+        losses = [error for error in errors if isinstance(error, LeaseLost)]
+        if losses and self._tasks.get(task) is None:
+            self._tasks[task] = losses[-1]
+        return Activity.UNWINDING if self._tasks.get(task) in losses else Activity.WORKING
+
+    def _causes(self, errors: Iterable[BaseException | None]) -> list[BaseException]:
+        """These errors, their members, and the errors during whose handling they were raised."""
+        found: dict[int, BaseException] = {}
+        pending = list(errors)
+        for error in pending:  # which grows
+            if error is not None and error is not self.state.background and id(error) not in found:
+                found[id(error)] = error
+                if isinstance(error, BaseExceptionGroup):
+                    pending += error.exceptions
+                if isinstance(error, TimeoutError) and error.__cause__ is not None:
+                    error = error.__cause__  # a timeout has consumed this cancellation
+                pending.append(error.__context__)
+        return list(found.values())
+
+    # -- Calls
+
+    def _is_lost(self) -> bool:
+        """This reads the clock, since after a blocked loop a call may precede the lease's timer."""
+        phase = self.state.phase
+        is_late = phase is Phase.HELD and self._lease is not None and self._lease.is_lost
+        return (is_late or phase is Phase.LOST) and self._loop is asyncio.get_running_loop()
+
+    async def _admit(self) -> None:
+        def decide() -> None:
+            if caller is not None and not is_refused.done():
+                others = map(self._activity, self._find_tasks())
+                activity = self._activity(caller)
+                is_refused.set_result(self.state.refuses(activity, others, self._loop.time()))
+
+        self.lose()
+        await _let_cancellations_spread()
+        caller, is_refused = asyncio.current_task(), self._loop.create_future()
+        self._loop.call_soon(decide)
+        if await is_refused:
+            if self._lease is not None and self._lease.is_lost:
+                raise self._lease.loss()
+            self._loop.call_soon(self._cancel_again)  # only the manager's exit knows the error
+            await _let_cancellations_spread()
+
+
+async def admit_call() -> None:
+    """Raise LeaseLost, or be cancelled, if the caller goes on working in a block that is lost."""
+    for body in _entered.get():
+        if body._is_lost():
+            await body._admit()
+
+
+def rank(message: object) -> int:
+    """Of overlapping cancellations, only the one whose message has the highest rank is raised.
+
+    Ours and anyio's are repeated until they have taken effect, so they can give way.
+    """
+    if isinstance(message, LossMessage):
+        return 0
+    if isinstance(message, str) and "cancel scope" in message:
+        return 1
+    return 2 if message is None else 3
+
+
+def _rank_of_error(error: BaseException) -> tuple[bool, int]:
+    return not isinstance(error, asyncio.CancelledError), rank(_message_of(error))
+
+
+def _error_with(message: object) -> asyncio.CancelledError:
+    return asyncio.CancelledError() if message is None else asyncio.CancelledError(message)
+
+
+def _message_of(error: BaseException) -> object:
+    return error.args[0] if error.args else None
+
+
+def _open_bodies() -> tuple[TaskBody, ...]:
+    return tuple(body for body in _entered.get() if body.state.phase is not Phase.ENDED)
+
+
+async def _let_cancellations_spread() -> None:
+    for _ in range(SPREAD_PASSES):
+        await asyncio.sleep(0)

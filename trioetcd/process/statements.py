@@ -1,0 +1,63 @@
+"""Tells whether a `with` statement is still running, even if its `__exit__` has never run.
+
+A signal handler can raise before the first line of `__exit__`, so no code in there can be relied
+on.  But a statement looks `__exit__` up just before it calls `__enter__`, and holds the result
+until it ends, however it ends.  `tracked_exit` makes that result a new object each time, and a weak
+reference to it shows the end.  A traceback that the program keeps does not refer to the object.
+
+This needs reference counting, so on PyPy a statement never seems to end.  The same is true of code
+that calls `__enter__` itself, such as `ExitStack`, which may mean to keep the block open.
+"""
+
+from __future__ import annotations
+
+import sys
+import threading
+import weakref
+from collections.abc import Callable
+from functools import partial
+from types import FrameType
+from typing import Any, TypeVar, cast
+
+F = TypeVar("F", bound=Callable[..., Any])
+_latest = threading.local()  # its `exit` refers to the result of the thread's latest lookup
+
+
+class Statement:
+    """The statement that is entering `manager`.  Create it in `__enter__`; any thread may ask."""
+
+    def __init__(self, manager: object = None) -> None:
+        found = vars(_latest).pop("exit", None)
+        is_own = found is not None and getattr(found(), "__self__", self) is manager
+        self._exit = found if is_own else None
+
+    @property
+    def has_ended(self) -> bool:
+        return self._exit is not None and self._exit() is None
+
+
+def tracked_exit(method: F) -> F:
+    """Decorate the `__exit__` of a context manager that uses `Statement`."""
+    return cast("F", _TrackedExit(method)) if sys.implementation.name == "cpython" else method
+
+
+class _TrackedExit:
+    def __init__(self, method: Callable[..., Any]) -> None:
+        self._method = method
+
+    def __get__(self, manager: object, kind: type | None = None) -> Callable[..., Any]:
+        if manager is None:
+            return self._method
+        bound = partial(self._method, manager)  # a bound method would be freed as the call begins
+        vars(bound).update(__self__=manager, __name__="__exit__")
+        _latest.exit = weakref.ref(bound)
+        return bound
+
+
+def calling_frame() -> FrameType:
+    """The frame of the function that has called into the caller's module."""
+    frame = sys._getframe(1)
+    module = frame.f_globals
+    while frame.f_globals is module and frame.f_back is not None:
+        frame = frame.f_back
+    return frame
