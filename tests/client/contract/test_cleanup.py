@@ -1,0 +1,226 @@
+"""After a loss, asyncio code may clean up but not go on working.  The clock is virtual."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+
+import pytest
+import trio
+import trio.testing
+
+from tests.client.contract.hosts import MESSAGE, WRAPPERS, bare, shield, task_group, wait_for
+from trioetcd import LeaseLost, aio, errors, open_node
+from trioetcd.client.bridge.block_state import CLEANUP_SECONDS
+from trioetcd.testing.asyncio_programs import run_in_asyncio
+
+LONG = 60  # seconds
+LOSS = 0.125  # seconds after which the lock is lost
+
+
+def run(program):
+    async def main():
+        async with open_node() as node, node.client() as client:
+            await run_in_asyncio(lambda _: program(aio.in_asyncio(client)), object())
+
+    trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
+
+
+@asynccontextmanager
+async def lost_lock(client, *, ends_within, raises=LeaseLost):
+    loop = asyncio.get_running_loop()
+    with pytest.raises(raises):  # noqa: PT012
+        async with client.lock("lock") as lock:
+            lost_at = loop.call_later(LOSS, lock.lease.lose, "planted").when()
+            yield
+    assert loop.time() - lost_at <= ends_within
+
+
+async def drop_cancellation():
+    with suppress(asyncio.CancelledError):
+        await asyncio.sleep(LONG)
+
+
+async def gather(step):
+    await asyncio.gather(step())
+
+
+async def subtask(step):
+    await asyncio.create_task(step())
+
+
+async def generator(step):
+    async def items():
+        yield await step()
+
+    async for _ in items():
+        pass
+
+
+NESTINGS = [bare, wait_for, task_group, gather, subtask, generator]
+PAIRS = [(bare, one) for one in WRAPPERS] + [(one, wait_for) for one in NESTINGS[1:]]
+
+
+@pytest.mark.parametrize("is_refused", [False, True])
+@pytest.mark.parametrize(("nesting", "wrapper"), PAIRS)
+def test_a_finally_clause_waits_and_calls(nesting, wrapper, is_refused):
+    async def program(client):
+        async def clean_up():
+            await asyncio.sleep(0.6)
+            with suppress(errors.KeyNotProvided):
+                await client.put("", "")
+            async with client.lock("another"):
+                await client.put("cleaned", "up")
+
+        async def work():
+            try:
+                await (drop_cancellation() if is_refused else asyncio.sleep(LONG))
+                await client.put("work", "")
+            finally:
+                await wrapper(clean_up)
+
+        async with lost_lock(client, ends_within=1):
+            await nesting(work)
+        assert [kv.key for kv in await client.get_prefix("")] == [b"cleaned"]
+
+    run(program)
+
+
+@pytest.mark.parametrize(("nesting", "wrapper"), PAIRS)
+def test_a_body_that_retries_is_refused_and_then_cancelled(nesting, wrapper):
+    async def program(client):
+        async def work():
+            await drop_cancellation()
+            for _ in range(20):
+                try:
+                    await wrapper(lambda: client.put("work", ""))
+                    return
+                except Exception as error:
+                    failures.append(last := error)
+                    await asyncio.sleep(0.1, last)
+
+        failures = []
+        async with lost_lock(client, ends_within=0.6):
+            await nesting(work)
+        assert "LeaseLost" in repr(failures[0])
+        assert await client.get("work") is None
+
+    run(program)
+
+
+@pytest.mark.parametrize("nesting", NESTINGS)
+def test_a_body_without_calls_is_cancelled_until_it_stops(nesting):
+    async def work():
+        for _ in range(3):
+            await drop_cancellation()
+        await asyncio.sleep(LONG)
+
+    async def program(client):
+        try:
+            raise asyncio.CancelledError
+        except asyncio.CancelledError:  # which must not pass for the block's own cleanup
+            async with lost_lock(client, ends_within=0.3):
+                await nesting(work)
+        assert not asyncio.current_task().cancelling()
+
+    run(program)
+
+
+def test_a_task_that_gather_leaves_behind_is_stopped_but_no_other_task():
+    async def work():
+        await drop_cancellation()
+        await asyncio.sleep(LONG)
+
+    async def program(client):
+        async def unrelated():
+            await asyncio.sleep(0.5)
+            await client.put("a", "")
+
+        async with lost_lock(client, ends_within=0):
+            worker, other = asyncio.create_task(work()), asyncio.create_task(unrelated())
+            await asyncio.gather(worker, asyncio.sleep(LONG))
+        await other
+        assert worker.cancelled()
+
+    run(program)
+
+
+def test_cleanup_has_a_limit():
+    async def program(client):
+        async with lost_lock(client, ends_within=CLEANUP_SECONDS + 0.3), AsyncExitStack() as stack:
+            stack.push_async_callback(asyncio.sleep, LONG)
+            stack.push_async_callback(client.put, "in time", "")
+            stack.push_async_callback(asyncio.sleep, CLEANUP_SECONDS - 0.1)
+            await asyncio.sleep(LONG)
+        assert await client.get("in time")
+
+    run(program)
+
+
+def test_the_bodys_own_error_is_not_replaced():
+    async def program(client):
+        async with lost_lock(client, ends_within=0, raises=KeyError):
+            await drop_cancellation()
+            raise KeyError
+
+    run(program)
+
+
+def test_a_loss_during_the_hosts_cleanup_leaves_the_cancellation():
+    async def program(client):
+        with pytest.raises(asyncio.CancelledError, match=MESSAGE):  # noqa: PT012
+            async with client.lease(60) as lease:
+                try:
+                    asyncio.current_task().cancel(MESSAGE)
+                    await asyncio.sleep(LONG)
+                finally:
+                    lease.lose("planted")
+                    await asyncio.sleep(LONG)
+
+    run(program)
+
+
+def test_of_two_lost_blocks_the_outer_one_reports():
+    async def program(client):
+        with pytest.raises(LeaseLost, match="outer"):  # noqa: PT012
+            async with client.lease(60) as outer, client.lease(60) as inner:
+                inner.lose("inner"), outer.lose("outer")
+                await asyncio.sleep(LONG)
+        task = asyncio.current_task()
+        assert (task.cancelling(), task.cancel.__self__) == (0, task)
+
+    run(program)
+
+
+@pytest.mark.parametrize("wrapper", [one for one in WRAPPERS if one is not shield])
+def test_no_call_follows_a_blocked_loop(wrapper):
+    async def program(client):
+        with pytest.raises(LeaseLost):  # noqa: PT012
+            async with client.lease(2):
+                trio.lowlevel.current_clock().jump(1.9)
+                await wrapper(lambda: client.put("work", ""))
+        assert await client.get("work") is None
+
+    run(program)
+
+
+@pytest.mark.parametrize("cause", ["loss", "time limit"])
+@pytest.mark.parametrize("does_call", [False, True])
+def test_a_job_that_drops_its_cancellation_is_stopped(cause, does_call):
+    async def program(client):
+        async def work(job):
+            try:
+                if cause == "loss":
+                    job.lease.lose("planted")
+                await drop_cancellation()
+                await (client.put("work", "") if does_call else asyncio.sleep(LONG))
+            finally:
+                worker.stop()
+                await client.put("cleaned", "up")
+
+        await client.queue("jobs").put("item")
+        worker = client.queue("jobs").run_worker(work, time_limit=None if cause == "loss" else LOSS)
+        await asyncio.sleep(0.8)
+        assert (await client.text("cleaned"), await client.get("work")) == ("up", None)
+
+    run(program)
