@@ -5,6 +5,8 @@ from __future__ import annotations
 import random
 import re
 import shutil
+import subprocess
+import sys
 from contextlib import closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
@@ -155,3 +157,24 @@ async def test_watches_from_the_past_get_their_history_from_every_release(kind, 
                     stream, _ = await caller.watch(key=b"a", start_revision=start)
                     await stream.send(pb.WatchRequest(progress_request={}).SerializeToString())
                     assert await revisions(stream, 12 - start, 30) == list(range(start, 12))
+
+
+@pytest.mark.parametrize(
+    ("kind", "flags"), [*((kind, []) for kind in KINDS), (KINDS[0], ["--advertise-client-url="])]
+)
+def test_doctor_says_that_an_endpoint_is_a_proxy(kind, flags, tmp_path: Path):
+    def doctor(*servers: Server) -> str:
+        endpoints = ",".join(one.address for one in servers)
+        command = [sys.executable, "-m", "trioetcd", "ctl", f"--endpoints={endpoints}", "doctor"]
+        return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+
+    with (
+        running(kind, tmp_path) as member,
+        running_proxy(tmp_path, f"--endpoints={member.address}", *flags, kind=kind) as proxy,
+    ):
+        alone, both = doctor(proxy), doctor(proxy, member)
+    assert f"{'advice' if flags else 'warning'}: {proxy.address} is a gRPC proxy" in alone
+    assert ("members answer" in alone) == bool(flags)
+    assert f"advice: {proxy.address} is a gRPC proxy" in both
+    assert "1 of 1 members answer" in both
+    assert "remove" not in alone + both

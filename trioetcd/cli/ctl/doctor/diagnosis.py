@@ -14,7 +14,7 @@ from trioetcd.cli.ctl.doctor import backup, disk_space, histories, peers, replic
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, name_of
 from trioetcd.cli.ctl.doctor.mixed_cluster import mixed
 from trioetcd.cli.ctl.member_http import STARTING
-from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.ctl.monitor.cluster_facts import HIDDEN_BY_PROXY, ClusterFacts, MemberFacts
 from trioetcd.cli.ctl.monitor.prometheus import quantile
 from trioetcd.wire.errors import (
     AuthFailed,
@@ -117,7 +117,9 @@ def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
         elif one.member_id and not (cannot_commit or histories.have_split(facts)):
             fix += ("# if its data is lost:", *_rejoin_steps(one))
         yield Finding.about(severity, ("", name_of(one), " does not answer"), one.error, fix)
-    if facts.list_error and not any(one.error for one in facts.members):
+    if facts.list_error not in ("", HIDDEN_BY_PROXY) and not any(
+        one.error for one in facts.members
+    ):
         yield Finding(Severity.CRITICAL, "the members cannot be listed", facts.list_error)
 
 
@@ -355,6 +357,20 @@ def _outsiders(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
+def _proxies(facts: ClusterFacts) -> Iterator[Finding]:
+    for endpoint in facts.proxies:
+        what = f"{endpoint} is a gRPC proxy"
+        if facts.list_error:
+            yield Finding(
+                Severity.WARNING,
+                what,
+                "it hides the members, so only the member to which it forwards was examined",
+                ("# to examine the whole cluster, give doctor the members' URLs with --endpoints",),
+            )
+        else:
+            yield Finding(Severity.ADVICE, what, "the members were examined at their own URLs")
+
+
 def _leader_changes(facts: ClusterFacts) -> Iterator[Finding]:
     """Report members that have seen many changes of leader since they started."""
     for one, _ in answering_members(facts):
@@ -546,6 +562,7 @@ CHECKS: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     _missing_hashes,
     _membership,
     _outsiders,
+    _proxies,
     _leader_changes,
     long_steps,
     _throttled,

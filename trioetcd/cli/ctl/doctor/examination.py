@@ -137,7 +137,8 @@ async def doctor(invocation: Invocation) -> None:
 
 def _in_words(facts: ClusterFacts, found: list[Finding], shell: Shell, colours: Colours) -> str:
     answering = sum(one.status is not None for one in facts.members)
-    lines = [f"{answering} of {len(facts.members)} members answer\n"]
+    asked = "endpoints" if facts.proxies and facts.list_error else "members"
+    lines = [f"{answering} of {len(facts.members)} {asked} answer\n"]
     if answering:
         lines.append(f"releases: {releases(facts)}\n")
     if facts.replicas:

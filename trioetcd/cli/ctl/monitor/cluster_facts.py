@@ -22,6 +22,7 @@ from trioetcd.wire.support.fan_out import ask_all
 
 PROBE_KEY = b"\0trioetcd ctl: nobody's key"
 GO = "etcd_server_go_version"  # a metric that only etcd has
+HIDDEN_BY_PROXY = "a gRPC proxy lists itself instead of the members"
 ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 
 Statuses = dict[str, etcdserverpb.StatusResponse]  # by endpoint, the first to answer first
@@ -77,6 +78,7 @@ class ClusterFacts:
     replicas: list[MemberFacts] = field(default_factory=list)
     # Endpoints of the flags that are no member's, and whether each answers.
     outsiders: dict[str, bool] = field(default_factory=dict)
+    proxies: list[str] = field(default_factory=list)  # endpoints of the flags that are gRPC proxies
 
     @property
     def has_leader(self) -> bool:
@@ -142,9 +144,16 @@ async def _member_list(session: Session, facts: ClusterFacts) -> list[MemberFact
         facts.list_error = reason_of(error)
         return [MemberFacts(endpoint) for endpoint in session.endpoints]
     statuses, apart = await _named(session, facts)
-    if len(statuses) > 1:
+    facts.proxies = await _proxies(session, statuses, listed)
+    statuses = {
+        endpoint: one for endpoint, one in statuses.items() if endpoint not in facts.proxies
+    }
+    if len(statuses) > 1 or (statuses and facts.proxies):
         with suppress(EtcdError, CommandFailed):  # the first list has to do then
             listed = await members(session, agreed=False, endpoint=_most_current(statuses))
+    if _is_list_of_proxies(listed):
+        facts.list_error = HIDDEN_BY_PROXY
+        return [MemberFacts(endpoint) for endpoint in session.endpoints]
     named = {status.header.member_id: endpoint for endpoint, status in reversed(statuses.items())}
     unlisted = named.keys() - {one.ID for one in listed}
     facts.outsiders = dict.fromkeys(sorted(named[one] for one in unlisted), True)
@@ -164,6 +173,27 @@ async def _member_list(session: Session, facts: ClusterFacts) -> list[MemberFact
         places.append(place)
     urls = {session.access.url(place.endpoint) for place in places}
     return places + [MemberFacts(one) for one in apart if session.access.url(one) not in urls]
+
+
+def _is_list_of_proxies(listed: list[etcdserverpb.Member]) -> bool:
+    return not any(one.ID for one in listed)
+
+
+async def _proxies(
+    session: Session, statuses: Statuses, listed: list[etcdserverpb.Member]
+) -> list[str]:
+    """The endpoints that are gRPC proxies, by their member list or else by their own metrics."""
+
+    async def is_proxy(endpoint: str) -> bool:
+        with suppress(EtcdError, CommandFailed):
+            if _is_list_of_proxies(await members(session, agreed=False, endpoint=endpoint)):
+                return True
+            return "etcd_grpc_proxy" in (await fetch_page(session, endpoint, "/proxy/metrics")).text
+        return False
+
+    urls = {url for one in listed if one.ID for url in one.clientURLs}
+    unknown = [endpoint for endpoint in statuses if session.access.url(endpoint) not in urls]
+    return sorted(one for one, found in (await ask_all(unknown, is_proxy)).items() if found)
 
 
 def _most_current(statuses: Statuses) -> str:
