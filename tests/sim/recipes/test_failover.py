@@ -8,9 +8,10 @@ from contextlib import suppress
 import pytest
 import trio
 
+from tests.client.transport.test_login import with_users
 from tests.sim.cluster import Cluster, run_scenario
 from tests.sim.recipes.failover import ROUTES, SICKNESSES, check_failover, open_witness
-from trioetcd import NoAnswer
+from trioetcd import NoAnswer, open_client
 from trioetcd.client.transport.endpoint import Endpoint
 from trioetcd.client.watch import Watch
 from trioetcd.grpc_proxy.upstream import Member
@@ -150,3 +151,53 @@ def test_a_healthy_cluster_gets_probes_only_for_a_quiet_stream(counted):
             assert len(probes) == 5
 
     run_scenario(1, play)
+
+
+def test_a_long_transfer_on_a_slow_network_is_not_interrupted(counted):
+    async def play(cluster: Cluster) -> None:
+        [member], value = cluster.members, bytes(1_400_000)
+        async with open_witness(cluster, "direct", member) as client:
+            cluster.network.route("direct", member.name).bytes_per_second = 240_000
+            cluster.network.route(member.name, "direct").bytes_per_second = 30_000
+            calls = counted(Endpoint, "call")
+            await client.put("a", value)
+            assert (await client.get("a")).value == value
+            assert len(calls) == 2
+
+    run_scenario(1, play, members=1)
+
+
+def test_a_probe_without_a_user_notices_a_hung_disk():
+    async def play(cluster: Cluster) -> None:
+        urls, network = [str(one.address) for one in cluster.members], cluster.network.host("app")
+        login = {"user": "root", "password": "first", "rng": cluster.generator()}
+        async with open_client(*urls, network=network, timeout=2, **login) as client:
+            await with_users(client)
+            (await follower_of(cluster)).hang_disk(100)
+            successes = 0
+            for _ in range(30):
+                with suppress(NoAnswer):
+                    await client.put("a", "")
+                    successes += 1
+            assert 27 <= successes < 30
+
+    run_scenario(1, play)
+
+
+def test_a_cache_replaces_a_silent_stream_although_its_endpoint_serves(counted):
+    """A reverse proxy can give the stream to one member, and the probes to another."""
+
+    async def play(cluster: Cluster) -> None:
+        watches = counted(Watch, "_created")
+        async with (
+            open_witness(cluster, "direct", cluster.members[0]) as client,
+            client.cache("a") as cache,
+        ):
+            await trio.sleep(30)
+            [watch] = watches
+            watch._stream.data = lambda *_: None
+            await client.put("a", "")
+            await trio.sleep(11)
+            assert "a" in cache
+
+    run_scenario(1, play, members=1)

@@ -160,8 +160,8 @@ class Endpoint(Generic[C]):
         """Report each second that the probe takes, and give it up in the end.
 
         Counting sleeps keeps a blocked event loop from looking like a stalled member.  A second,
-        serializable read does the same for a congested network: if its response overtakes the
-        probe's, then the delay is the member's.  That read also notices if the member loses its
+        serializable read does the same for a congested network: until its response has overtaken
+        the probe's, a transfer restarts the count.  That read also notices if the member loses its
         leader meanwhile, which the waiting probe is not told.
         """
         is_silent = True
@@ -174,15 +174,15 @@ class Endpoint(Generic[C]):
             self.health.probe_ended(self._now(), error)
             probe.cancel_scope.cancel()
 
-        for seconds in range(1, GIVE_UP_SECONDS + 1):
-            await trio.sleep(1)
-            if seconds == 1:
-                probe.start_soon(read_locally)
-            elif is_silent and channel.is_transferring:
-                continue
+        await trio.sleep(seconds := 1)
+        probe.start_soon(read_locally)
+        while True:
             self.health.probe_overdue(self._now(), seconds, is_silent)
-            if seconds < GIVE_UP_SECONDS:
-                probe.start_soon(self._act, channel)
+            if seconds == GIVE_UP_SECONDS:
+                break
+            probe.start_soon(self._act, channel)
+            await trio.sleep(1)
+            seconds = 1 if is_silent and channel.is_transferring else seconds + 1
         probe.cancel_scope.cancel()
 
     # -- Remedies

@@ -130,7 +130,9 @@ class ChannelConnection:
     def is_transferring(self) -> bool:
         """Whether messages are flowing, behind which a call may have to wait."""
         now, has_upload = trio.current_time(), any(one.is_upload for one in self._calls())
-        is_sending = has_upload and now < self._monitor.read_at + UPLOAD_GAP_SECONDS
+        called_at = self._monitor.called_at  # inf if any input has followed
+        since = self._monitor.read_at if called_at == inf else called_at
+        is_sending = has_upload and now < since + UPLOAD_GAP_SECONDS
         return is_sending or now < self._monitor.data_at + DOWNLOAD_GAP_SECONDS
 
     # -- For calls
