@@ -171,7 +171,8 @@ class Cache:
         """The seconds since the cache lost contact with the cluster, or 0 while it has contact.
 
         The cache notices a closed connection at once, a member without a leader within four
-        election timeouts, and a server that has stopped responding within 11 s.
+        election timeouts, and a server that has stopped responding within 11 s, also behind a
+        reverse proxy.
         """
     def take(self, batch: Batch) -> None:
         """Apply a batch of the watch, unless it is older than what `_poll_revision` has read.
