@@ -133,7 +133,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/proxies/grpc_proxy.py": "hands a generator in",
         "trioetcd/cli/serve/main.py": "hands a generator in",
         "trioetcd/client/client.py": "hands a generator in",
-        "trioetcd/client/recipes/queue/producer.py": "the type of an id handed in",
+        "trioetcd/client/recipes/queue/ids.py": "the type of an id handed in",
         "trioetcd/testing/simulation.py": "makes all generators from the seed",
         "trioetcd/process/trio_internals.py": "seeds the scheduler of a simulation",
         "trioetcd/cli/ctl/ui/command.py": "the secrets that open the page",

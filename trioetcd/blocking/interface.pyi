@@ -1,7 +1,7 @@
 """The blocking client's types.  Made by scripts/generate/blocking.py; do not edit."""
 
 import random
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from datetime import timedelta, tzinfo
 from google.protobuf.message import Message
@@ -393,6 +393,7 @@ class Client:
         retry_delay: float | timedelta = 1.0,
         max_retry_delay: float | timedelta = 300.0,
         ordered: bool = False,
+        serial: bool = False,
     ) -> PriorityQueue:
         """Return a queue that delivers the item with the lowest priority number first.
 
@@ -437,6 +438,7 @@ class Client:
         retry_delay: float | timedelta = 1.0,
         max_retry_delay: float | timedelta = 300.0,
         ordered: bool = False,
+        serial: bool = False,
     ) -> Queue:
         """Return a first-in, first-out queue, which gives each item to one worker.
 
@@ -451,7 +453,8 @@ class Client:
         it is retried forever.
 
         With `ordered=True`, a failed item keeps its place, and no item behind it is started while
-        it waits for its retry.
+        it waits for its retry.  With `serial=True`, the items also run one at a time, with any
+        number of workers and through crashes.
 
         The store does not record these arguments, so give all workers the same values.
         """
@@ -992,6 +995,15 @@ class Presence:
 
 class PriorityQueue:
     """A queue that delivers the lowest priority number first, and equal priorities in order."""
+    def cancel(self, id: Data | int | UUID) -> bool:
+        """Remove the waiting or delayed item that was put with this id, and return whether it did.
+
+        The result is False if the item is running, has finished or has become a dead letter.  An id
+        that was put with `remember` stays in use.
+
+        Raises:
+            MaybeApplied: no server responded.  The call is safe to repeat.
+        """
     def dead_count(self) -> int:
         """Return the number of dead letters."""
     def dead_letters(
@@ -1023,6 +1035,7 @@ class PriorityQueue:
         *,
         delay: float | timedelta = 0,
         id: Data | int | UUID | None = None,
+        remember: float | timedelta = 0,
     ) -> Operation:
         """Like `Queue.prepare_put`, with a priority."""
     def put(
@@ -1032,12 +1045,17 @@ class PriorityQueue:
         *,
         delay: float | timedelta = 0,
         id: Data | int | UUID | None = None,
+        remember: float | timedelta = 0,
     ) -> bool:
         """Like `Queue.put`.  Priorities range from 0, which is delivered first, to 65,535.
 
         Raises:
             MaybeApplied: no server responded, and the item may or may not have been added.
         """
+    def put_many(
+        self, values: Iterable[Value], priority: int = 0, *, delay: float | timedelta = 0
+    ) -> int:
+        """Like `Queue.put_many`, with one priority for all items."""
     def requeue(self, letter: DeadLetter | str) -> bool:
         """Move a dead letter back to the end of the queue.  You can also pass the letter's id.
 
@@ -1098,6 +1116,15 @@ class PriorityQueue:
 
 class Queue:
     """A first-in, first-out queue, as returned by `Client.queue`."""
+    def cancel(self, id: Data | int | UUID) -> bool:
+        """Remove the waiting or delayed item that was put with this id, and return whether it did.
+
+        The result is False if the item is running, has finished or has become a dead letter.  An id
+        that was put with `remember` stays in use.
+
+        Raises:
+            MaybeApplied: no server responded.  The call is safe to repeat.
+        """
     def dead_count(self) -> int:
         """Return the number of dead letters."""
     def dead_letters(
@@ -1123,7 +1150,12 @@ class Queue:
     def length(self) -> int:
         """Return the number of items, including those that are claimed or delayed."""
     def prepare_put(
-        self, value: Value, *, delay: float | timedelta = 0, id: Data | int | UUID | None = None
+        self,
+        value: Value,
+        *,
+        delay: float | timedelta = 0,
+        id: Data | int | UUID | None = None,
+        remember: float | timedelta = 0,
     ) -> Operation:
         """Return an operation that adds an item, for `Client.txn` or `STM.add`.
 
@@ -1135,15 +1167,33 @@ class Queue:
         false if the `id` was in use.
         """
     def put(
-        self, value: Value, *, delay: float | timedelta = 0, id: Data | int | UUID | None = None
+        self,
+        value: Value,
+        *,
+        delay: float | timedelta = 0,
+        id: Data | int | UUID | None = None,
+        remember: float | timedelta = 0,
     ) -> bool:
         """Add an item at the end of the queue, and return whether it was added.
 
         No worker gets the item until `delay` seconds have passed.  If you give an `id`, the put has
-        no effect while the queue has a waiting, delayed or running item with the same id.
+        no effect while the queue has a waiting, delayed or running item with the same id.  With
+        `remember`, the id also stays in use for so many seconds after this put, even if the item
+        has finished.  That makes the put safe to repeat.
 
         Raises:
             MaybeApplied: no server responded, and the item may or may not have been added.
+        """
+    def put_many(self, values: Iterable[Value], *, delay: float | timedelta = 0) -> int:
+        """Add an item for each value, in their order, and return the number of items.
+
+        This is much faster than single puts.  The items are written in batches, so workers can
+        begin before the call returns, and other producers' items can come between them.
+
+        Raises:
+            EtcdError: as in `put`, with two more attributes.  The first `error.added` values were
+                added.  After `MaybeApplied`, the next `error.in_doubt` values may have been added
+                too, either all of them or none.  The remaining values were not added.
         """
     def requeue(self, letter: DeadLetter | str) -> bool:
         """Move a dead letter back to the end of the queue.  You can also pass the letter's id.

@@ -414,6 +414,7 @@ class Client(BaseClient):
         retry_delay: float | timedelta = 1.0,
         max_retry_delay: float | timedelta = 300.0,
         ordered: bool = False,
+        serial: bool = False,
     ) -> Queue:
         """Return a first-in, first-out queue, which gives each item to one worker.
 
@@ -428,14 +429,15 @@ class Client(BaseClient):
         it is retried forever.
 
         With `ordered=True`, a failed item keeps its place, and no item behind it is started while
-        it waits for its retry.
+        it waits for its retry.  With `serial=True`, the items also run one at a time, with any
+        number of workers and through crashes.
 
         The store does not record these arguments, so give all workers the same values.
         """
         from trioetcd.client.recipes.queue.protocol.policy import RetryPolicy
         from trioetcd.client.recipes.queue.queues import Queue
 
-        policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay, ordered)
+        policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay, ordered, serial)
         return Queue(self, self._locks, name, self._endpoints.rng, policy, self._queue_memories)
 
     def priority_queue(
@@ -446,6 +448,7 @@ class Client(BaseClient):
         retry_delay: float | timedelta = 1.0,
         max_retry_delay: float | timedelta = 300.0,
         ordered: bool = False,
+        serial: bool = False,
     ) -> PriorityQueue:
         """Return a queue that delivers the item with the lowest priority number first.
 
@@ -457,7 +460,7 @@ class Client(BaseClient):
         from trioetcd.client.recipes.queue.protocol.policy import RetryPolicy
         from trioetcd.client.recipes.queue.queues import PriorityQueue
 
-        policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay, ordered)
+        policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay, ordered, serial)
         return PriorityQueue(
             self, self._locks, name, self._endpoints.rng, policy, self._queue_memories
         )

@@ -47,19 +47,43 @@ BUGS = [
     Bug(
         "queue-ignores-a-delay",
         violations.WrongJob,
-        _edit("producer", "wall_clock() + item.delay", "wall_clock()"),
+        _edit("producer", "now + item.delay", "now"),
         FOCUS,
     ),
     Bug(
         "queue-ignores-an-id",
         violations.RepeatedJob,
-        _edit("producer", "return [is_unused], ", "return [], "),
+        _edit("producer", "0 if found.item else found.revision", "1 << 60"),
         FOCUS,
     ),
     Bug(
         "queue-overtakes-an-ordered-retry",
         violations.WrongJob,
         _edit("protocol/selection", "if self._policy.is_ordered:", "if False:"),
+        FOCUS,
+    ),
+    Bug(
+        "queue-runs-serial-items-together",
+        violations.WrongJob,
+        _edit("protocol/selection", "self._policy.is_serial or is_given_up", "is_given_up"),
+        FOCUS,
+    ),
+    Bug(
+        "queue-cancels-a-running-item",
+        violations.WrongJob,
+        _edit("ids", ", key(claim).is_absent]", "]"),
+        FOCUS,
+    ),
+    Bug(
+        "queue-forgets-a-remembered-id",
+        violations.RepeatedJob,
+        _edit("producer", "if item.remember:", "if False:"),
+        FOCUS,
+    ),
+    Bug(
+        "queue-reverses-a-batch-of-puts",
+        violations.WrongJob,
+        _edit("producer", "await self.put(batch)", "await self.put(batch[::-1])"),
         FOCUS,
     ),
 ]

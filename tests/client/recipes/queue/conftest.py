@@ -55,3 +55,10 @@ async def drain(queue, wait=0):
         while True:
             texts.append((await finish(queue, wait=wait)).text)
     return texts
+
+
+async def take_forever(queue, work):
+    while True:
+        with suppress(KeyError, LeaseLost):
+            async with queue.take() as job:
+                await work(job)

@@ -300,3 +300,23 @@ async def test_a_workers_function_always_gets_the_job(local):
     await queue.put("item")
     queue.run_worker(work)
     assert (await received.receive()).text == "item"
+
+
+@pytest.mark.slow
+async def test_large_delayed_items_are_read_about_once_and_never_refused(
+    local, autojump_clock, monkeypatch
+):
+    queue, send, requests, reads = local.queue("jobs"), local.txn, [], []
+
+    async def txn(*request):
+        requests.append(request)
+        done = await send(*request)
+        reads.append(sum(len(kv.value) == 500_000 for found in done.listings for kv in found))
+        return done
+
+    await queue.put_many([bytes(500_000)] * 20, delay=1)
+    monkeypatch.setattr(local, "txn", txn)
+    queue.run_worker(ignoring_job(trio.lowlevel.checkpoint), concurrency=8)
+    await trio.sleep(2)
+    assert (await queue.length(), len(requests)) == (0, len(reads))
+    assert sum(reads) < 20 + 8

@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import combinations, pairwise
+from math import inf
 
 import trio
 
@@ -15,13 +17,14 @@ from tests.sim.recipes.workloads.base import JobFailed, Workload
 from tests.sim.recipes.workloads.exclusion import Exclusion, Holder
 from tests.sim.recipes.world import TTL, World
 from trioetcd import op
-from trioetcd.errors import EtcdError, MaybeApplied, NoAnswer, NotAcquired
+from trioetcd.errors import EtcdError, MaybeApplied, NoAnswer, NotAcquired, NotApplied
 
 RETRY_DELAY = 0.3  # seconds
+REMEMBER = 2  # seconds, for the id "remembered"
 ROUNDING = 0.002  # seconds; times are stored in milliseconds
 
 
-@dataclass
+@dataclass(eq=False)
 class Item:
     value: bytes
     exclusion: Exclusion = field(repr=False)
@@ -29,6 +32,8 @@ class Item:
     delay: float
     id: str | None
     put_at: float = field(default_factory=trio.current_time)
+    returned_at: float = inf  # of its put, if that has succeeded
+    follows: Item | None = field(default=None, repr=False)  # in the same `put_many`
     is_stored: bool | None = None  # None: the outcome of its put is unknown
     attempts: list[int] = field(default_factory=list)  # that have run
     failed_at: float = 0.0
@@ -56,6 +61,9 @@ class Queue(Workload):
         self._uses_get = self.rng.random() < 0.25
         self._is_ordered = self._max_attempts != 1 and self.rng.random() < 0.6  # needs retries
         self._worker_chance = self.rng.choice((0, 0.5, 1))  # that a program uses `run_worker`
+        self._is_serial = self.rng.random() < 0.3
+        self._uses_cancel = self.rng.random() < 0.4
+        self._unanswered_cancels = 0  # each may have removed an item with an id
         self._items: dict[bytes, Item] = {}
         self._unanswered_gets = 0  # each may have removed an item
 
@@ -66,6 +74,7 @@ class Queue(Workload):
             max_attempts=self._max_attempts,
             retry_delay=RETRY_DELAY,
             ordered=self._is_ordered,
+            serial=self._is_serial,
         )
 
     async def run(self, program: Program) -> None:
@@ -85,10 +94,15 @@ class Queue(Workload):
 
     async def _produce(self, program: Program, queue) -> None:
         is_transaction, since = self.rng.random() < 0.25, self.store.revision
-        ids = [self.rng.choice((None, None, "x")), *[None] * (2 * is_transaction)]
+        ids = [
+            self.rng.choice((None, None, "x", "x", "remembered")),
+            *[None] * (2 * is_transaction),
+        ]
         items = [self._new_item(item_id) for item_id in ids]
         try:
-            if is_transaction:
+            if is_transaction and self.rng.random() < 0.4:
+                await self._put_many(queue, items)
+            elif is_transaction:
                 await self._put_in_transaction(program, queue, items)
             else:
                 items[0].is_stored = await self._call(queue.put, items[0])
@@ -96,10 +110,17 @@ class Queue(Workload):
                     raise LostJob(f"queue: {items[0]} was dropped although its id was free")
         except MaybeApplied:
             return
-        except EtcdError:
+        except EtcdError as error:
             for item in items:
-                item.is_stored = False
+                item.is_stored = bool(item.is_stored)
+            if isinstance(error, NotApplied) and items[0].id == "remembered":
+                return  # the grant of its lease has got no response
             raise
+        for item in items:
+            item.returned_at = trio.current_time() if item.is_stored else inf
+        if self._uses_cancel and items[0].id:
+            await program.sleep(self.rng.choice((0, 0.03, 0.1)))
+            await self._cancel(queue, items[0].id)
         if self._uses_get:
             await self._get(program, queue)
 
@@ -112,7 +133,53 @@ class Queue(Workload):
 
     async def _call(self, put, item: Item):
         priority = [item.priority] * self._has_priorities
-        return await put(item.value, *priority, delay=item.delay, id=item.id)
+        remember = REMEMBER * (item.id == "remembered")
+        return await put(item.value, *priority, delay=item.delay, id=item.id, remember=remember)
+
+    async def _put_many(self, queue, items: list[Item]) -> None:
+        priority, delay = items[0].priority, items[0].delay
+        for before, item in pairwise([None, *items]):
+            item.priority, item.delay, item.id, item.follows = priority, delay, None, before
+        values, added, in_doubt = [item.value for item in items], 0, len(items)
+        try:
+            added = await queue.put_many(values, *[priority] * self._has_priorities, delay=delay)
+        except EtcdError as error:
+            added, in_doubt = error.added, error.in_doubt
+            raise
+        finally:
+            for place, item in enumerate(items):
+                item.is_stored = None if added <= place < added + in_doubt else place < added
+
+    async def _cancel(self, queue, item_id: str) -> None:
+        """The result must have been true at some revision during the call."""
+        since = self.store.revision
+        self._unanswered_cancels += 1
+        try:
+            is_removed = await queue.cancel(item_id)
+        except MaybeApplied:
+            return
+        self._unanswered_cancels -= 1
+        revisions = range(since, self.store.revision + 1)
+        waiting = [self._waiting(item_id, revision) for revision in revisions]
+        if not is_removed:
+            if all(waiting):
+                raise WrongJob(f"queue: `cancel` has missed {waiting[0]}")
+            return
+        left = [
+            item
+            for item, revision in zip(waiting, revisions[1:], strict=False)
+            if item and item not in self._queued(revision).values()
+        ]
+        if not left:
+            raise WrongJob("queue: `cancel` has returned True, but no waiting item has left")
+        for item in left:
+            item.has_succeeded = True
+
+    def _waiting(self, item_id: str, revision: int) -> Item | None:
+        for key, item in self._queued(revision).items():
+            if item.id == item_id and b"__claims/" + key not in self.store.at(revision):
+                return item
+        return None
 
     async def _put_in_transaction(self, program: Program, queue, items: list[Item]) -> None:
         puts = [await self._call(queue.prepare_put, item) for item in items]
@@ -127,6 +194,10 @@ class Queue(Workload):
         return {key: self._items[event.value] for key, event in stored.items()}
 
     def _had_id(self, item_id: str | None, since: int) -> bool:
+        if item_id == "remembered" and any(
+            self.store.since(since, b"__%b/used/" % self.name.encode())
+        ):
+            return True
         states = map(self._queued, range(since, self.store.revision + 1))
         return item_id is not None and any(
             one.id == item_id for state in states for one in state.values()
@@ -196,6 +267,8 @@ class Queue(Workload):
         self._check_attempt(item, job.attempt)
         if self._is_ordered and job.attempt == 1:
             self._check_order(item, job)
+        if self._is_serial:
+            self._check_serial(item, job)
         item.attempts.append(job.attempt)
         await item.exclusion.work(holder)
         if job.attempt < 4 and self.rng.random() < 0.25:
@@ -231,6 +304,19 @@ class Queue(Workload):
             if awaits_retry and other.priority <= item.priority and not is_excused:
                 raise WrongJob(f"queue: {item} has overtaken the failed {other}")
 
+    def _check_serial(self, item: Item, job) -> None:
+        """No other item is claimed, and none that was put earlier is left, whatever the faults.
+
+        The exception is a dead item whose letter does not fit.
+        """
+        for key, other in self._queued(job.token).items():
+            if other is not item and b"__claims/" + key in self.store.at(job.token):
+                raise WrongJob(f"queue: {item} runs concurrently with {other}")
+            is_earlier = other.returned_at < item.put_at or other is item.follows
+            is_rival = other.priority == item.priority and not (other.delay or item.delay)
+            if is_earlier and is_rival and not self._was_troubled(other, Trouble.FULL):
+                raise WrongJob(f"queue: {item} has overtaken {other}")
+
     def _was_troubled(self, item: Item, trouble: Trouble = Trouble.ANY) -> bool:
         return any(one.had(trouble, item.put_at) for one in self.world.programs)
 
@@ -252,9 +338,15 @@ class Queue(Workload):
             if item.is_stored is False and item.attempts:
                 raise WrongJob(f"queue: {item} has run although its put was refused")
         for revision in range(self.store.revision + 1):
-            if len(twins := [one for one in self._queued(revision).values() if one.id]) > 1:
+            twins = [one for one in self._queued(revision).values() if one.id]
+            if len(twins) > len({one.id for one in twins}):
                 raise RepeatedJob(f"queue: {twins} are queued with the same id")
+        remembered = [one for one in self._items.values() if one.id == "remembered"]
+        for first, second in combinations(remembered, 2):
+            if max(first.returned_at, second.returned_at) < first.put_at + REMEMBER:
+                raise RepeatedJob(f"queue: {second} was added although {first} was remembered")
         stored = (one for one in self._items.values() if one.is_stored or one.attempts)
         lost = [one for one in stored if not one.has_succeeded and one not in dead]
-        if len(lost) > self._unanswered_gets:
+        cancelled = min(sum(bool(one.id) for one in lost), self._unanswered_cancels)
+        if len(lost) > self._unanswered_gets + cancelled:
             raise LostJob(f"queue: {lost} are gone")

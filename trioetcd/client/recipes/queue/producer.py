@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
+import re
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
-from hashlib import sha256
-from typing import TYPE_CHECKING
-from uuid import UUID
+from math import inf
+from typing import TYPE_CHECKING, NamedTuple
 
 from trioetcd.client.background.durations import duration_seconds
 from trioetcd.client.base import BaseClient
-from trioetcd.client.errors import NotApplied
 from trioetcd.client.recipes.clock import wall_clock
+from trioetcd.client.recipes.queue.ids import digest_of, look_up
 from trioetcd.client.recipes.queue.protocol.keys import (
     LOWEST,
     MICROSECONDS,
@@ -22,47 +22,69 @@ from trioetcd.client.recipes.queue.protocol.keys import (
     stamp,
 )
 from trioetcd.client.recipes.queue.protocol.memory import QueueMemory
-from trioetcd.client.recipes.queue.protocol.refusals import keep_reserve
-from trioetcd.client.txn import Condition, Operation, get, get_prefix, key, put, txn
-from trioetcd.client.values import Data, Value, prefix_end, value_bytes
-from trioetcd.wire.errors import Compacted, NoAnswer, PermissionDenied, RequestTooLarge
+from trioetcd.client.recipes.queue.protocol.refusals import (
+    asks_too_much,
+    before_write,
+    keep_reserve,
+)
+from trioetcd.client.recipes.queue.protocol.selection import BATCH_BYTES
+from trioetcd.client.txn import Condition, Operation, delete, get, get_prefix, key, put, txn
+from trioetcd.client.values import Data, KeyValue, Value, prefix_end, value_bytes
+from trioetcd.wire.errors import EtcdError, PermissionDenied, RequestTooLarge
+from trioetcd.wire.grpc.client.failures import Fate, classify
 
 if TYPE_CHECKING:
     from datetime import timedelta
+    from uuid import UUID
 
-MAX_DELAY_YEARS = 100  # so that the due time fits into its field of the key
+MAX_YEARS = 100  # of a delay or a lease, so that the due time fits into its field of the key
 YEAR_SECONDS = 365 * 24 * 3600
-SCANNED_KEYS = 1000  # delayed items in one page of the search for an id
+PUT_BATCH = 120  # items in one transaction, of the 128 operations that etcd allows
+FOREIGN_KEYS = 1000  # in one page of the search for a priority's last item
+_NUMBERED = re.compile(rb"([0-8]\d{15})(?:-[0-9a-f-]+/\d+)?")  # a key after its priority
 
 
-@dataclass(frozen=True, slots=True)
-class NewItem:
+class NewItem(NamedTuple):
     """The validated arguments of a put."""
 
     value: bytes
     priority: int
     delay: float = 0.0  # seconds
     digest: bytes = b""  # of the id, if there is one
+    remember: float = 0.0  # seconds
+    letter: KeyValue | None = None  # the dead letter that the item replaces
 
 
 def new_item(
-    value: Value, priority: int, delay: float | timedelta, id: Data | int | UUID | None
+    value: Value,
+    priority: int,
+    delay: float | timedelta,
+    id: Data | int | UUID | None = None,
+    remember: float | timedelta = 0,
 ) -> NewItem:
     """Raises TypeError, ValueError."""
     if not 0 <= priority <= LOWEST or priority != int(priority):
         raise ValueError(f"`priority` must be an integer from 0 to {LOWEST}, not {priority}")
-    seconds = max(duration_seconds("delay", delay), 0)
-    if seconds > MAX_DELAY_YEARS * YEAR_SECONDS:
-        raise ValueError(f"`delay` must not exceed {MAX_DELAY_YEARS} years, but is {delay!r}")
-    return NewItem(value_bytes(value), priority, seconds, b"" if id is None else _digest(id))
+    delay, remember = max(_seconds("delay", delay, -inf), 0), _seconds("remember", remember, 0)
+    if remember and id is None:
+        raise ValueError("`remember` keeps an id in use, so it needs an `id`")
+    digest = b"" if id is None else digest_of(id)
+    return NewItem(value_bytes(value), priority, delay, digest, remember)
 
 
-def _digest(id: Data | int | UUID) -> bytes:
-    if isinstance(id, bool) or not isinstance(id, str | bytes | int | UUID):
-        raise TypeError(f"`id` must be text, bytes, an integer or a UUID, not {id!r}")
-    if not (encoded := value_bytes(str(id) if isinstance(id, UUID) else id)):
-        raise ValueError("`id` must not be empty: pass None for an item without an id")
-    return sha256(encoded).hexdigest()[:32].encode()
+def new_items(values: Iterable[Value], priority: int, delay: float | timedelta) -> list[NewItem]:
+    """Raises TypeError, ValueError."""
+    if isinstance(values, str | bytes | bytearray | memoryview | Mapping):
+        kind = type(values).__name__
+        raise TypeError(f"`put_many` takes a list of values, not {kind}: use `put` for one item")
+    seconds = new_item(b"", priority, delay).delay
+    return [NewItem(value_bytes(value), priority, seconds) for value in values]
+
+
+def _seconds(argument: str, given: float | timedelta, minimum: float) -> float:
+    if (seconds := duration_seconds(argument, given, minimum)) > MAX_YEARS * YEAR_SECONDS:
+        raise ValueError(f"`{argument}` must not exceed {MAX_YEARS} years, but is {given!r}")
+    return seconds
 
 
 class Producer:
@@ -76,31 +98,50 @@ class Producer:
         self._keys = keys
         self._memory = memory
 
-    async def put(
-        self, item: NewItem, when: Sequence[Condition] = (), then: Sequence[Operation] = ()
-    ) -> bool:
-        """Add an item, in one transaction with these conditions and operations."""
-        try:
-            is_new, writes = await self._plan(item)
-        except NoAnswer as error:  # of a read, whereas callers expect the errors of a write
-            raise NotApplied(error.status, str(error)) from error
-        guards = [put(guard, b"") for guard in self._guards(item)]
-        return await self._write_with_reserve([*is_new, *when], [*writes, *guards, *then])
+    async def put(self, items: Sequence[NewItem]) -> bool:
+        """Add all items in one transaction, or none if an id is in use or a letter is gone."""
+        with before_write():
+            when, then = await self._plan(items)
+        guards = [put(guard, b"") for guard in self._guards(items)]
+        return await self._write_with_reserve(when, then + guards)
+
+    async def put_many(self, items: Sequence[NewItem], added: list[NewItem]) -> None:
+        """Add the items in order, in batches, and append them to `added`.
+
+        A batch is halved if it is refused, or if its conditions fail.  That stops at the very item
+        that is refused, and skips just the letters that are gone.
+        """
+        batches = deque(_batches(items))
+        while batches:
+            batch = batches.popleft()
+            try:
+                is_added = await self.put(batch)
+            except EtcdError as error:
+                if len(batch) == 1 or not asks_too_much(error):
+                    in_doubt = len(batch) if classify(error).fate is Fate.UNKNOWN else 0
+                    vars(error).update(added=len(added), in_doubt=in_doubt)
+                    raise
+                is_added = False
+            if is_added:
+                added += batch
+            elif middle := len(batch) // 2:
+                batches.extendleft([batch[middle:], batch[:middle]])
 
     async def prepare(self, item: NewItem) -> Operation:
         """Return an operation that adds the item.
 
         The keys that items share are written now, because a transaction may write a key only once.
         """
-        guards = self._guards(item)
+        guards = self._guards([item])
         with suppress(PermissionDenied):
             reads = [get_prefix(self._keys.reserve, keys_only=True), *map(get, guards)]
             if not all((await self._client.txn(then=reads)).listings):
                 await self._write_with_reserve([], [put(guard, b"") for guard in guards])
-        return txn(*await self._plan(item))
+        return txn(*await self._plan([item]))
 
-    def _guards(self, item: NewItem) -> list[bytes]:
-        return [self._keys.guard(item.priority)] if self._keys.has_priorities else []
+    def _guards(self, items: Sequence[NewItem]) -> list[bytes]:
+        priorities = {item.priority for item in items} if self._keys.has_priorities else ()
+        return list(map(self._keys.guard, priorities))
 
     async def _write_with_reserve(self, when: list[Condition], then: list[Operation]) -> bool:
         """Do without the reserve if the role may not write it, or the value fills the request."""
@@ -114,58 +155,77 @@ class Producer:
         self._memory.puts.may_reserve = may_reserve
         return done.succeeded
 
-    async def _plan(self, item: NewItem) -> tuple[list[Condition], list[Operation]]:
-        """Return the conditions that the item is new, and the writes that add it."""
-        item_key = await self._new_key(item)
-        self._memory.has_responded = True
-        if item.delay:
-            item_key = self._keys.retry_key(item_key, item.priority, 0, wall_clock() + item.delay)
-        if not item.digest:
-            return [], [put(item_key, item.value)]
-        id_key = self._keys.ids + item.digest
-        is_unused = key(id_key).mod_revision < await self._stale_revision(id_key) + 1
-        name = item_key.removeprefix(self._keys.items)
-        return [is_unused], [put(item_key, item.value), put(id_key, name)]
+    async def _plan(self, items: Sequence[NewItem]) -> tuple[list[Condition], list[Operation]]:
+        """Return the conditions that the items are new, and the writes that add them."""
+        keys, when, then = self._keys, [], []
+        numbers = {one: await self._next_number(one) for one in {item.priority for item in items}}
+        self._memory.has_responded, now = True, wall_clock()
+        for item in items:
+            item_key = self._new_key(item, numbers[item.priority], now)
+            if item.delay:
+                item_key = keys.retry_key(item_key, item.priority, 0, now + item.delay)
+            then.append(put(item_key, item.value))
+            if item.digest:
+                when += await self._is_unused(item.digest)
+                then.append(put(keys.ids + item.digest, item_key.removeprefix(keys.items)))
+            if item.remember:  # a key of its own, because workers delete the other
+                then.append(put(keys.used_ids + item.digest, b"", ttl=item.remember))
+            if item.letter:
+                when.append(key(item.letter.key).mod_revision == item.letter.mod_revision)
+                then.append(delete(item.letter.key))
+        return when, then
 
-    async def _new_key(self, item: NewItem) -> bytes:
+    async def _is_unused(self, digest: bytes) -> list[Condition]:
+        """The key of an id does not count if it has outlived its item."""
+        found = await look_up(self._client, self._keys, digest)
+        stale_revision = 0 if found.item else found.revision
+        return [
+            key(self._keys.ids + digest).mod_revision < stale_revision + 1,
+            key(self._keys.used_ids + digest).is_absent,
+        ]
+
+    async def _next_number(self, priority: int) -> int:
         """The store's revision orders the keys without a clock, and producers never conflict."""
         if not self._keys.has_priorities:
-            revision = (await self._client.range(self._keys.items, b"")).revision
-            return self._keys.items + SEQUENCE + b"%016x-%b" % (revision, self._stamp(item))
-        prefix = self._keys.items + b"%05d/" % item.priority
-        last = await self._client.get_prefix(prefix, limit=1, descending=True, keys_only=True)
-        number = max(int(last[0].key.rpartition(b"/")[2]) + 1 if last else 0, last.revision)
-        # Go's recipe and older releases continue from the number at the end of the last key.
-        return prefix + b"%016d-%b/%d" % (number, self._stamp(item), number)
+            return (await self._client.range(self._keys.items, b"")).revision
+        # Other producers count by themselves, and an imported queue may be ahead of the revision.
+        prefix = self._keys.items + b"%05d/" % priority
+        start, end, limit = prefix, prefix_end(prefix), 1
+        while True:
+            page = await self._client.range(
+                start, end, limit=limit, descending=True, keys_only=True
+            )
+            for kv in page:
+                if found := _NUMBERED.fullmatch(kv.key, len(prefix)):
+                    return max(int(found[1]) + 1, page.revision)
+            if not page.more:
+                return page.revision
+            # A foreign key is the last.  Real numbers begin with zeros, which few such keys do.
+            start, end = prefix + b"0000", min(page[-1].key, prefix + b"0001")
+            if end <= start:
+                return page.revision
+            limit = min(2 * limit, FOREIGN_KEYS)
 
-    def _stamp(self, item: NewItem) -> bytes:
+    def _new_key(self, item: NewItem, number: int, now: float) -> bytes:
+        if not self._keys.has_priorities:
+            return self._keys.items + SEQUENCE + b"%016x-%b" % (number, self._stamp(item, now))
+        # Go's recipe and older releases continue from the number at the end of the last key.
+        fields = item.priority, number, self._stamp(item, now), number
+        return self._keys.items + b"%05d/%016d-%b/%d" % fields
+
+    def _stamp(self, item: NewItem, now: float) -> bytes:
         """The time always advances, so that the items of one transaction keep their order."""
         memory = self._memory.puts
-        memory.last_stamp = max(int(wall_clock() * MICROSECONDS), memory.last_stamp + 1)
+        memory.last_stamp = max(int(now * MICROSECONDS), memory.last_stamp + 1)
         return stamp(memory.last_stamp, self._rng.getrandbits(32), item.digest)
 
-    async def _stale_revision(self, id_key: bytes) -> int:
-        """The revision of an id's key if its item has left the queue, or else 0.
 
-        Workers of older releases remove an item without the key of its id.
-        """
-        while found := await self._client.range(id_key, b""):
-            with suppress(Compacted):
-                is_queued = await self._is_queued(self._keys.items + found[0].value, found.revision)
-                return 0 if is_queued else found[0].mod_revision
-        return 0
-
-    async def _is_queued(self, first_key: bytes, revision: int) -> bool:
-        """Whether the item that was put under this key exists, perhaps under a retry's key."""
-        keys, original = self._keys, self._keys.original_key(first_key)
-        for item_key in dict.fromkeys([first_key, original]):
-            if await self._client.range(item_key, b"", revision=revision, keys_only=True):
-                return True
-        start, end = keys.retries, prefix_end(keys.retries)
-        while page := await self._client.range(
-            start, end, limit=SCANNED_KEYS, revision=revision, keys_only=True
-        ):
-            if any(keys.original_key(kv.key) == original for kv in page):
-                return True
-            start = page[-1].key + b"\0"
-        return False
+def _batches(items: Sequence[NewItem]) -> Iterator[Sequence[NewItem]]:
+    start = size = 0
+    for end, item in enumerate(items):
+        size += len(item.value)
+        if end - start == PUT_BATCH or (end > start and size > BATCH_BYTES):
+            yield items[start:end]
+            start, size = end, len(item.value)
+    if items:
+        yield items[start:]

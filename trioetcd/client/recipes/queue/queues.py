@@ -15,6 +15,7 @@ Source: etcd client/v3/experimental/recipes/queue.go, priority_queue.go, key.go.
 from __future__ import annotations
 
 import random
+from collections.abc import Iterable, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
     AbstractContextManager,
@@ -31,7 +32,8 @@ from trioetcd.client.errors import shown
 from trioetcd.client.lease import lease_seconds
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import Locks, until
-from trioetcd.client.recipes.queue.producer import NewItem, Producer, new_item
+from trioetcd.client.recipes.queue.ids import cancel_item, digest_of
+from trioetcd.client.recipes.queue.producer import NewItem, Producer, new_item, new_items
 from trioetcd.client.recipes.queue.protocol.claims import Job
 from trioetcd.client.recipes.queue.protocol.consumer import Consumer, Kind
 from trioetcd.client.recipes.queue.protocol.dead_letters import DeadLetter, decode_letter
@@ -42,8 +44,9 @@ from trioetcd.client.recipes.queue.protocol.refusals import explained
 from trioetcd.client.recipes.queue.status import QueueStatus, read_status
 from trioetcd.client.recipes.queue.taking import remove_next, take_next
 from trioetcd.client.recipes.queue.worker import Dispatcher, Worker
-from trioetcd.client.txn import Operation, delete, key
+from trioetcd.client.txn import Operation
 from trioetcd.client.values import Data, Value, prefix_end, to_bytes, to_seconds
+from trioetcd.wire.errors import EtcdError
 
 if TYPE_CHECKING:
     from datetime import timedelta
@@ -161,6 +164,18 @@ class _Queue:
             )
         )
 
+    async def cancel(self, id: Data | int | UUID) -> bool:
+        """Remove the waiting or delayed item that was put with this id, and return whether it did.
+
+        The result is False if the item is running, has finished or has become a dead letter.  An id
+        that was put with `remember` stays in use.
+
+        Raises:
+            MaybeApplied: no server responded.  The call is safe to repeat.
+        """
+        with self._explained():
+            return await cancel_item(self._client, self._keys, digest_of(id))
+
     async def dead_letters(
         self, *, limit: int = 0, after: DeadLetter | str | None = None
     ) -> list[DeadLetter]:
@@ -185,19 +200,45 @@ class _Queue:
         Its attempts are counted from 1 again.  Returns False if the letter does not exist, so the
         call is safe to repeat.
         """
-        with self._explained():
-            while (kv := await self._client.get(self._dead_key(letter))) is not None:
-                found = decode_letter(self._keys, kv)
-                item = NewItem(found.value, found.priority)
-                is_dead = key(kv.key).mod_revision == kv.mod_revision
-                if await self._producer.put(item, [is_dead], [delete(kv.key)]):
-                    return True
-        return False
+        requeued: list[str] = []
+        await self._requeue_many([letter], requeued)
+        return bool(requeued)
 
     async def discard(self, letter: DeadLetter | str) -> bool:
         """Delete a dead letter, given the letter or its id.  Return False if it does not exist."""
         with self._explained():
             return (await self._client.delete(self._dead_key(letter))).count > 0
+
+    async def _requeue_many(self, letters: Sequence[DeadLetter | str], done: list[str]) -> None:
+        """Requeue those of the letters that exist, and append their ids to `done`, also on errors.
+
+        The letters should be adjacent, because they are read as one range.
+        """
+        ids: dict[NewItem, str] = {}
+        added: list[NewItem] = []
+        with self._explained():
+            keys = {self._dead_key(letter) for letter in letters}
+            for kv in await self._client.range(min(keys), max(keys) + b"\0"):
+                if kv.key in keys:
+                    found = decode_letter(self._keys, kv)
+                    ids[NewItem(found.value, found.priority, letter=kv)] = found.id
+            try:
+                await self._producer.put_many(list(ids), added)
+            finally:
+                done += (ids[item] for item in added)
+
+    async def _put_many(self, items: Sequence[NewItem]) -> int:
+        added: list[NewItem] = []
+        with self._explained():
+            try:
+                await self._producer.put_many(items, added)
+            except EtcdError as error:
+                doubt = vars(error)["in_doubt"]
+                text = f"the first {len(added)} of {len(items)} items were added"
+                text += f", and perhaps the next {doubt}" if doubt else ""
+                error.text = f"{error.text} ({text})"  # type: ignore[misc]
+                raise
+        return len(added)
 
     def _dead_key(self, letter: DeadLetter | str) -> bytes:
         return self._keys.dead + to_bytes(letter.id if isinstance(letter, DeadLetter) else letter)
@@ -222,21 +263,46 @@ class Queue(_Queue):
     _has_priorities = False
 
     async def put(
-        self, value: Value, *, delay: float | timedelta = 0, id: Data | int | UUID | None = None
+        self,
+        value: Value,
+        *,
+        delay: float | timedelta = 0,
+        id: Data | int | UUID | None = None,
+        remember: float | timedelta = 0,
     ) -> bool:
         """Add an item at the end of the queue, and return whether it was added.
 
         No worker gets the item until `delay` seconds have passed.  If you give an `id`, the put has
-        no effect while the queue has a waiting, delayed or running item with the same id.
+        no effect while the queue has a waiting, delayed or running item with the same id.  With
+        `remember`, the id also stays in use for so many seconds after this put, even if the item
+        has finished.  That makes the put safe to repeat.
 
         Raises:
             MaybeApplied: no server responded, and the item may or may not have been added.
         """
         with self._explained():
-            return await self._producer.put(new_item(value, 0, delay, id))
+            return await self._producer.put([new_item(value, 0, delay, id, remember)])
+
+    async def put_many(self, values: Iterable[Value], *, delay: float | timedelta = 0) -> int:
+        """Add an item for each value, in their order, and return the number of items.
+
+        This is much faster than single puts.  The items are written in batches, so workers can
+        begin before the call returns, and other producers' items can come between them.
+
+        Raises:
+            EtcdError: as in `put`, with two more attributes.  The first `error.added` values were
+                added.  After `MaybeApplied`, the next `error.in_doubt` values may have been added
+                too, either all of them or none.  The remaining values were not added.
+        """
+        return await self._put_many(new_items(values, 0, delay))
 
     async def prepare_put(
-        self, value: Value, *, delay: float | timedelta = 0, id: Data | int | UUID | None = None
+        self,
+        value: Value,
+        *,
+        delay: float | timedelta = 0,
+        id: Data | int | UUID | None = None,
+        remember: float | timedelta = 0,
     ) -> Operation:
         """Return an operation that adds an item, for `Client.txn` or `STM.add`.
 
@@ -248,7 +314,7 @@ class Queue(_Queue):
         false if the `id` was in use.
         """
         with self._explained():
-            return await self._producer.prepare(new_item(value, 0, delay, id))
+            return await self._producer.prepare(new_item(value, 0, delay, id, remember))
 
 
 class PriorityQueue(_Queue):
@@ -263,6 +329,7 @@ class PriorityQueue(_Queue):
         *,
         delay: float | timedelta = 0,
         id: Data | int | UUID | None = None,
+        remember: float | timedelta = 0,
     ) -> bool:
         """Like `Queue.put`.  Priorities range from 0, which is delivered first, to 65,535.
 
@@ -270,7 +337,13 @@ class PriorityQueue(_Queue):
             MaybeApplied: no server responded, and the item may or may not have been added.
         """
         with self._explained():
-            return await self._producer.put(new_item(value, priority, delay, id))
+            return await self._producer.put([new_item(value, priority, delay, id, remember)])
+
+    async def put_many(
+        self, values: Iterable[Value], priority: int = 0, *, delay: float | timedelta = 0
+    ) -> int:
+        """Like `Queue.put_many`, with one priority for all items."""
+        return await self._put_many(new_items(values, priority, delay))
 
     async def prepare_put(
         self,
@@ -279,7 +352,8 @@ class PriorityQueue(_Queue):
         *,
         delay: float | timedelta = 0,
         id: Data | int | UUID | None = None,
+        remember: float | timedelta = 0,
     ) -> Operation:
         """Like `Queue.prepare_put`, with a priority."""
         with self._explained():
-            return await self._producer.prepare(new_item(value, priority, delay, id))
+            return await self._producer.prepare(new_item(value, priority, delay, id, remember))

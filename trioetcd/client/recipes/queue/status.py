@@ -21,6 +21,7 @@ from trioetcd.wire.errors import Compacted
 PAGE_KEYS = 500  # in one page of the search for queues
 _IN_USE = re.compile(rb"__claims/(.*)/(?:~(?:reserve|ticket|seq)-[^/]*|\d{5}/\d{16}.*)", re.DOTALL)
 _LETTER_OR_ID = re.compile(rb"(__(.*)/(?:dead|ids)/)[0-9a-f-]{16,}", re.DOTALL)
+_USED_ID = re.compile(rb"(__.*/used/)[0-9a-f]{32}", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +51,8 @@ async def queue_names(client: BaseClient) -> list[str]:
             elif found := _LETTER_OR_ID.fullmatch(kv.key):
                 names.add(found[2])
                 start = prefix_end(found[1])  # there may be millions
+            elif found := _USED_ID.fullmatch(kv.key):
+                start = prefix_end(found[1])
         if not page.more:
             break
     return sorted(map(shown, names))

@@ -11,6 +11,7 @@
     __NAME/PRIORITY                         the guard of Go's priority queue
     __NAME/dead/REVISION-RANDOM             a dead letter
     __NAME/ids/DIGEST                       the key of the item that was put with an id
+    __NAME/used/DIGEST                      an id that is remembered, until its lease expires
 
 A STAMP is TIME-RANDOM, or TIME-RANDOM-DIGEST for an item with an id.
 
@@ -117,6 +118,7 @@ class QueueKeys:
         self.private = b"__" + self.items
         self.dead = self.private + b"dead/"
         self.ids = self.private + b"ids/"
+        self.used_ids = self.private + b"used/"
 
     def parse(self, kv: KeyValue) -> Item:
         name, attempts, due = kv.key.removeprefix(self.items), 0, 0.0

@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from trioetcd.client.errors import shown
+from trioetcd.client.errors import NotApplied, shown
 from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
 from trioetcd.client.txn import Operation, delete_prefix, key, put, txn
 from trioetcd.wire.errors import (
     DuplicateKey,
     EtcdError,
+    NoAnswer,
     NoSpace,
     PermissionDenied,
     QuotaExceeded,
@@ -56,6 +57,15 @@ def explained(keys: QueueKeys, namespace: bytes) -> Iterator[None]:
     except EtcdError as error:
         error.text = explanation(error, keys, namespace)  # type: ignore[misc]
         raise
+
+
+@contextmanager
+def before_write() -> Iterator[None]:
+    """For the reads that precede a write, whose caller expects the errors of a write."""
+    try:
+        yield
+    except NoAnswer as error:
+        raise NotApplied(error.status, str(error)) from error
 
 
 def explanation(error: EtcdError, keys: QueueKeys, namespace: bytes) -> str:
