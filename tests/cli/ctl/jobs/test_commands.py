@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from tests.cli.ctl.jobs.samples import HOSTILE, make_dead, run_job
-from tests.cli.ctl.terminal import say
+from tests.cli.ctl.terminal import open_terminal, say
 from trioetcd.cli.ctl.jobs import inventory
 
 
@@ -54,6 +54,18 @@ async def test_dead_letters_are_paged_requeued_and_discarded(terminal, client, m
     await jobs.put("a", priority=4)
     await jobs.put("e", priority=6)
     assert b"".join([await jobs.get(wait=0) for _ in range(5)]) == b"abcde"
+
+
+@pytest.mark.slow
+async def test_all_letters_are_requeued_in_batches_with_a_progress_bar():
+    async with open_terminal(is_terminal=True) as terminal, terminal.client() as client:
+        await make_dead(client.queue("jobs", max_attempts=1), *map(str, range(40)))
+        done = await terminal.run("queue", "requeue", "jobs", "--all")
+        items = await client.get_prefix("jobs/")
+    assert "40 / 40" in done.out
+    assert done.out.endswith("\n40 requeued\n")
+    assert [int(kv.value) for kv in items] == list(range(40))
+    assert len({kv.mod_revision for kv in items}) == 2
 
 
 @pytest.mark.parametrize("words", [(), ("--all",), ("jobs",), ("jobs", "1", "--all")])

@@ -6,10 +6,11 @@ import sys
 from dataclasses import asdict
 from functools import partial
 
+from trioetcd.cli.console import ProgressBar
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.export_format import text_or_base64
 from trioetcd.cli.ctl.commands.keys import encoded
-from trioetcd.cli.ctl.jobs.inventory import NAMESPACE, inventory_of
+from trioetcd.cli.ctl.jobs.inventory import NAMESPACE, PAGE_LETTERS, inventory_of
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.formatting import Table, one_line
@@ -81,17 +82,26 @@ async def remove_dead(invocation: Invocation, *, requeues: bool) -> None:
     if not ids:  # all are read first, since a requeued item may soon be dead again
         stored = inventory.dead_letters(name, sys.maxsize)
         ids = [letter.id async for letter in stored]
-    remove, verb = (queue.requeue, "requeued") if requeues else (queue.discard, "discarded")
+    is_all, verb = invocation.parsed.is_on("all"), "requeued" if requeues else "discarded"
+    console, step = session.console, PAGE_LETTERS if requeues and is_all else 1
     done: list[str] = []
-    missing: list[str] = []
     try:
-        for letter_id in ids:
-            with session.limit():
-                (done if await remove(letter_id) else missing).append(letter_id)
+        with ProgressBar(
+            console, len(ids) if is_all else 0, on_stderr=not console.is_terminal
+        ) as bar:
+            for start in range(0, len(ids), step):
+                batch = ids[start : start + step]
+                with session.limit():
+                    if requeues:
+                        await queue._requeue_many(batch, done)
+                    elif await queue.discard(*batch):
+                        done += batch
+                if is_all:
+                    bar.reach(start + len(batch), len(ids))
     finally:
         table = Table([verb], [[one_line(letter_id)] for letter_id in done])
         session.show(own_answer(f"{len(done)} {verb}\n", lambda: {verb: done}, table))
-    if missing and not invocation.parsed.is_on("all"):
+    if not is_all and (missing := [letter_id for letter_id in ids if letter_id not in done]):
         shown = ", ".join(map(go_quote, missing))
         raise CommandFailed(f"the queue {go_quote(name)} has no dead letter {shown}")
 
