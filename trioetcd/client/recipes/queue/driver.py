@@ -109,10 +109,12 @@ class Driver:
         self._lease, self.reply = lease, lease.id
         lease._before_revoke = partial(self.until_written, lease.id)
 
-    def end_job(self, claim: Claim, ending: Ending, error: BaseException | None = None) -> None:
+    def end_job(
+        self, claim: Claim, ending: Ending, error: BaseException | None = None, seconds: float = inf
+    ) -> None:
         self._poll()
         text = "" if error is None else describe_failure(error)
-        self.consumer.end_job(claim, ending, _now(), text)
+        self.consumer.end_job(claim, ending, _now(), seconds, text)
         self.wake()
 
     def wake(self) -> None:

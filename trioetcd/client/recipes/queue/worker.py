@@ -134,6 +134,7 @@ class Dispatcher:
     async def _run_job(self, unstarted: deque[tuple[Claim, Job]]) -> None:
         """Run the first of these jobs.  They begin in order, although Trio's tasks do not."""
         claim, job = unstarted.popleft()
+        began = trio.current_time()
         label = f"item {shown(job.key)!r}, attempt {job.attempt}"
         try:
             await self._work.call(job, label, self._time_limit)
@@ -149,7 +150,7 @@ class Dispatcher:
             self._driver.end_job(claim, Ending.ABANDONED)
             raise
         else:
-            self._driver.end_job(claim, Ending.SUCCEEDED)
+            self._driver.end_job(claim, Ending.SUCCEEDED, seconds=trio.current_time() - began)
 
     def _report(self, error: Exception) -> None:
         now = trio.current_time()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import cache
 
 from trioetcd.client import op
 from trioetcd.client.recipes.queue.protocol.claims import Claim
@@ -87,18 +88,21 @@ class ClaimRequest:
     # -- `take` and `run_worker`
 
     def claim(self, lease_id: int, now: float) -> list[Operation]:
-        """The operations that claim the items, and read the values that are not known yet."""
-        then = []
+        """The operations that claim the items."""
+        then: list[Operation] = []
+        encode = cache(Attempt.encode)  # most items of a batch have the same record
         for item in self.items:
-            if (kv := self._moved.get(item.key)) is None:
-                then.append(op.get(item.key))
-            else:
+            if (kv := self._moved.get(item.key)) is not None:
                 then += self._deletions(item)
                 then.append(op.put(item.original_key, kv.value, lease_id=kv.lease_id))
             attempt = Attempt(item.attempts + 1, now, lease_id=lease_id, is_suspect=item.is_suspect)
             self.claims.append(Claim(item.original_key if kv else item.key, attempt))
-            then += self.claims[-1].writes()
+            then += self.claims[-1].writes(encode(attempt))
         return then
+
+    def reads(self) -> list[Operation]:
+        """The reads of the values that are not known yet."""
+        return [op.get(item.key) for item in self.items if item.key not in self._moved]
 
     def results(self, done: Txn) -> tuple[dict[Claim, bytes], list[Listing]]:
         """The claims with their items' values, and the results of the transaction's later reads."""

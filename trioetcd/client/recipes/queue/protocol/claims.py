@@ -38,10 +38,10 @@ class Claim(NamedTuple):
     attempt: Attempt
     token: int = 0  # the revision at which it was written
 
-    def writes(self) -> list[Operation]:
+    def writes(self, record: str) -> list[Operation]:
         return [
             put(claim_key(self.item_key), b"", lease_id=self.attempt.lease_id),
-            put(attempt_key(self.item_key), self.attempt.encode()),
+            put(attempt_key(self.item_key), record),
         ]
 
     def is_held(self) -> Condition:

@@ -168,9 +168,12 @@ class Consumer:
 
     # -- Events, which may come at any time.  The driver then ends a wait.
 
-    def end_job(self, claim: Claim, ending: Ending, now: Now, error: str = "") -> None:
+    def end_job(
+        self, claim: Claim, ending: Ending, now: Now, seconds: float = inf, error: str = ""
+    ) -> None:
         """A job that ends after its lease was lost may have given up, so it has no outcome."""
-        self._job_seconds = now.monotonic - self.running.pop(claim)
+        del self.running[claim]
+        self._job_seconds = seconds
         if claim.attempt.is_suspect:
             self.memory.experience.runs_suspect = False
         is_held = claim.attempt.lease_id == self.lease_id
@@ -399,6 +402,7 @@ class Consumer:
         for acknowledgement in self._outbox.send_with_claim(CLAIM_BATCH):
             when += acknowledgement.conditions()
             then += acknowledgement.removals()
+        then += request.reads()
         has_short_jobs, self._job_seconds = self._job_seconds < SHORT_JOB_SECONDS, inf
         if self._thrift is not Thrift.NONE:
             then.append(release_reserve(self.keys))

@@ -16,12 +16,12 @@ from collections import deque
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from heapq import merge
-from itertools import chain, takewhile
+from itertools import takewhile
 from math import inf
 from operator import attrgetter
 from typing import NamedTuple
 
-from trioetcd.client.recipes.queue.protocol.keys import ATTEMPT, Attempt, Item, QueueKeys
+from trioetcd.client.recipes.queue.protocol.keys import Attempt, Item, QueueKeys
 from trioetcd.client.recipes.queue.protocol.policy import RetryPolicy
 from trioetcd.client.recipes.queue.protocol.view import Failure, Heads, View, view_reads
 from trioetcd.client.txn import Operation
@@ -67,7 +67,7 @@ class Selection:
     def keys_needed(self, view: View, count: int) -> int:
         """How many keys of each kind must be read to find `count` items.  Later views have them."""
         before = self._experience.head_keys
-        needed = len(view.held) + len(self._failures(view)) + self._unusable(view) + count
+        needed = len(view.held) + len(self._failures(view)) + len(view.unclaimable) + count
         self._experience.head_keys = max(needed, before - 1)
         return needed
 
@@ -123,17 +123,6 @@ class Selection:
             del unrecorded[item_key.removeprefix(prefix)]
         return {prefix + name: failure for name, failure in unrecorded.items()} | view.failures
 
-    def _unusable(self, view: View) -> int:
-        return sum(self._collides(view, kv.key) for kv in chain(*view.heads))
-
-    def _collides(self, view: View, item_key: bytes) -> bool:
-        """Whether the key of this item's claim or record has another meaning."""
-        return (
-            item_key.startswith(self._keys.unclaimable)
-            or item_key + ATTEMPT in view.held
-            or (item_key.endswith(ATTEMPT) and item_key.removesuffix(ATTEMPT) in view.records)
-        )
-
     def _in_order(
         self, view: View, heads: Heads, failures: dict[bytes, Failure], now: float
     ) -> list[Item]:
@@ -147,7 +136,7 @@ class Selection:
         for run in heads:
             ready.append([])
             for kv in run:
-                if kv.key in view.held or self._collides(view, kv.key):
+                if kv.key in view.held or kv.key in view.unclaimable:
                     continue
                 item, failure = self._keys.parse(kv), failures.get(kv.key)
                 if (

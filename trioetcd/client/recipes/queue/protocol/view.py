@@ -76,6 +76,14 @@ class View:
             for item_key, record in self.records.items()
             if item_key not in self.held
         }
+        # Foreign items whose claim or record would need a key that has another meaning.
+        taken = {item_key + ATTEMPT for item_key in self.records}
+        taken.update(one.removesuffix(ATTEMPT) for one in self.held if one.endswith(ATTEMPT))
+        self.unclaimable = {
+            kv.key
+            for kv in chain(*self.heads)
+            if kv.key in taken or kv.key.startswith(keys.unclaimable)
+        }
 
     def shows_free(self, item_key: bytes) -> bool:
         """Whether the item is among the first of the queue, and has no claim."""
