@@ -9,7 +9,7 @@ import trio
 
 from trioetcd import Client, op, open_node
 from trioetcd.client.errors import MaybeApplied, NotApplied
-from trioetcd.client.recipes.settle import Settled, leaves_doubt, settle
+from trioetcd.client.recipes.settle import Settled, settle
 from trioetcd.wire.errors import NoSpace, Status
 
 
@@ -79,7 +79,7 @@ async def test_a_full_database_does_not_hide_an_applied_copy(direct: Client):
 async def test_a_refusal_says_whether_an_earlier_copy_may_still_arrive(direct: Client, first):
     with pytest.raises(NoSpace) as refusal:
         await create(UnreliableClient(direct, first, "full"))
-    assert leaves_doubt(refusal.value) == (first == "delayed")
+    assert isinstance(refusal.value.__cause__, MaybeApplied) == (first == "delayed")
 
 
 async def test_a_closed_client_ends_the_repetitions(direct: Client):

@@ -15,7 +15,6 @@ from typing import NamedTuple
 
 import trio
 
-from trioetcd.client.errors import MaybeApplied
 from trioetcd.client.kv import KV
 from trioetcd.client.txn import AnyCondition, Operation, Txn
 from trioetcd.wire.errors import EtcdError, NoSpace
@@ -52,7 +51,7 @@ async def settle(
         NoAnswer: the deadline has passed, or the client was closed.  The error is `MaybeApplied`
             if any copy may have reached a server.
         EtcdError: a server refused the write.  An earlier copy may still be applied if
-            `leaves_doubt` says so.
+            the error's cause is `MaybeApplied`.
     """
     endpoints = client._endpoints
     doubt: EtcdError | None = None
@@ -96,8 +95,3 @@ def call_deadline(client: KV) -> float:
     """The `deadline` for a write that should give up as soon as one of the client's calls would."""
     endpoints = client._endpoints
     return trio.current_time() + min(endpoints.retry.seconds, endpoints.timeout)
-
-
-def leaves_doubt(refusal: EtcdError) -> bool:
-    """Whether `settle` was refused after an earlier copy had got no response."""
-    return isinstance(refusal.__cause__, MaybeApplied)
