@@ -81,13 +81,15 @@ async def test_background_work_continues_after_failed_logins(autojump_clock):
     seen = set()
     async with client_with_password_function() as (client, fail_logins):
         client.run_on_schedule("report", note, every=5)
+        client.queue("jobs").run_worker(note)
         await trio.sleep(1)
         fail_logins(1000)
         await trio.sleep(30)
         fail_logins(0)
         seen.clear()
+        await client.queue("jobs").put("a")
         await trio.sleep(30)
-        assert seen == {"Run"}
+        assert seen == {"Run", "Job"}
 
 
 @pytest.mark.parametrize("method", ["connect", "receive_some"])

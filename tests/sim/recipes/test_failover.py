@@ -16,6 +16,7 @@ from trioetcd.client.transport.endpoint import Endpoint
 from trioetcd.client.watch import Watch
 from trioetcd.grpc_proxy.upstream import Member
 from trioetcd.wire.grpc.client.channel import Channel
+from trioetcd.wire.pb import v3lockpb
 
 pytestmark = pytest.mark.slow
 
@@ -201,3 +202,19 @@ def test_a_cache_replaces_a_silent_stream_although_its_endpoint_serves(counted):
             assert "a" in cache
 
     run_scenario(1, play, members=1)
+
+
+@pytest.mark.parametrize("route", ROUTES)
+def test_a_call_that_waits_for_a_lock_is_not_interrupted(route):
+    async def play(cluster: Cluster) -> None:
+        async with open_witness(cluster, route, await follower_of(cluster)) as client:
+            for member in cluster.members:
+                member.slow_disk(0.7)
+            began = trio.current_time()
+            for ttl in 20, 100:
+                request = v3lockpb.LockRequest(name=b"a", lease=(await client.grant_lease(ttl)).id)
+                path = "/v3lockpb.Lock/Lock"
+                await client.call(path, request, v3lockpb.LockResponse, is_write=True)
+            assert trio.current_time() - began > 20
+
+    run_scenario(1, play)
