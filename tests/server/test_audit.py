@@ -20,6 +20,8 @@ from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.wal import actor as wal_actor
 from trioetcd.actors.wal.disk import DiskFull, RealDisk
 from trioetcd.actors.wal.sync_policy import SyncPolicy
+from trioetcd.client.transport.endpoint import _PROBE, _PROBE_FIELDS
+from trioetcd.client.transport.endpoints import READ
 from trioetcd.server.api.observe.interceptors import Ended
 from trioetcd.server.audit import (
     MAX_KEY_BYTES,
@@ -312,3 +314,14 @@ async def test_a_write_whose_client_does_not_wait_for_it_has_one_line(
     lines = [json.loads(line) for line in path.read_text().splitlines()]
     said = [(line["key"], line["result"]) for line in lines if line["method"] == PUT]
     assert said == [("a", "Canceled"), ("b", "OK")]
+
+
+async def test_a_probe_has_no_line_and_its_mark_hides_no_other_call(tmp_path: Path):
+    path, other = tmp_path / "audit.log", etcdserverpb.RangeRequest(key=b"a").SerializeToString()
+    async with (
+        open_node(NodeSettings(data_dir=tmp_path / "n", audit_log=path)) as node,
+        node.client() as client,
+    ):
+        for request, fields in (_PROBE, _PROBE_FIELDS), (other, _PROBE_FIELDS), (_PROBE, ()):
+            await client._endpoints.call(RANGE, request, etcdserverpb.RangeResponse, READ, fields)
+    assert [json.loads(line)["key"] for line in path.read_text().splitlines()] == ["a", "health"]

@@ -23,6 +23,7 @@ from google.protobuf.message import DecodeError
 
 from trioetcd.actors.kernel import Worker
 from trioetcd.actors.wal.disk import Disk, WritableFile
+from trioetcd.client.transport.endpoint import is_probe
 from trioetcd.server.api.observe.interceptors import Ended
 from trioetcd.server.api.observe.request_summary import request_of, summarize_message
 from trioetcd.server.api.pipeline.permissions import NotYetApplied, Permissions
@@ -63,6 +64,8 @@ class Audit:
         method, context, payload, _, status, message, error, caller = call
         if method.path == WATCH and not error:
             return  # each of its watches has a line
+        if is_probe(method.path, payload, context.metadata):
+            return  # idle clients send one every few seconds
         caller = caller or self.caller(context)
         self._add(method, context, caller, payload, code_name(status), error, message)
 

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Container, Iterable
 from contextlib import suppress
 from functools import partial
 from math import inf
@@ -45,7 +45,8 @@ _CHORES = {"Defragment", "Compact", "Hash", "HashKV", "Snapshot"}
 _RANGE = "/etcdserverpb.KV/Range"
 _PROBE = b"\x0a\x06health\x48\x01"  # RangeRequest: key (field 1), as in etcdctl; count_only (9)
 _LOCAL_PROBE = _PROBE + b"\x38\x01"  # serializable (field 7)
-_PROBE_FIELDS = (*HAS_LEADER, (b"trioetcd-probe", b"true"))  # which tell it from a caller's read
+_PROBE_MARK = "trioetcd-probe"  # the header field that tells it from a caller's read
+_PROBE_FIELDS = (*HAS_LEADER, (_PROBE_MARK.encode(), b"true"))
 
 C = TypeVar("C", bound=ServerChannel, covariant=True)
 
@@ -226,6 +227,11 @@ class Endpoint(Generic[C]):
                 self._owner.on_reconnect(self, self.health.reason)
                 self.health.reconnected(self._now())
                 self._probing.cancel()  # it asks the old connection
+
+
+def is_probe(path: str, request: bytes, metadata: Container[str]) -> bool:
+    """Whether a call that a server has received is a probe, and nothing more."""
+    return _PROBE_MARK in metadata and path == _RANGE and request in (_PROBE, _LOCAL_PROBE)
 
 
 async def _read(channel: Channel, request: bytes) -> EtcdError | None:
