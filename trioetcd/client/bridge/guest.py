@@ -19,6 +19,7 @@ import trio
 
 from trioetcd.client.bridge.asyncio_body import TaskBody, rank
 from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
+from trioetcd.client.errors import log
 from trioetcd.client.lease import Lease
 from trioetcd.process import signals
 from trioetcd.process.interrupts import Undisturbed
@@ -81,8 +82,11 @@ async def in_loop(
             body.begin(task)
         tasks[0].add_done_callback(end)
 
-    def end(_: object) -> None:
+    def end(task: asyncio.Future[T]) -> None:
         body.end(None)
+        error = task.exception() if body.was_interrupted and not task.cancelled() else None
+        if error is not None and not body.state.reports_loss(error):
+            log.error("a function has failed while it was being cancelled", exc_info=error)
         ended.set()
 
     loop.call_soon(begin)
