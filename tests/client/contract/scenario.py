@@ -72,6 +72,7 @@ class Trial:
         self.raised = None
         self._block, self._step, self._faults, self._leases = block, step, faults, leases
         self._passed = 0
+        self._has_missed_loss = False
         self._lease = None  # of the body
 
     @property
@@ -112,7 +113,7 @@ class Trial:
                 await self._work()
             if self._step is pause:
                 await self.host.sleep(PATIENCE_SECONDS)
-            raise AssertionError("the body has missed the loss")
+            self._has_missed_loss = True  # an exception could be replaced by LeaseLost
         self.has_finished = True
 
     async def _work(self):
@@ -123,7 +124,7 @@ class Trial:
 
     def check(self):
         where = f"at point {self.point} of {self._faults}, after {self.suffered}: {self.raised!r}"
-        assert not isinstance(self.raised, AssertionError), where
+        assert not self._has_missed_loss, f"the body has missed the loss {where}"
         if self.host.owes_cancellation(self):
             assert self.host.is_cancellation(self.raised), f"a cancellation is lost {where}"
         elif self.suffered <= {"loss"} and self.has_begun and not self.has_finished:
