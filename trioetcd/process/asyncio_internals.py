@@ -10,8 +10,9 @@ from __future__ import annotations
 import asyncio
 import gc
 import os
+import sys
 from collections.abc import Callable, Iterator
-from types import AsyncGeneratorType, CoroutineType, GeneratorType
+from types import AsyncGeneratorType, CoroutineType, FrameType, GeneratorType
 from typing import Any
 
 _AWAITED: dict[type, str] = {
@@ -25,10 +26,9 @@ _ASYNCIO = os.path.dirname(asyncio.__file__)
 def exceptions_in(task: asyncio.Task[Any]) -> Iterator[BaseException]:
     """What a suspended task is handling, and the cancellations that it keeps to raise later."""
     for coroutine in _coroutines_of(task):
-        *variables, handled = gc.get_referents(coroutine) or [None]
+        variables, handled = _references_of(coroutine)
         yield from (one for one in variables if isinstance(one, asyncio.CancelledError))
-        if isinstance(handled, BaseException):
-            yield handled
+        yield from (one for one in handled if isinstance(one, BaseException))
 
 
 def subtasks_of(task: asyncio.Task[Any]) -> Iterator[asyncio.Task[Any]]:
@@ -100,7 +100,15 @@ def _asyncios_variables(task: asyncio.Task[Any]) -> Iterator[object]:
     """The variables of the functions of asyncio in which the task waits."""
     for coroutine in _coroutines_of(task):
         if type(coroutine) is CoroutineType and coroutine.cr_code.co_filename.startswith(_ASYNCIO):
-            yield from gc.get_referents(coroutine)
+            yield from _references_of(coroutine)[0]
+
+
+def _references_of(coroutine: object) -> tuple[list[object], list[object]]:
+    """A coroutine's variables, and a list that contains the exception it handles, if any."""
+    found = gc.get_referents(coroutine)
+    if sys.implementation.name == "cpython":
+        return found, found[-1:]
+    return gc.get_referents(*(one for one in found if isinstance(one, FrameType))), found
 
 
 def _coroutines_of(task: asyncio.Task[Any]) -> Iterator[object]:

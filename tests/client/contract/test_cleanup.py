@@ -1,4 +1,4 @@
-"""After a loss, asyncio code may clean up but not go on working.  The clock is virtual."""
+"""After a loss, asyncio code may clean up but not go on working.  `run` has a virtual clock."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import trio
 import trio.testing
 
 from tests.client.contract.hosts import MESSAGE, WRAPPERS, bare, shield, task_group, wait_for
+from tests.prerequisites import require_module
 from trioetcd import LeaseLost, aio, errors, open_node
 from trioetcd.client.bridge.block_state import CLEANUP_SECONDS
 from trioetcd.testing.asyncio_programs import run_in_asyncio
@@ -57,7 +58,14 @@ async def generator(step):
         pass
 
 
-NESTINGS = [bare, wait_for, task_group, gather, subtask, generator]
+async def foreign_awaitable(step):
+    class Awaitable:
+        __await__ = step().__await__  # its result is a wrapper that is written in C
+
+    await Awaitable()
+
+
+NESTINGS = [bare, wait_for, task_group, gather, subtask, generator, foreign_awaitable]
 PAIRS = [(bare, one) for one in WRAPPERS] + [(one, wait_for) for one in NESTINGS[1:]]
 
 
@@ -224,3 +232,41 @@ def test_a_job_that_drops_its_cancellation_is_stopped(cause, does_call):
         assert (await client.text("cleaned"), await client.get("work")) == ("up", None)
 
     run(program)
+
+
+def test_cleanup_that_cannot_be_seen_is_stopped_like_work(monkeypatch):
+    async def program(client):
+        async with lost_lock(client, ends_within=0.3), AsyncExitStack() as stack:
+            stack.push_async_callback(asyncio.sleep, LONG)
+            await asyncio.sleep(LONG)
+
+    monkeypatch.setattr("trioetcd.process.asyncio_internals._references_of", lambda _: ([], []))
+    run(program)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("nesting", NESTINGS)
+@pytest.mark.parametrize("kind", ["uvloop"] + ["eager"] * hasattr(asyncio, "eager_task_factory"))
+def test_other_loops_and_tasks_refuse_work_and_allow_cleanup(etcd, kind, nesting):
+    async def main():
+        async def work():
+            try:
+                lease.lose("planted")
+                await drop_cancellation()
+                await wait_for(lambda: client.put("work", ""))
+            finally:
+                await shield(lambda: client.put("cleaned", "up"))
+
+        if kind == "eager":
+            asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+        with pytest.raises(LeaseLost):
+            async with aio.open_client(etcd.url) as client, client.lease(LONG) as lease:
+                await nesting(work)
+
+    require_module("uvloop")
+    import uvloop
+
+    factory = uvloop.new_event_loop if kind == "uvloop" else asyncio.SelectorEventLoop
+    with asyncio.Runner(loop_factory=factory) as runner:
+        runner.run(main())
+    assert [kv.key for kv in etcd.client.get_prefix("")] == [b"cleaned"]
