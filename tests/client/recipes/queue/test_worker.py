@@ -320,3 +320,28 @@ async def test_large_delayed_items_are_read_about_once_and_never_refused(
     await trio.sleep(2)
     assert (await queue.length(), len(requests)) == (0, len(reads))
     assert sum(reads) < 20 + 8
+
+
+@pytest.mark.slow
+async def test_a_worker_that_is_stopped_at_any_moment_after_its_last_job_cleans_up(
+    local, autojump_clock, monkeypatch
+):
+    queue, send = local.queue("jobs"), local.txn
+
+    async def slow(*request):
+        await trio.sleep(0.1)
+        return await send(*request)
+
+    async def work(job):
+        started.set()
+        raise KeyError
+
+    monkeypatch.setattr(local, "txn", slow)
+    for tenths in range(6):
+        await queue.put("a")
+        started, worker = trio.Event(), local.queue("jobs", max_attempts=1).run_worker(work)
+        await started.wait()
+        await trio.sleep(0.05 + tenths / 10)
+        worker.stop()
+        await worker._work.ended.wait()
+        assert await local.count("__claims/") == 0

@@ -84,7 +84,7 @@ class Dispatcher:
 
     async def _notice_stop(self) -> None:
         await self._work.stopping.wait()
-        if not self._consumer.owes(self._consumer.lease_id):  # or the response is worth the wait
+        if not self._consumer.needs_reply:
             self._driver.interrupt()
 
     async def _prepare_for_exit(self) -> None:

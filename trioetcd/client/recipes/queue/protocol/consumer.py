@@ -210,6 +210,11 @@ class Consumer:
     def is_stopping(self) -> bool:
         return not self._slots
 
+    @property
+    def needs_reply(self) -> bool:
+        """Whether the outstanding request should be completed even if the consumer is stopped."""
+        return self.state in (State.LEAVING, State.TIDYING) or self.owes(self.lease_id)
+
     def owes(self, lease_id: int) -> bool:
         """Whether revoking this lease would make a claim that has not crashed look like a crash."""
         claims = [outcome.claim for outcome in self._outbox if outcome.is_own]
