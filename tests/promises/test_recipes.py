@@ -1,4 +1,4 @@
-"""Workers of releases 0.4.0 and 0.5.0 and of this one share queues, schedules and locks."""
+"""Workers of releases 0.4.0 to 0.6.0 and of this one share queues, schedules and locks."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ import pytest
 from trioetcd import LeaseLost, blocking
 
 pytestmark = pytest.mark.slow
-V040, V050 = "dc8c2036", "a2ae131c"
+V040, V050, V060 = "dc8c2036", "a2ae131c", "868cae57"
 both_kinds = pytest.mark.parametrize("kind", ["queue", "priority_queue"])
 WORKER = """
 import contextlib, json, sys, trioetcd
 
 client = trioetcd.blocking.open_client(sys.argv[1])
-assert not hasattr(client, "queues")
+assert not hasattr(client.queue("jobs"), "cancel")
 
 def drain(queue):
     values = []
@@ -169,6 +169,33 @@ def test_release_0_5_respects_delays_ids_and_hand_backs(etcd, v050, kind):
     assert v050(f"{theirs}.requeue(*{theirs}.dead_letters())")
     assert v050(f"drain({theirs})") == ["again"]
     assert v050(f"{theirs}.length()") == 1
+
+
+@both_kinds
+def test_release_0_6_shares_suspects_ids_and_a_backlog(sources, etcd, kind):
+    ours = getattr(etcd.client, kind)("jobs", retry_delay=0)
+    theirs = f"client.{kind}('jobs', retry_delay=0)"
+    with evaluator(sources[V060], etcd) as v060:
+        ours.put("a", id="a", remember=600)
+        for _ in range(3):
+            with suppress(LeaseLost), ours.take() as job:
+                etcd.client.revoke_lease(job.lease)
+        assert v060(f"attempt({theirs})") == ["a", 4]
+        assert not ours.put("a", id="a")
+
+        assert v060(f"{theirs}.put('b', id='b')")
+        with suppress(KeyError), ours.take():
+            raise KeyError
+        assert not v060(f"{theirs}.put('b', id='b')")
+        assert v060(f"attempt({theirs}, fails=True)") == ["b", 2]
+        assert ours.cancel("b")
+
+        v060(f"{theirs}.run_worker(lambda job: client.queue('done').put(job.value), 4).is_running")
+        with blocking.open_client(etcd.url) as client:
+            done = client.queue("done")
+            getattr(client, kind)("jobs").run_worker(lambda job: done.put(job.value), 4)
+            ours.put_many(range(100))
+            assert sorted(int(done.get(wait=60)) for _ in range(100)) == list(range(100))
 
 
 def test_both_releases_share_a_schedule_and_a_lock(etcd, old):
