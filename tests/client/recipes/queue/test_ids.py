@@ -111,3 +111,13 @@ async def test_wrong_arguments_are_refused(local, autojump_clock):
             await local.queue("jobs").put("a", id=id, remember=remember)
     with pytest.raises(TypeError, match="`id`"):
         await local.queue("jobs").cancel(None)
+
+
+async def test_remembered_ids_share_a_lease_and_leave_nothing_behind(local, autojump_clock):
+    queue = local.queue("jobs")
+    await queue.prepare_put("never sent", id="x", remember=600)
+    for id in 1, 2, 2, 3:
+        await queue.put("a", id=id, remember=2.5)
+    assert (len(await local.leases()), await drain(queue)) == (1, ["a"] * 3)
+    await trio.sleep(5)
+    assert (await local.leases(), await local.count("")) == ([], 0)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import pickle
 from itertools import count
 
 import pytest
@@ -72,12 +73,17 @@ def test_the_blocking_and_asyncio_clients_have_batches_ids_and_serial_queues(etc
     async def main():
         async with aio.open_client(etcd.url) as client:
             queue = client.queue("jobs", serial=True)
-            assert await queue.put_many(iter("cd")) == 2
+            with pytest.raises(EtcdError) as caught:
+                await queue.put_many(["c", "d", bytes(1_600_000)])
+            assert pickle.loads(pickle.dumps(caught.value)).added == 2
             assert await queue.put("y", id="y", remember=600)
             assert await queue.cancel("x")
 
     queue = etcd.client.queue("jobs", serial=True)
-    assert queue.put_many(iter("ab")) == 2
+    assert queue.put_many(iter("a")) == 1
+    with pytest.raises(EtcdError) as caught:
+        queue.put_many(["b", bytes(1_600_000)])
+    assert caught.value.added == 1
     assert queue.put("x", id="x", remember=600)
     asyncio.run(main())
     assert queue.cancel("y")

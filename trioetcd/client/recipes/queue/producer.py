@@ -119,7 +119,7 @@ class Producer:
             except EtcdError as error:
                 if len(batch) == 1 or not asks_too_much(error):
                     in_doubt = len(batch) if classify(error).fate is Fate.UNKNOWN else 0
-                    vars(error).update(added=len(added), in_doubt=in_doubt)
+                    error.added, error.in_doubt = len(added), in_doubt
                     raise
                 is_added = False
             if is_added:

@@ -233,9 +233,8 @@ class _Queue:
             try:
                 await self._producer.put_many(items, added)
             except EtcdError as error:
-                doubt = vars(error)["in_doubt"]
                 text = f"the first {len(added)} of {len(items)} items were added"
-                text += f", and perhaps the next {doubt}" if doubt else ""
+                text += f", and perhaps the next {error.in_doubt}" if error.in_doubt else ""
                 error.text = f"{error.text} ({text})"  # type: ignore[misc]
                 raise
         return len(added)
