@@ -107,13 +107,48 @@ def test_the_old_process_stops_counting_once_the_new_address_has_worked():
     run_story(play, 3)
 
 
-def test_an_update_to_the_address_of_a_forced_clone_can_be_taken_back():
+@pytest.mark.parametrize("forces", [False, True])
+def test_a_clone_cannot_be_updated_to_the_address_of_its_original(forces: bool):
+    async def play(operator, site):
+        [original] = site.machines
+        async with keep_watching(site):
+            staging = await operator.clone(site, "staging", forces=forces, keeps_url=False)
+            await operator.correct_address(staging)
+            await grow(operator, staging, 2)
+            for _ in range(2):
+                urls = [original.listed_url]
+                refusal = await staging.command("MemberUpdate", ID=original.id, peerURLs=urls)
+                assert "a separate cluster" in str(refusal)
+                await stop(staging.machines[0])
+
+    run_story(play, 1)
+
+
+def test_a_member_can_be_updated_after_it_has_started_at_its_new_address():
+    async def play(operator, site):
+        moved = site.machines.pop()
+        await moved.stop()
+        moved.next_url = url = "http://m3:3000"
+        moved.start()
+        await trio.sleep(3)
+        await site.require("MemberUpdate", ID=moved.id, peerURLs=[url])
+        await site.require_write(moved)
+
+    run_story(play, 3)
+
+
+def test_an_update_to_the_address_of_a_stopped_clone_can_be_taken_back():
     async def play(operator, site):
         [clone] = (await operator.clone(site, "staging", forces=True, keeps_url=False)).machines
+        await clone.stop()
         async with keep_watching(site):
-            for urls in (clone.member.settings.peer_urls, [clone.listed_url]):
-                await site.require("MemberUpdate", ID=clone.id, peerURLs=urls)
-                await trio.sleep(5)
+            await site.require(
+                "MemberUpdate", ID=clone.id, peerURLs=clone.member.settings.peer_urls
+            )
+            clone.start()
+            await trio.sleep(5)
+            await site.require("MemberUpdate", ID=clone.id, peerURLs=[clone.listed_url])
+            await trio.sleep(5)
 
     run_story(play, 3)
 
@@ -150,6 +185,7 @@ def test_the_writes_of_an_outgrown_copy_can_be_restored(obstacle: str):
         [saved] = [
             data for path, data in Image.of(first.member).files.items() if "given-up" in path
         ]
+        assert first.member.node.parts.healer.given_up.count() == 1
         alone.machines = [operator.new_machine()]
         list_each_other(alone.machines)
         await restore_member(alone.machines[0].member, saved)

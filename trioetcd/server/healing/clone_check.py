@@ -5,12 +5,13 @@ the copy would dial the original, with more voters than the original knows.  To 
 looks exactly as if it had been rolled back (`decision/voters.py`).  Only the copy can tell the
 difference, because the listed URL does not lead to it.
 
-The check applies to a cluster's only voter.  A copy of any other member gets no quorum, and so
-cannot change the member list.
+A copy can change its member list only if it has a quorum, so at first it is its cluster's only
+voter.  Later, `member update` could hand out the original's address again.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -18,9 +19,13 @@ from trioetcd.wire.errors import Refused, Status
 
 if TYPE_CHECKING:
     from trioetcd.actors.cluster.member import Member
+    from trioetcd.actors.raft.types import NodeID
     from trioetcd.server.healing.decision.facts import Own
     from trioetcd.server.healing.inquiries import Inquiries
     from trioetcd.server.healing.self_report import SelfReport
+    from trioetcd.server.healing.standing import Standing
+
+MAX_URLS = 8  # of an update that are dialed; a request may have many more
 
 
 def why_not_to_add(own: Own, listing: Member, responders: frozenset[int]) -> str:
@@ -31,8 +36,7 @@ def why_not_to_add(own: Own, listing: Member, responders: frozenset[int]) -> str
     its flags or with `member update`.
     """
     if responders - {own.standing.process}:
-        urls = " or ".join(dict.fromkeys(own.addresses))
-        problem = f"another process runs as this member at {urls}, so this one is a clone"
+        problem = "this member is a clone, because another process runs as it at its peer URL"
     elif not (own.standing.has_listed_url or own.standing.is_moving or responders):
         problem = f"this member is listed at {','.join(listing.peer_urls)}, but does not run there"
     else:
@@ -42,6 +46,14 @@ def why_not_to_add(own: Own, listing: Member, responders: frozenset[int]) -> str
         f"member update {own.id:x} --peer-urls=URL` with this machine's own peer URL, which "
         "--initial-advertise-peer-urls has to name, too"
     )
+
+
+def is_separate(own: Own, theirs: Standing) -> bool:
+    """Whether a process with this cluster's ids has a leader among other voters.  Pure.
+
+    A member that was merely started at its new address has no leader yet, or has these voters.
+    """
+    return bool(theirs.leader and theirs.voters) and theirs.voters != own.standing.voters
 
 
 @dataclass(frozen=True)
@@ -64,11 +76,23 @@ class CloneCheck:
         if reason := why_not_to_add(own, own.listing, responders):
             raise Refused(Status.FAILED_PRECONDITION, reason)
 
-    async def before_update(self) -> None:
-        """The original's learners and replicas would take the clone's update for a move."""
+    async def before_update(self, member: NodeID, urls: Sequence[str]) -> None:
         own = self.report.facts()
-        has_learners = own.standing.voters == {own.id} and len(own.membership.members) > 1
-        if own.listing is None or not has_learners or own.standing.is_moving:
+        if member not in own.membership.members or len(own.membership.members) == 1:
+            return  # no other member would dial these URLs
+        for url, theirs in (await self.inquiries.standings_at(member, urls[:MAX_URLS])).items():
+            if is_separate(own, theirs):
+                raise Refused(
+                    Status.FAILED_PRECONDITION,
+                    f"etcdserver: the process at {url} serves a separate cluster with the same "
+                    "IDs, so one of the two is a clone: check the URL and --endpoints, or stop "
+                    "that process first",
+                )
+        await self._require_own_learners(own)
+
+    async def _require_own_learners(self, own: Own) -> None:
+        """The original's learners and replicas would take the clone's update for a move."""
+        if own.listing is None or own.standing.voters != {own.id} or own.standing.is_moving:
             return
         if await self._responders(own, own.listing.peer_urls) - {own.standing.process}:
             raise Refused(

@@ -14,6 +14,7 @@ from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.decision.facts import Peer, Testimony
 from trioetcd.server.healing.standing import Standing, ask_standing
 from trioetcd.server.peer.dialing.link_settings import MAX_PAUSE
+from trioetcd.server.peer.protocol import Introduction
 from trioetcd.wire.errors import EtcdError, Refused
 from trioetcd.wire.support.fan_out import ask_all
 
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from trioetcd.actors.raft.actor import RaftActor
     from trioetcd.actors.raft.core.raft import Raft
     from trioetcd.server.healing.request_digests import RequestDigests
+    from trioetcd.server.peer.direct_calls import DirectCalls
     from trioetcd.server.peer.links import Links
 
 
@@ -30,6 +32,8 @@ class Inquiries:
         raft: RaftActor,
         core: Raft,
         links: Links,
+        calls: DirectCalls,
+        cluster_id: int,
         digests: RequestDigests,
         catch_up: Callable[[], Awaitable[object]],
     ) -> None:
@@ -37,6 +41,8 @@ class Inquiries:
         self._raft = raft
         self._core = core
         self._links = links
+        self._calls = replace(calls, seconds=links.timeouts.probe)
+        self._cluster_id = cluster_id
         self._digests = digests
         self._catch_up = catch_up
         self._first_testimony_at = math.inf
@@ -60,8 +66,23 @@ class Inquiries:
 
     async def responders(self, member: NodeID, urls: Sequence[str]) -> frozenset[int]:
         """The processes that respond as this member at these URLs."""
-        found = await ask_all(urls, lambda url: self._links.ask_process(member, url))
+        caller = Introduction(self._cluster_id, self._core.id, member)
+        found = await ask_all(urls, lambda url: self._calls.ask_process(url, caller))
         return frozenset(process for process in found.values() if process is not None)
+
+    async def standings_at(self, member: NodeID, urls: Sequence[str]) -> dict[str, Standing]:
+        """The standings of the processes that respond as this member, by URL."""
+        # In the member's own name, because a forced clone refuses all others as removed.
+        caller, found = Introduction(self._cluster_id, member, member), {}
+
+        async def ask(url: str) -> None:
+            _, standing = await self._calls.ask_standing(url, caller)
+            if standing:
+                found[url] = Standing.decode(standing)
+
+        with trio.move_on_after(self._calls.seconds):
+            await ask_all(urls, ask, ignoring=(Refused,))
+        return found
 
     async def testimony(self, peer: Peer, suffices: Callable[[Testimony], bool]) -> Testimony:
         """Ask the peer for its voters, and these for their member lists until that `suffices`."""

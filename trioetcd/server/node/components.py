@@ -377,7 +377,10 @@ class Components:
             process=process,
             is_in_memory=not self.settings.data_dir,
         )
-        inquiries = Inquiries(raft, core, links, digests, self.reads.current)
+        calls = self.seams.direct_calls(self.settings)
+        inquiries = Inquiries(
+            raft, core, links, calls, self.cluster_id, digests, self.reads.current
+        )
         self.identity_file, self.origins, self.self_report = file, origins, report
         self.clone_check = CloneCheck(report, inquiries, listens=self.settings.has_peers)
         self.client_refusal = ClientRefusal(

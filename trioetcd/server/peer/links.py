@@ -25,7 +25,7 @@ from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.dialing.tunnels import TunnelCall
 from trioetcd.server.peer.direct_calls import ONLY_HTTP1, DirectCalls, NoResponse
 from trioetcd.server.peer.link import CatchUp, PeerLink
-from trioetcd.server.peer.protocol import Introduction, MemberRPCs
+from trioetcd.server.peer.protocol import MemberRPCs
 from trioetcd.server.peer.traffic import Traffic, TrafficBook
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.http2.headers import Headers
@@ -210,12 +210,6 @@ class Links:
                 if view.cluster_id == settings.cluster_id:
                     return view
         return None
-
-    async def ask_process(self, member: NodeID, url: str) -> int | None:
-        """The process that responds as this member at a peer URL, if any; never by a tunnel."""
-        settings = self._settings
-        calls = DirectCalls(settings.network, settings.tls, settings.rng, self.timeouts.probe)
-        return await calls.ask_process(url, Introduction(settings.cluster_id, settings.own, member))
 
     async def add_members_of(self, peer: NodeID) -> None:
         """Create links to the members that another one lists, while the membership is not known."""

@@ -268,8 +268,9 @@ class ClusterService:
     async def member_update(self, call: UnaryCall) -> bytes:
         request = parse(etcdserverpb.MemberUpdateRequest, call)
         check_urls_for_etcd(request.peerURLs, self._links.etcd_members.values())
-        await self._clone_check.before_update()
-        await self._change(update(request.ID, request.peerURLs))
+        change = update(request.ID, request.peerURLs)
+        await self._clone_check.before_update(request.ID, request.peerURLs)
+        await self._change(change)
         response = etcdserverpb.MemberUpdateResponse(members=self._members())
         return self._headers.write(0) + response.SerializeToString()
 
