@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     from trioetcd.actors.wal.disk import Disk
     from trioetcd.wire.support.log import Log
 
+_PREFIX = "given-up-"
+
 
 @dataclass(frozen=True)
 class GivenUpData:
@@ -25,6 +27,12 @@ class GivenUpData:
     lack_of_room: Callable[[str, int], str]  # see `DiskSpace`
     log: Log
 
+    def count(self) -> int:
+        """How many such files the operator has not deleted yet; 0 if the disk does not tell."""
+        with suppress(OSError):
+            return sum(name.startswith(_PREFIX) for name in self.disk.list(self.directory))
+        return 0
+
     async def save(self) -> None:
         """Return once the file is durable.  Raises EtcdError or OSError."""
         rows, disk = self.backend.backend, self.disk
@@ -33,7 +41,7 @@ class GivenUpData:
         await self.backend.flush()
         # The checksum tells two copies apart that have reached the same index.
         checksum = sum(rows.engine.checksums().values()) % (1 << 32)
-        name = f"given-up-{rows.applied_index}-{checksum:08x}.db"
+        name = f"{_PREFIX}{rows.applied_index}-{checksum:08x}.db"
         if name not in await self.worker.run(disk.list, self.directory):
             if lack := self.lack_of_room("a copy of the database", rows.engine.size_in_use()):
                 raise Refused(Status.RESOURCE_EXHAUSTED, lack)

@@ -106,7 +106,7 @@ class Healer:
         self._origins = origins
         self._arbiter = arbiter
         self._clients = clients
-        self._given_up = given_up
+        self.given_up = given_up
         self._reads = reads
         self._proposals = proposals
         self._applied = applied
@@ -199,7 +199,7 @@ class Healer:
         # After a restart, only the voters show that this member may have served as a copy.
         if self._arbiter.is_outgrown or is_later_state(self._arbiter.own(), theirs):
             try:
-                await self._given_up.save()
+                await self.given_up.save()
             except (EtcdError, OSError) as error:
                 return (
                     f"a snapshot of its own data to be saved ({error}); to recover without one, "

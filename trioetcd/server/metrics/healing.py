@@ -17,6 +17,8 @@ def families(healer: Healer, origins: Origins, clients: ClientRefusal) -> Iterat
     is_abstaining = bool(healer.reason)
     yield gauge("trioetcd_log_incomplete", "Whether the member abstains.", is_abstaining)
     yield counter("trioetcd_log_healings_total", "Incomplete logs replaced.", healer.healings)
+    saved = healer.given_up.count()
+    yield gauge("trioetcd_given_up_snapshots", "Saved copies of data that were replaced.", saved)
     origin, own = gauge("trioetcd_origin_info", "The origin of the history, if known."), origins.own
     if own.is_settled and own.first:
         origin.add(1, origin=str(own))

@@ -12,6 +12,7 @@ from tests.architecture.source import ROOT, sources
 from tests.cli.ctl.terminal import Terminal
 from tests.wire.certificates import forge
 from trioetcd import TLSSettings, open_node
+from trioetcd.cli.ctl.doctor import histories
 from trioetcd.cli.ctl.doctor.diagnosis import KINDS, Certificate, diagnose
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.cli.ctl.monitor.prometheus import Samples, parse, quantile
@@ -520,3 +521,9 @@ def test_an_endpoint_of_another_history_is_not_counted_as_a_voter():
     facts = cluster()
     facts.members.append(MemberFacts("http://survivor", error=OtherHistory.text))
     assert "even number" not in said_of(facts)
+
+
+def test_writes_that_a_member_has_given_up_are_reported_instead_of_its_disk():
+    metrics = f"{GOOD}trioetcd_given_up_snapshots 1\ntrioetcd_log_healings_total 1\n"
+    [finding] = histories.findings(cluster(member(3, metrics)))
+    assert "given-up-*.db" in finding.evidence

@@ -26,6 +26,10 @@ _BEGIN_AGAIN = (
     "# an incomplete log may still have the latest writes; see docs/operate/members.md, "
     "The majority is lost",
 )
+_RESTORE_GIVEN_UP = (
+    "# to get them back, see docs/operate/damage.md, A copy from before the cluster grew",
+    "# delete the file when you no longer need it",
+)
 
 
 def findings(facts: ClusterFacts) -> Iterator[Finding]:
@@ -56,6 +60,13 @@ def _incomplete_logs(facts: ClusterFacts) -> Iterator[Finding]:
                 ("the log of ", name_of(one), " is incomplete"),
                 "it neither votes nor serves until it has recovered its log from a leader",
                 (*(_BEGIN_AGAIN if is_stuck else wait), check_disk),
+            )
+        elif one.metrics and one.metrics.number("trioetcd_given_up_snapshots"):
+            yield Finding.about(
+                Severity.WARNING,
+                ("", name_of(one), " has given up data from before its cluster grew"),
+                "any writes that it accepted on that copy are only in member/given-up-*.db",
+                _RESTORE_GIVEN_UP,
             )
         elif one.metrics and (count := one.metrics.number("trioetcd_log_healings_total")):
             what = "", name_of(one), " has recovered lost log entries from a peer"
