@@ -93,7 +93,7 @@ def test_a_member_behind_a_one_way_firewall_completes_the_quorum(direction: str)
         caller, peer = (leader.name, member.name)[:: 1 if direction == "in" else -1]
         assert (
             f"{caller} cannot reach {peer} at its peer URL (http://{peer}:2380: the connection "
-            f"fails; messages use connections that {peer} has opened)"
+            f"fails; messages use connections that {peer} has opened, or its former URL)"
         ) in done.out
 
         # No forwarded write is lost when the link returns to the peer URL.

@@ -428,7 +428,7 @@ MEMBERS = [
         "member-votes-from-old-machine",
         SplitBrain,
         f"{VERDICTS}/processes.py",
-        'refuse("unlisted-url", UnlistedURL())',
+        'refuse("unlisted-url", UnlistedURL(listed.peer_urls))',
         "None",
         _focus("", "member-runs-twice"),
     ),

@@ -178,8 +178,12 @@ class UnlistedURL(Refused):
         "--initial-advertise-peer-urls, or run `trioetcd ctl member update`"
     )
 
-    def __init__(self) -> None:
-        super().__init__(Status.FAILED_PRECONDITION, self.text)
+    def __init__(self, listed: Iterable[str]) -> None:
+        remedy = (
+            "if that command has no quorum without this member, first start it with "
+            f"--initial-advertise-peer-urls={','.join(listed)}, even if that URL is wrong"
+        )
+        super().__init__(Status.FAILED_PRECONDITION, f"{self.text}; {remedy}")
 
 
 class Objection(Enum):

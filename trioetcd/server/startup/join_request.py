@@ -275,9 +275,11 @@ class JoinRequest:
         reached = [voter for voter in voters if voter in reports and not reports[voter].error]
         if 2 * len(reached) <= len(voters):
             raise _Obstacle(
-                f"no majority responds at its peer URLs ({_failures(reports)}); check these URLs, "
-                "the firewall, the peer certificates and --peer-cert-allowed-cn; an embedded node "
-                "that has started alone listens there only if it was opened as joinable",
+                f"no majority responds at its peer URLs ({_failures(reports)}); if the cluster is "
+                "a clone or has moved, correct them with `trioetcd ctl member update`; otherwise "
+                "check the firewall, the peer certificates and --peer-cert-allowed-cn; an "
+                "embedded node that has started alone listens there only if it was opened as "
+                "joinable",
                 self._timeouts.join,
             )
 

@@ -11,6 +11,10 @@ from trioetcd.wire.errors import LogIncomplete, OtherHistory
 from trioetcd.wire.net.network import DialStep
 
 _REFUSES_PEERS = (LogIncomplete.text, OtherHistory.text)  # such members have their own findings
+_AFTER_UPDATE = (
+    "# after `member update`: restart the member with that URL in its settings, or, if the URL is "
+    "wrong, update it again before any restart"
+)
 # For each step, what has happened and what to check.
 _STEPS = {
     DialStep.LOOKUP: (
@@ -52,15 +56,19 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
         evidence, advice = _STEPS[step]
         if peer.peer_urls:
             evidence = f"{', '.join(peer.peer_urls)}: {evidence}"
+        fix: tuple[str, ...] = (f"# {advice}",)
         if all(_reports(one, "etcd_network_active_peers", peer) for one in callers):
-            evidence += f"; messages use connections that {name_of(peer)} has opened"
+            evidence += (
+                f"; messages use connections that {name_of(peer)} has opened, or its former URL"
+            )
+            fix += (_AFTER_UPDATE,)
         names = ", ".join(sorted(map(name_of, callers)))
         is_expected = peer.is_learner and peer in unstarted
         yield Finding(
             Severity.ADVICE if is_expected else Severity.WARNING,
             f"{names} cannot reach {name_of(peer)} at its peer URL",
             evidence,
-            (f"# {advice}",),
+            fix,
         )
 
 

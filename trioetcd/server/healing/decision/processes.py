@@ -51,7 +51,7 @@ def check_address(own: Own, peer: Peer) -> Verdict | None:
     if peer.responders or is_twin:
         reason = "refused a second process that runs under the ID of another member"
         return refuse("twin", Refused(Status.FAILED_PRECONDITION, _TWIN), reason)
-    return None if is_advertised else refuse("unlisted-url", UnlistedURL())
+    return None if is_advertised else refuse("unlisted-url", UnlistedURL(listed.peer_urls))
 
 
 def _has_other_url_by_right(own: Own, peer: Peer) -> bool:

@@ -217,9 +217,9 @@ class PeerConnector:
                         await settings.tunnel_listeners.serve(call, scheme, channel.remote_address)
             except EtcdError as error:
                 status = error.status
-                if str(error) == UnlistedURL.text and not self._is_unlisted:
+                if str(error).startswith(UnlistedURL.text) and not self._is_unlisted:
                     self._is_unlisted = True
-                    settings.log.warning(UnlistedURL.text, remote_peer_id=f"{self._peer:x}")
+                    settings.log.warning(str(error), remote_peer_id=f"{self._peer:x}")
         if status is not Status.OK:
             task_status.started(status)
 
