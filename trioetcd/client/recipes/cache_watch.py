@@ -7,7 +7,7 @@ the stream, so a store that is replaced at any later moment breaks that stream.
 
 from __future__ import annotations
 
-from itertools import count
+from itertools import count, repeat
 from math import inf
 from weakref import WeakSet
 
@@ -87,9 +87,11 @@ class CacheWatch(Watch):
 
         The endpoint's probes are not enough: a reverse proxy can give them to another member.
         """
-        if self._heard_at is None:  # Go's gRPC proxy never answers these requests
+        if not self._is_remote:
             return await stream.receive()
-        for seconds in SILENCE_SECONDS:
+        # Silence proves nothing before the first response: some releases of etcd ignore these
+        # requests until the store has changed.
+        for seconds in repeat(SILENCE_SECONDS[0]) if self._heard_at is None else SILENCE_SECONDS:
             with trio.move_on_after(seconds):
                 return await stream.receive()
             self._send_for_progress(stream)
