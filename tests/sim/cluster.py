@@ -14,6 +14,7 @@ For example:
 from __future__ import annotations
 
 import gc
+import logging
 import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
@@ -43,6 +44,9 @@ from trioetcd.wire.grpc.client.channel import open_channel
 
 LOOK_SECONDS = 0.05  # between two looks at a condition
 COLLECTED_OBJECTS = 100_000  # new ones, at which garbage is collected
+
+# Clients warn of the faults.  Without any handler, Python would print each warning to stderr.
+logging.getLogger("trioetcd.client").addHandler(logging.NullHandler())
 
 
 class Cluster:

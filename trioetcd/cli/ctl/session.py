@@ -126,6 +126,7 @@ async def connect(
             raise CommandFailed(str(error), Exit.BAD_CONNECTION) from error
         except (TLSError, ValueError) as error:
             raise CommandFailed(str(error), Exit.BAD_ARGUMENTS) from error
+        client._endpoints.is_quiet = True
         yield client
 
 

@@ -108,6 +108,7 @@ class Endpoints:
         self._credentials = credentials
         self._turns = deque(self.endpoints)  # the first was used last; shared with the views
         self._turns.rotate(-rng.randrange(len(channels)))
+        self.is_quiet = False  # logs no verdicts: for commands, whose stderr has its own format
         self._avoided: set[Server] = set()  # those of which the log has warned
 
     @property
@@ -222,6 +223,8 @@ class Endpoints:
             self.supervisor.start_soon(task)
 
     def on_verdict(self, endpoint: Server) -> None:
+        if self.is_quiet:
+            return
         health, address = endpoint.health, endpoint.channel.address
         if health.is_serving and endpoint in self._avoided:
             self._avoided.remove(endpoint)
@@ -233,7 +236,8 @@ class Endpoints:
             log.warning("avoiding the endpoint %s: %s", address, health.reason)
 
     def on_reconnect(self, endpoint: Server, reason: str) -> None:
-        log.warning("leaving the member behind %s: %s", endpoint.channel.address, reason)
+        if not self.is_quiet:
+            log.warning("leaving the member behind %s: %s", endpoint.channel.address, reason)
 
     # -- Unary calls
 

@@ -89,6 +89,7 @@ class _Access:
                 )
             except (ValueError, TLSError) as error:
                 raise StartError(f"cannot use --join: {error}") from error
+            client._endpoints.is_quiet = True
             yield client
 
 
