@@ -16,6 +16,7 @@ from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.formatting import Table, one_line
 from trioetcd.cli.pflag import Flag
 from trioetcd.client import DeadLetter, QueueStatus
+from trioetcd.client.recipes.queue.queues import PriorityQueue, Queue
 from trioetcd.wire.go import go_quote, show_duration
 
 SHOWN_VALUE_BYTES = 200  # JSON has the whole value
@@ -78,7 +79,7 @@ async def remove_dead(invocation: Invocation, *, requeues: bool) -> None:
         raise Misused("give the queue's name, and then either the IDs of dead letters or --all")
     name, ids = encoded(arguments[0]), list(dict.fromkeys(arguments[1:]))
     inventory = await inventory_of(invocation)
-    queue = await inventory.queue(name)
+    queue: Queue | PriorityQueue = await inventory.queue(name)
     if not ids:  # all are read first, since a requeued item may soon be dead again
         stored = inventory.dead_letters(name, sys.maxsize)
         ids = [letter.id async for letter in stored]
