@@ -129,7 +129,8 @@ class Lease:
     def loss(self) -> LeaseLost:
         """The error for a block whose lease was lost."""
         error = LeaseLost(self.id, self.lost_because or "it was not renewed in time", self.key)
-        error.__cause__ = self._failure
+        if self._failure is not None:  # even None would hide the error's context
+            error.__cause__ = self._failure
         return error
 
     @property
