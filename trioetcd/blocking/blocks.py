@@ -125,7 +125,7 @@ class Block(limits.Limit):
         now = steady_seconds()
         if self._lease is not None and self._lease.is_lost:  # Trio may not have noticed yet
             self._state.lose(now)
-        if self._state.refuses(Activity.WORKING, (), now):
+        if self._state.phase is Phase.LOST and self._state.refuses(Activity.WORKING, (), now):
             if self._lease is not None:
                 raise self._lease.loss()
             self._wait_for_exit()

@@ -65,6 +65,7 @@ class CancelRecorder:
         self.messages: list[object] = []
         self._task = task
         self._cancel: Callable[[object], bool] = task.cancel
+        self.is_nested = isinstance(self._cancel, CancelRecorder)  # another one is recording
         self._is_stopped = False
         self._failed_group: object = None
         self._task.cancel = self

@@ -25,7 +25,7 @@ def test_every_order_of_events(error, is_cancellable):
             getattr(state, event)(*events[event])
             seen.append(event)
             assert (state.release is None) == (seen == ["lose"])
-            assert state.refuses(Activity.WORKING, (), 0) == (seen == ["lose"])
+            assert state.refuses(Activity.WORKING, (), 0) == (seen[0] == "lose")
             assert state.cancels(Activity.WORKING, 0) == (seen[0] == "lose")
             assert not state.cancels(Activity.UNWINDING, 0)
             is_success = error is None and seen in (["end"], ["end", "lose"])

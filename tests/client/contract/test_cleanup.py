@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import traceback
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
 import pytest
@@ -149,6 +150,67 @@ def test_a_task_that_gather_leaves_behind_is_stopped_but_no_other_task():
             await asyncio.gather(worker, asyncio.sleep(LONG))
         await other
         assert worker.cancelled()
+
+    run(program)
+
+
+@pytest.mark.parametrize("wrapper", [bare, wait_for])
+def test_a_task_that_gather_leaves_behind_cannot_write(wrapper):
+    async def program(client):
+        async def work():
+            await drop_cancellation()
+            await asyncio.sleep(0.1)
+            await wrapper(lambda: client.put("work", ""))
+
+        async with lost_lock(client, ends_within=0):
+            worker = asyncio.create_task(work())
+            await asyncio.gather(worker, asyncio.sleep(LONG))
+        await client.put("behind the block", "")
+        with pytest.raises(LeaseLost):
+            await worker
+
+    run(program)
+
+
+@pytest.mark.parametrize("inner_loss", [LOSS / 2, LOSS, 2 * LOSS])
+def test_the_loss_of_a_second_block_does_not_cut_the_cleanup_short(inner_loss):
+    async def program(client):
+        async with lost_lock(client, ends_within=2.1), client.lock("inner") as inner:
+            asyncio.get_running_loop().call_later(inner_loss, inner.lease.lose, "planted")
+            try:
+                await asyncio.sleep(LONG)
+            finally:
+                await asyncio.sleep(2)
+                await client.put("cleaned", "up")
+        assert await client.get("cleaned")
+        assert not asyncio.current_task().cancelling()
+
+    run(program)
+
+
+def test_a_body_that_gets_over_the_loss_of_an_inner_block_is_still_stopped():
+    async def program(client):
+        async with lost_lock(client, ends_within=1.3):
+            with suppress(LeaseLost):
+                async with client.lock("inner") as inner, AsyncExitStack() as stack:
+                    stack.push_async_callback(asyncio.sleep, 1)
+                    inner.lease.lose("planted")
+                    await asyncio.sleep(LONG)
+            await asyncio.sleep(LONG)
+
+    run(program)
+
+
+def test_the_traceback_of_a_loss_shows_the_error_whose_cleanup_it_has_ended():
+    async def program(client):
+        with pytest.raises(LeaseLost) as raised:  # noqa: PT012
+            async with client.lock("lock") as lock:
+                try:
+                    raise KeyError("own")
+                finally:
+                    lock.lease.lose("planted")
+                    await asyncio.sleep(LONG)
+        assert "KeyError: 'own'" in "".join(traceback.format_exception(raised.value))
 
     run(program)
 

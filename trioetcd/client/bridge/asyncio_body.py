@@ -74,7 +74,10 @@ class TaskBody:
             self._tasks.pop(owner, None)
             for _ in range(self._sent):
                 owner.uncancel()
-            if isinstance(error, asyncio.CancelledError | None) or self.state.reports_loss(error):
+            # As in Trio, the outermost of several lost blocks reports its own loss.
+            if isinstance(
+                error, asyncio.CancelledError | LeaseLost | None
+            ) or self.state.reports_loss(error):
                 is_hosts = owner.cancelling() > self._earlier
                 error = self._hosts(error, self._recorder.messages if is_hosts else None)
         self.state.end(error)
@@ -109,7 +112,9 @@ class TaskBody:
             self._tasks[self._owner] = None
             self._recorder = internals.CancelRecorder(self._owner)
             self._recorder.messages += self._messages_under_way()
-            self._cancel(self._owner)
+            # One outage ends all blocks of a task, and the first has begun the cleanup of all.
+            if not self._recorder.is_nested:
+                self._cancel(self._owner)
             pauses = cycle(RECHECK_SECONDS)
             self._loop.call_later(next(pauses), self._recheck, pauses)
 
@@ -123,8 +128,12 @@ class TaskBody:
 
     def _recheck(self, pauses: Iterator[float]) -> None:
         self._cancel_again()
-        if any(task is self._owner or task.cancelling() for task in self._tasks):
+        if self._is_stopping_tasks():
             self._loop.call_later(next(pauses), self._recheck, pauses)
+
+    def _is_stopping_tasks(self) -> bool:
+        """This can outlast the block, because `gather` does not wait for all that it cancels."""
+        return any(task is self._owner or task.cancelling() for task in self._tasks)
 
     def _cancel_again(self) -> None:
         for task in self._find_tasks():
@@ -177,7 +186,10 @@ class TaskBody:
         """This reads the clock, since after a blocked loop a call may precede the lease's timer."""
         phase = self.state.phase
         is_late = phase is Phase.HELD and self._lease is not None and self._lease.is_lost
-        return (is_late or phase is Phase.LOST) and self._loop is asyncio.get_running_loop()
+        is_lost = (
+            is_late or phase is Phase.LOST or (bool(self._tasks) and self._is_stopping_tasks())
+        )
+        return is_lost and self._loop is asyncio.get_running_loop()
 
     async def _admit(self) -> None:
         def decide() -> None:

@@ -119,7 +119,7 @@ class BlockState:
 
     def refuses(self, caller: Activity, others: Iterable[Activity], now: float) -> bool:
         """Whether a call must not be sent.  A helper may be calling for any of the `others`."""
-        if self.phase is not Phase.LOST:
+        if self._lost_at is None:
             return False
         suspects = others if caller is Activity.HELPING else [caller]
         return self._is_overdue(now) or Activity.WORKING in suspects
