@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple, Self
 from weakref import WeakSet
 
 from trioetcd.blocking.blocks import Block
+from trioetcd.client.background.caller import OrdinaryErrors
 from trioetcd.client.bridge import limits
 from trioetcd.client.errors import NotAcquired, log
 from trioetcd.client.values import Value
@@ -210,7 +211,8 @@ class CallbackWatch:
         try:
             for batch in self._watch:
                 try:
-                    self._callback(batch)
+                    with OrdinaryErrors(of="the callback"):
+                        self._callback(batch)
                 except Exception as error:
                     self._report(error, "a watch's callback failed")
         except RuntimeError as error:  # the program has closed the client

@@ -1,15 +1,18 @@
 """An exception in the program's own code fails what needed that code, and never the client."""
 
+import asyncio
 import dataclasses
 import subprocess
 import sys
 from contextlib import asynccontextmanager
+from queue import SimpleQueue
+from unittest.mock import Mock
 
 import pytest
 import trio
 
 from tests.client.transport.test_login import with_users
-from trioetcd import NodeSettings, open_client, open_node
+from trioetcd import NodeSettings, blocking, open_client, open_node
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.errors import LeaseLost, NoAnswer
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
@@ -153,3 +156,34 @@ def test_the_first_lookup_imports_nothing_that_a_fork_could_interrupt():
         print(sorted(set(sys.modules) - before))
     """
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"
+
+
+@pytest.mark.parametrize("error", [SystemExit("no secret"), asyncio.CancelledError()], ids=repr)
+async def test_a_background_login_cannot_exit_the_program(error, autojump_clock, monkeypatch):
+    monkeypatch.setitem(globals(), "fail", Mock(side_effect=error))
+    async with client_with_password_function() as (client, fail_logins):
+        with pytest.raises(LeaseLost, match=type(error).__name__):  # noqa: PT012
+            async with client.lock("a", ttl=6):
+                fail_logins(100)
+                await trio.sleep(10)
+
+
+@pytest.mark.parametrize("block", ["lock", "watch", "cache"])
+def test_an_exit_while_a_block_is_entered_reaches_the_blocking_caller(block, etcd_server):
+    password = Mock(side_effect=[SystemExit("no secret"), "secret"])
+    with blocking.open_client(*etcd_server.urls, user="root", password=password) as client:
+        with pytest.raises(SystemExit), getattr(client, block)("a"):
+            pass
+        assert client.get("a") is None
+
+
+def test_a_watch_continues_after_any_exception_of_its_callback(etcd_server):
+    raised, errors = [Broken(), SystemExit(1), asyncio.CancelledError()], SimpleQueue()
+    with (
+        blocking.open_client(*etcd_server.urls) as client,
+        client.watch_callback(Mock(side_effect=raised), "a", on_error=errors.put),
+    ):
+        for error in raised:
+            client.put("a", "")
+            reported = errors.get(timeout=30)
+            assert error in (reported, reported.__cause__)

@@ -88,8 +88,9 @@ class OrdinaryErrors:
     in `passing` propagate unchanged.
     """
 
-    def __init__(self, *passing: type[BaseException]) -> None:
+    def __init__(self, *passing: type[BaseException], of: str = "the job") -> None:
         self._passing = passing
+        self._of = of
 
     def __enter__(self) -> None:
         pass
@@ -101,11 +102,11 @@ class OrdinaryErrors:
             return False  # not from the function: Python finalizes an abandoned task
         if isinstance(error, SystemExit):
             if error.code:
-                raise RuntimeError(f"the job called sys.exit({error.code!r})") from error
+                raise RuntimeError(f"{self._of} called sys.exit({error.code!r})") from error
             return True
         _, unusual = split(error, (*self._passing, Exception))
         if unusual is not None or isinstance(error, StopIteration | StopAsyncIteration):
-            raise RuntimeError(f"the job raised {error!r}") from error
+            raise RuntimeError(f"{self._of} raised {error!r}") from error
         return False
 
 

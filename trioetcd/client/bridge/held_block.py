@@ -12,13 +12,14 @@ import trio
 from trioetcd.client.bridge.block_state import BlockState, Release
 from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.blocks import ENTERED_TWICE, RequiredBlock
+from trioetcd.wire.support.tasks import split
 
 
 class HeldBlock:
     """Holds an async context manager open until its state releases it."""
 
     def __init__(self, manager: AbstractAsyncContextManager[Any]) -> None:
-        self.failure: Exception | None = None  # raised by the manager
+        self.failure: BaseException | None = None  # raised by the manager
         self._manager = manager
         self._state: BlockState | None = None
         self._released = trio.Event()
@@ -66,7 +67,9 @@ class HeldBlock:
                         self._scope.cancel()
                     if release is not Release.RETURN:
                         await trio.lowlevel.checkpoint()  # raises Cancelled
-        except Exception as error:
+        except BaseException as error:  # also `sys.exit` in the program's `password` function
+            if split(error, (trio.Cancelled, GeneratorExit))[0] is not None:
+                raise
             self.failure = error
 
     async def _until_released(self, on_loss: Callable[[], object]) -> None:

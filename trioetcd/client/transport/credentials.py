@@ -5,10 +5,12 @@ Source: etcd client/v3/client.go (getToken), retry_interceptor.go (shouldRefresh
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Awaitable, Callable
 
 import trio
 
+from trioetcd.client.transport.supervisor import calling_program
 from trioetcd.wire.errors import (
     AuthNotEnabled,
     AuthOldRevision,
@@ -57,6 +59,8 @@ class Credentials:
     """A user's name and password; a function as `password` is called for each log-in."""
 
     def __init__(self, user: str, password: str | Callable[[], str]) -> None:
+        if inspect.iscoroutinefunction(password):
+            raise TypeError("`password` must be text or a plain function, not an async function")
         self.user = user
         self._password = password
         self._metadata: Headers | None = None  # None: not logged in yet
@@ -99,7 +103,8 @@ class Credentials:
             log_in.done.set()
 
     async def _authenticate(self, call: Call) -> Headers:
-        password = self._password if isinstance(self._password, str) else self._password()
+        with calling_program("the `password` function"):
+            password = self._password if isinstance(self._password, str) else self._password()
         request = etcdserverpb.AuthenticateRequest(name=self.user, password=password)
         try:
             answer = await call(

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import TypeVarTuple
 
 import trio
@@ -17,6 +18,7 @@ from trioetcd.client.errors import log
 from trioetcd.wire.support.tasks import split
 
 Ts = TypeVarTuple("Ts")
+_is_supervised = ContextVar("is_supervised", default=False)
 
 
 class Supervisor:
@@ -36,14 +38,29 @@ class Supervisor:
 
 
 @contextmanager
+def calling_program(what: str) -> Iterator[None]:
+    """Around a plain function of the program.  Its `sys.exit` must not end a background task."""
+    try:
+        yield
+    except BaseException as error:
+        if isinstance(error, Exception | KeyboardInterrupt) or not _is_supervised.get():
+            raise
+        raise RuntimeError(f"{what} raised {error!r}") from error
+
+
+@contextmanager
 def logging_failures() -> Iterator[None]:
     """Log the block's exceptions instead of raising them.  Cancellations and exits pass."""
+    outer = _is_supervised.get()
+    _is_supervised.set(True)
     try:
         yield
     except (Exception, BaseExceptionGroup) as error:
         failures, rest = split(error, Exception)
         if failures is None:
             raise
-        log.exception("a background task has failed, and the client continues without it")
+        log.exception("a background task has failed, but the client continues")
         if rest is not None:
             raise rest from None
+    finally:
+        _is_supervised.set(outer)
