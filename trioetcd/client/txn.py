@@ -140,37 +140,41 @@ class Combination:
 class Subject:
     """A property of a key, such as its value.  Comparing it makes a `Condition`."""
 
-    def __init__(self, key: bytes, range_end: bytes, target: str, field: str) -> None:
+    def __init__(
+        self,
+        key: bytes,
+        range_end: bytes,
+        target: etcdserverpb.Compare.CompareTarget.ValueType,
+        field: str,
+    ) -> None:
         self._key = key
         self._range_end = range_end
         self._target = target
         self._field = field
 
-    def _condition(self, result: str, operand: Value) -> Condition:
-        kind = etcdserverpb.Compare
-        condition = kind(
-            key=self._key,
-            range_end=self._range_end,
-            target=kind.CompareTarget.Value(self._target),
-            result=kind.CompareResult.Value(result),
+    def _condition(
+        self, result: etcdserverpb.Compare.CompareResult.ValueType, operand: Value
+    ) -> Condition:
+        condition = etcdserverpb.Compare(
+            key=self._key, range_end=self._range_end, target=self._target, result=result
         )
         is_value = self._field == "value"
         setattr(condition, self._field, value_bytes(operand) if is_value else operand)
         return Condition(condition)
 
     def __eq__(self, operand: Value) -> Condition:  # type: ignore[override]
-        return self._condition("EQUAL", operand)
+        return self._condition(etcdserverpb.Compare.EQUAL, operand)
 
     def __ne__(self, operand: Value) -> Condition:  # type: ignore[override]
-        return self._condition("NOT_EQUAL", operand)
+        return self._condition(etcdserverpb.Compare.NOT_EQUAL, operand)
 
     def __lt__(self, operand: Value) -> Condition:
         self._warn_of_number(operand)
-        return self._condition("LESS", operand)
+        return self._condition(etcdserverpb.Compare.LESS, operand)
 
     def __gt__(self, operand: Value) -> Condition:
         self._warn_of_number(operand)
-        return self._condition("GREATER", operand)
+        return self._condition(etcdserverpb.Compare.GREATER, operand)
 
     def _warn_of_number(self, operand: Value) -> None:
         if self._field == "value" and isinstance(operand, int | float):
@@ -188,11 +192,28 @@ class Key:
     """A key, or all keys of a range, to set conditions on."""
 
     def __init__(self, key: bytes, range_end: bytes = b"") -> None:
-        self.value = Subject(key, range_end, "VALUE", "value")
-        self.version = Subject(key, range_end, "VERSION", "version")
-        self.create_revision = Subject(key, range_end, "CREATE", "create_revision")
-        self.mod_revision = Subject(key, range_end, "MOD", "mod_revision")
-        self.lease_id = Subject(key, range_end, "LEASE", "lease")
+        self._key = key
+        self._range_end = range_end
+
+    @property
+    def value(self) -> Subject:
+        return Subject(self._key, self._range_end, etcdserverpb.Compare.VALUE, "value")
+
+    @property
+    def version(self) -> Subject:
+        return Subject(self._key, self._range_end, etcdserverpb.Compare.VERSION, "version")
+
+    @property
+    def create_revision(self) -> Subject:
+        return Subject(self._key, self._range_end, etcdserverpb.Compare.CREATE, "create_revision")
+
+    @property
+    def mod_revision(self) -> Subject:
+        return Subject(self._key, self._range_end, etcdserverpb.Compare.MOD, "mod_revision")
+
+    @property
+    def lease_id(self) -> Subject:
+        return Subject(self._key, self._range_end, etcdserverpb.Compare.LEASE, "lease")
 
     @property
     def is_absent(self) -> Condition:
@@ -535,11 +556,12 @@ def _conditions(given: Iterable[AnyCondition]) -> tuple[AnyCondition, ...]:
 
 
 def _operations(given: Iterable[Operation]) -> list[Operation]:
-    if isinstance(given, etcdserverpb.RequestOp | Decision | ExpiringPut):
+    kinds = etcdserverpb.RequestOp, Decision, ExpiringPut
+    if isinstance(given, kinds):
         raise TypeError("operations come in a list: then=[put(…), get(…)]")
     operations = list(given)
     for one in operations:
-        if not isinstance(one, etcdserverpb.RequestOp | Decision | ExpiringPut):
+        if not isinstance(one, kinds):
             hint = " (`prepare_put` needs an `await`)" if isinstance(one, Awaitable) else ""
             raise TypeError(f"an operation is made by trioetcd.client.put, …, not {one!r}{hint}")
     return operations
