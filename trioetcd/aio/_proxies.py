@@ -19,8 +19,8 @@ from trioetcd.client.base import BaseClient
 from trioetcd.client.bridge import proxies
 from trioetcd.client.bridge.asyncio_body import TaskBody, admit_call
 from trioetcd.client.bridge.asyncio_jobs import AsyncioCaller
-from trioetcd.client.bridge.asyncio_reads import with_direct_path
-from trioetcd.client.bridge.direct_reads import DIRECT_READS
+from trioetcd.client.bridge.asyncio_reads import read_directly
+from trioetcd.client.bridge.direct_reads import DIRECT_READS, NeedsGeneralPath
 from trioetcd.client.bridge.guest import Answer, in_loop, in_trio
 from trioetcd.client.bridge.held_block import HeldBlock, lease_of
 from trioetcd.client.bridge.proxies import (
@@ -213,16 +213,20 @@ def _method(function: Callable[..., Any]) -> Callable[..., Any]:
         return _work_method(function)
     if inspect.iscoroutinefunction(function):
         for_trio = _for_trio if takes_functions(function) else target_of
+        is_read = function in DIRECT_READS
 
         @wraps(function)
         async def awaited(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
+            await admit_call()
+            if is_read and proxy._target._direct is not None:
+                with suppress(NeedsGeneralPath):
+                    return await read_directly(function, proxy._target, *arguments, **named)
             if named:
                 named = {name: for_trio(value) for name, value in named.items()}
             call = partial(function, proxy._target, *map(for_trio, arguments), **named)
-            await admit_call()
             return in_asyncio(await run(call))
 
-        return with_direct_path(function, awaited) if function in DIRECT_READS else awaited
+        return awaited
 
     @wraps(function)
     def called(proxy: Proxy, *arguments: Any, **named: Any) -> Any:

@@ -139,7 +139,7 @@ class Lease:
 
         Any thread may read it.  It reads the clock, so it is true at once after a long pause.
         """
-        return not self.remaining
+        return bool(self.lost_because) or self._lifetime.has_ended or self._now() >= self.ends_at
 
     @property
     def remaining(self) -> float:

@@ -184,12 +184,11 @@ class TaskBody:
 
     def _is_lost(self) -> bool:
         """This reads the clock, since after a blocked loop a call may precede the lease's timer."""
-        phase = self.state.phase
-        is_late = phase is Phase.HELD and self._lease is not None and self._lease.is_lost
-        is_lost = (
-            is_late or phase is Phase.LOST or (bool(self._tasks) and self._is_stopping_tasks())
-        )
-        return is_lost and self._loop is asyncio.get_running_loop()
+        state, lease = self.state, self._lease
+        if state.lost_at is None and (lease is None or not lease.is_lost):
+            return False
+        has_tasks = state.phase is not Phase.ENDED or self._is_stopping_tasks()
+        return has_tasks and self._loop is asyncio.get_running_loop()
 
     async def _admit(self) -> None:
         def decide() -> None:

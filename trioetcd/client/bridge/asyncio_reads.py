@@ -5,16 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from functools import wraps
 from typing import Any
 
 import trio
 
 from trioetcd.client.base import BaseClient
-from trioetcd.client.bridge.asyncio_body import admit_call
 from trioetcd.client.bridge.direct_reads import NeedsGeneralPath, direct_reader
 from trioetcd.client.bridge.guest import host_trio
-from trioetcd.client.bridge.proxies import Proxy
 from trioetcd.wire.grpc.local.threads import Result, ThreadCall, ThreadConnection
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.tasks import is_in_trio
@@ -22,21 +19,15 @@ from trioetcd.wire.support.tasks import is_in_trio
 Method = Callable[..., Awaitable[Any]]
 
 
-def with_direct_path(function: Method, general: Method) -> Method:
-    """The proxy's method for one of the `DIRECT_READS`."""
-
-    @wraps(general)
-    async def read(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
-        client: BaseClient = proxy._target
-        if client._direct is not None and trio.lowlevel.in_trio_run() and not is_in_trio():
-            host_trio()  # as every call does
-            await admit_call()
-            with suppress(NeedsGeneralPath):
-                reader = direct_reader(client._endpoints, client._direct, _exchange)
-                return await function(reader, *arguments, **named)
-        return await general(proxy, *arguments, **named)
-
-    return read
+async def read_directly(
+    function: Method, client: BaseClient, /, *arguments: Any, **named: Any
+) -> Any:
+    """Call one of the `DIRECT_READS`.  Raises NeedsGeneralPath."""
+    if client._direct is None or not trio.lowlevel.in_trio_run() or is_in_trio():
+        raise NeedsGeneralPath
+    host_trio()  # as every call does
+    reader = direct_reader(client._endpoints, client._direct, _exchange)
+    return await function(reader, *arguments, **named)
 
 
 async def _exchange(

@@ -68,7 +68,7 @@ class BlockState:
         self.cancellation: BaseException | None = None  # of the host
         self._is_cancellable = is_cancellable
         self._lease_id = 0
-        self._lost_at: float | None = None
+        self.lost_at: float | None = None
         self._has_ended = False
 
     # -- Events
@@ -81,7 +81,7 @@ class BlockState:
     def lose(self, now: float) -> None:
         """The manager has cancelled its block, or the clock shows that the lease may expire."""
         if self.phase is Phase.HELD:
-            self._lost_at = now
+            self.lost_at = now
 
     def cancel(self, cancellation: BaseException) -> None:
         """The host has interrupted the statement: while entering, in the body, or while exiting."""
@@ -105,7 +105,7 @@ class BlockState:
     def phase(self) -> Phase:
         if self._has_ended or self.is_closed or self.cancellation is not None:
             return Phase.ENDED
-        if self._lost_at is not None:
+        if self.lost_at is not None:
             return Phase.LOST
         return Phase.HELD if self.is_entered else Phase.ENTERING
 
@@ -113,20 +113,20 @@ class BlockState:
 
     def cancels(self, task: Activity, now: float) -> bool:
         """Whether to cancel a task again.  A task of `gather` can still work after the end."""
-        if self._lost_at is None or task is Activity.HELPING:
+        if self.lost_at is None or task is Activity.HELPING:
             return False
         return task is Activity.WORKING or self._is_overdue(now)
 
     def refuses(self, caller: Activity, others: Iterable[Activity], now: float) -> bool:
         """Whether a call must not be sent.  A helper may be calling for any of the `others`."""
-        if self._lost_at is None:
+        if self.lost_at is None:
             return False
         suspects = others if caller is Activity.HELPING else [caller]
         return self._is_overdue(now) or Activity.WORKING in suspects
 
     def _is_overdue(self, now: float) -> bool:
-        assert self._lost_at is not None
-        return self.phase is Phase.LOST and now >= self._lost_at + CLEANUP_SECONDS
+        assert self.lost_at is not None
+        return self.phase is Phase.LOST and now >= self.lost_at + CLEANUP_SECONDS
 
     # -- What to release
 
@@ -141,12 +141,12 @@ class BlockState:
             return None
         if self.error is not None and not self.reports_loss(self.error):
             return Release.RAISE
-        return Release.RETURN if self._lost_at is None else Release.CANCEL
+        return Release.RETURN if self.lost_at is None else Release.CANCEL
 
     @property
     def _exits_early(self) -> bool:
         """A failed cache protects nothing, and only its exit tells the error for refused calls."""
-        return self._lost_at is not None and not self._lease_id and not self._is_cancellable
+        return self.lost_at is not None and not self._lease_id and not self._is_cancellable
 
     # -- What to raise
 
@@ -162,5 +162,5 @@ class BlockState:
         """Whether the error only says that this block is lost, as that of a refused call does."""
         if isinstance(error, BaseExceptionGroup):
             return all(map(self.reports_loss, error.exceptions))
-        is_lost = self._lost_at is not None
+        is_lost = self.lost_at is not None
         return is_lost and isinstance(error, LeaseLost) and error.lease_id == self._lease_id
