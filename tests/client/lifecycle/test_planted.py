@@ -114,15 +114,15 @@ BUGS = {
     ),
     "job-error-escapes": Bug(
         "client/background/caller.py",
-        'raise RuntimeError(f"the job raised {error!r}") from error',
+        'raise RuntimeError(f"{self._of} raised {error!r}") from error',
         "pass",
         partial(test_job_errors.test_any_exception_fails_only_its_run, kind="trio"),
         "the exit status is 1",
     ),
     "is-lost-ignores-the-clock": Bug(
         "client/lease.py",
-        "return not self.remaining",
-        "return bool(self.lost_because)",
+        " or self._now() >= self.ends_at",
+        "",
         test_signals.test_is_lost_is_true_at_once_after_a_pause,
         "an expired lock seems to be held",
     ),
