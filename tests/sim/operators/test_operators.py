@@ -84,6 +84,19 @@ def test_a_member_that_cannot_dial_itself_accepts_new_members():
     run_story(play, 1)
 
 
+def test_a_member_that_restarts_behind_a_firewall_is_not_suspected_of_being_a_twin():
+    async def play(operator, site):
+        other, restarted = site.machines
+        await stop(restarted)
+        site.cluster.network.block_dialing("m1", "m2")
+        restarted.start()
+        await site.check()
+        known = other.member.node.parts.links.process_at_urls(restarted.id)
+        assert known == restarted.member.node.parts.arbiter.process
+
+    run_story(play, 2)
+
+
 # -- Moves
 
 

@@ -354,6 +354,8 @@ class PeerLink(MemberLink):
                 contact = Contact(url, await self.connector.acceptance_of(stream))
                 if channel not in self.connector.tunneled:
                     self._note_contact(contact, is_control=queue is self.control)
+                elif queue is self.control:
+                    self.addresses.process_at_listed = contact.process
                 self._opened(queue, channel, stream)
                 reason = await self._send_batches(stream, queue)
         except EtcdError as error:

@@ -23,7 +23,8 @@ class Contact(NamedTuple):
 class Addresses:
     def __init__(self, listed: tuple[str, ...]) -> None:
         self.listed = listed
-        self.process_at_listed = 0  # the last one that has accepted a stream at a listed URL
+        # The last process that has accepted a stream at a listed URL, or in a tunnel instead.
+        self.process_at_listed = 0
         self.former: Contact | None = None
         self._control: Contact | None = None  # of the control stream, unless it uses a tunnel
         self._turn = 0
