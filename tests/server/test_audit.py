@@ -20,7 +20,6 @@ from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.wal import actor as wal_actor
 from trioetcd.actors.wal.disk import DiskFull, RealDisk
 from trioetcd.actors.wal.sync_policy import SyncPolicy
-from trioetcd.client.transport.endpoint import _PROBE, _PROBE_FIELDS
 from trioetcd.client.transport.endpoints import READ
 from trioetcd.server.api.observe.interceptors import Ended
 from trioetcd.server.audit import (
@@ -35,6 +34,7 @@ from trioetcd.server.audit import (
 from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettings
 from trioetcd.wire.errors import Status
 from trioetcd.wire.grpc.server.service import Context, Method
+from trioetcd.wire.health_probe import PROBE, PROBE_FIELDS
 from trioetcd.wire.http2.frames import Code
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb, v3electionpb, v3lockpb
@@ -322,6 +322,6 @@ async def test_a_probe_has_no_line_and_its_mark_hides_no_other_call(tmp_path: Pa
         open_node(NodeSettings(data_dir=tmp_path / "n", audit_log=path)) as node,
         node.client() as client,
     ):
-        for request, fields in (_PROBE, _PROBE_FIELDS), (other, _PROBE_FIELDS), (_PROBE, ()):
+        for request, fields in (PROBE, PROBE_FIELDS), (other, PROBE_FIELDS), (PROBE, ()):
             await client._endpoints.call(RANGE, request, etcdserverpb.RangeResponse, READ, fields)
     assert [json.loads(line)["key"] for line in path.read_text().splitlines()] == ["a", "health"]

@@ -27,13 +27,13 @@ from trioetcd.client.errors import CallTimeout, WatchCompacted
 from trioetcd.client.kv import KV
 from trioetcd.client.transport.calls import Streaming, retry_forever
 from trioetcd.client.transport.credentials import STALE
-from trioetcd.client.transport.endpoint import HAS_LEADER
 from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.client.values import ALL, KeyValue, Listing, key_value
 from trioetcd.wire.errors import BY_TEXT, EtcdError, PermissionDenied, Refused, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall, SliceFormat
 from trioetcd.wire.grpc.client.failures import classify
+from trioetcd.wire.health_probe import HAS_LEADER
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 

@@ -14,12 +14,12 @@ from typing import cast
 
 from trioetcd.client.kv import KV
 from trioetcd.client.transport.credentials import STALE
-from trioetcd.client.transport.endpoint import HAS_LEADER
 from trioetcd.client.transport.endpoints import LOCAL, A, CallKind, Endpoints, Kind
 from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.grpc.local.threads import Result, ThreadConnection
+from trioetcd.wire.health_probe import HAS_LEADER
 from trioetcd.wire.http2.headers import Headers
 
 # These methods await nothing but one `Endpoints.call`, so they need no Trio task.

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Container, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from math import inf
@@ -29,11 +29,10 @@ from trioetcd.wire.errors import EtcdError, NoLeader
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.grpc.client.connection import ChannelConnection
+from trioetcd.wire.health_probe import LOCAL_PROBE, PROBE, PROBE_FIELDS, PROBE_PATH
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.tasks import background_tasks
 
-# Members without a leader refuse such calls, and close such streams.
-HAS_LEADER = ((b"hasleader", b"true"),)
 # Methods that may be repeated at another member, even if the first one has seen the request.
 READS = {
     *("Range", "LeaseTimeToLive", "LeaseLeases", "MemberList", "Status", "Hash", "HashKV"),
@@ -42,11 +41,6 @@ READS = {
 }
 # These are never interrupted: they take long, and may be the reason why their member stalls.
 _CHORES = {"Defragment", "Compact", "Hash", "HashKV", "Snapshot"}
-_RANGE = "/etcdserverpb.KV/Range"
-_PROBE = b"\x0a\x06health\x48\x01"  # RangeRequest: key (field 1), as in etcdctl; count_only (9)
-_LOCAL_PROBE = _PROBE + b"\x38\x01"  # serializable (field 7)
-_PROBE_MARK = "trioetcd-probe"  # the header field that tells it from a caller's read
-_PROBE_FIELDS = (*HAS_LEADER, (_PROBE_MARK.encode(), b"true"))
 
 C = TypeVar("C", bound=ServerChannel, covariant=True)
 
@@ -152,7 +146,7 @@ class Endpoint(Generic[C]):
         async with background_tasks() as timers:
             self._probing = timers.cancel_scope
             timers.start_soon(self._time_probe, channel, timers)
-            error = await _read(channel, _PROBE)
+            error = await _read(channel, PROBE)
             self.health.probe_ended(self._now(), error)
         await self._act(channel)
 
@@ -169,7 +163,7 @@ class Endpoint(Generic[C]):
 
         async def read_locally() -> None:
             nonlocal is_silent
-            while not isinstance(error := await _read(channel, _LOCAL_PROBE), NoLeader):
+            while not isinstance(error := await _read(channel, LOCAL_PROBE), NoLeader):
                 is_silent = False
                 await trio.sleep(MOVE_SECONDS)
             self.health.probe_ended(self._now(), error)
@@ -204,7 +198,7 @@ class Endpoint(Generic[C]):
     def _interrupt(self, channel: Channel, *, also_writes: bool) -> None:
         def ends(path: str, metadata: Headers) -> bool:
             name = path.rpartition("/")[2]
-            is_spared = name in _CHORES or metadata == _PROBE_FIELDS
+            is_spared = name in _CHORES or metadata == PROBE_FIELDS
             return not is_spared and (also_writes or name in READS)
 
         channel.interrupt(ends, f"{channel.address} does not serve: {self.health.reason}")
@@ -229,14 +223,9 @@ class Endpoint(Generic[C]):
                 self._probing.cancel()  # it asks the old connection
 
 
-def is_probe(path: str, request: bytes, metadata: Container[str]) -> bool:
-    """Whether a call that a server has received is a probe, and nothing more."""
-    return _PROBE_MARK in metadata and path == _RANGE and request in (_PROBE, _LOCAL_PROBE)
-
-
 async def _read(channel: Channel, request: bytes) -> EtcdError | None:
     try:
-        await channel.unary(_RANGE, request, metadata=_PROBE_FIELDS)
+        await channel.unary(PROBE_PATH, request, metadata=PROBE_FIELDS)
     except EtcdError as error:
         return error
     return None
@@ -246,7 +235,7 @@ async def _serves(link: ChannelConnection) -> bool:
     if not link.protocol.has_capacity():
         return False
     try:
-        await link.call(_RANGE, _PROBE, _PROBE_FIELDS)
+        await link.call(PROBE_PATH, PROBE, PROBE_FIELDS)
     except EtcdError as error:
         return condition_after(error) is Condition.SERVING
     return True

@@ -21,7 +21,7 @@ from google.protobuf.message import DecodeError
 from trioetcd.client.errors import CallTimeout, advise, fate_of_write, log
 from trioetcd.client.transport.channels import ServerChannel
 from trioetcd.client.transport.credentials import STALE, Credentials, GivenToken
-from trioetcd.client.transport.endpoint import HAS_LEADER, Endpoint
+from trioetcd.client.transport.endpoint import Endpoint
 from trioetcd.client.transport.health import Condition
 from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.transport.namespace import remove_prefix, with_prefix
@@ -41,6 +41,7 @@ from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import TRIES
 from trioetcd.wire.grpc.client.errors import Unseen
 from trioetcd.wire.grpc.client.failures import classify
+from trioetcd.wire.health_probe import HAS_LEADER
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.tasks import checkpoint_if_late
 
