@@ -88,7 +88,9 @@ class RaftRules:
             member.name, promises, raft.log.committed, raft.configuration.voters
         )
         self._committed = max(self._committed, raft.log.committed)
-        self._check_restart(raft)
+        # A wiped member that has bootstrapped again gives up its new log when it meets its cluster.
+        if not (raft.abstainer and member.logs_lost):
+            self._check_restart(raft)
 
     def _note_promise(self, raft: Raft, message: Message) -> None:
         if message.type is MessageType.VOTE:
