@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from itertools import product
 from typing import NamedTuple
 
 import pytest
@@ -23,13 +24,13 @@ from tests.sim.checks.violations import (
 from tests.sim.damage.images import Image
 from tests.sim.damage.test_healing import damage
 from tests.sim.operators.procedures import Operator
+from tests.sim.operators.simulation import run_production
 from tests.sim.operators.site import Machine, Site
 from tests.sim.operators.stories import (
     grow,
     keep_watching,
     raise_term,
     roll_back,
-    run_story,
     stop,
 )
 from tests.sim.restores import restore_member, snapshot_of
@@ -279,7 +280,11 @@ async def two_of_five_members_are_rolled_back(operator, site):
     await site.check()
     async with keep_watching(site):
         site.cluster.network.heal()
-        await trio.sleep(4)
+        # The copies give way as soon as they are called.  They keep their term, as Raft requires,
+        # which then costs one election.  The rule is for the time before that.
+        for caller, copy in product(site.machines, apart.machines):
+            site.cluster.network.block_dialing(caller.member.name, copy.member.name)
+        await trio.sleep(10)
 
 
 async def roll_back_before_growth(operator, site, *, heals: bool) -> tuple[Site, list[Machine]]:
@@ -361,10 +366,15 @@ def without(name: str, otherwise: Action | None):
 @pytest.mark.parametrize("rule", STORIES)
 def test_the_rule_prevents_a_loss(rule: str, monkeypatch):
     play, members, loss, otherwise = STORIES[rule]
-    run_story(play, members)
-    monkeypatch.setattr(rules, "RULES", without(rule, otherwise))
-    with pytest.raises(loss):
-        run_story(play, members)
+    for seed in range(1, 6):  # some losses need a race that not every schedule has
+        run_production(seed, members, play)
+        with monkeypatch.context() as patch:
+            patch.setattr(rules, "RULES", without(rule, otherwise))
+            try:
+                run_production(seed, members, play)
+            except loss:
+                return
+    pytest.fail(f"no {loss.__name__} occurs without the rule")
 
 
 def test_the_source_the_table_and_the_stories_have_the_same_rules():
