@@ -18,6 +18,8 @@ from math import inf, isnan
 from threading import current_thread
 from typing import Protocol
 
+import trio
+
 from trioetcd.process import gevent_support
 from trioetcd.wire.support.portability import steady_seconds
 
@@ -54,7 +56,9 @@ def current_caller() -> object:
 def is_in_event_loop() -> bool:
     """Whether the caller is asyncio's, so that a blocking call stops all tasks of its thread."""
     # Not `get_running_loop`: catching its RuntimeError could swallow that of a signal handler.
-    running_loop = getattr(sys.modules.get("asyncio"), "_get_running_loop", None)
+    # trio-asyncio replaces asyncio's function with one that does so outside of Trio.
+    original = None if trio.lowlevel.in_trio_run() else sys.modules.get("_asyncio")
+    running_loop = getattr(original or sys.modules.get("asyncio"), "_get_running_loop", None)
     return running_loop is not None and running_loop() is not None
 
 
