@@ -11,7 +11,7 @@ from tests.grpc_proxy.simulation import revisions
 from tests.grpc_proxy.world import KEEP_ALIVE, PORT, World, receive, run, simulated
 from trioetcd.wire import errors
 from trioetcd.wire.errors import Refused, Status
-from trioetcd.wire.health_probe import HAS_LEADER
+from trioetcd.wire.grpc.health_probe import HAS_LEADER
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.net.network import Address
 from trioetcd.wire.pb import etcdserverpb as pb

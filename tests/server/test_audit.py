@@ -33,8 +33,8 @@ from trioetcd.server.audit import (
 )
 from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettings
 from trioetcd.wire.errors import Status
+from trioetcd.wire.grpc.health_probe import PROBE, PROBE_FIELDS
 from trioetcd.wire.grpc.server.service import Context, Method
-from trioetcd.wire.health_probe import PROBE, PROBE_FIELDS
 from trioetcd.wire.http2.frames import Code
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb, v3electionpb, v3lockpb

@@ -33,7 +33,7 @@ from trioetcd.client.values import ALL, KeyValue, Listing, key_value
 from trioetcd.wire.errors import BY_TEXT, EtcdError, PermissionDenied, Refused, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall, SliceFormat
 from trioetcd.wire.grpc.client.failures import classify
-from trioetcd.wire.health_probe import HAS_LEADER
+from trioetcd.wire.grpc.health_probe import HAS_LEADER
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 

@@ -20,8 +20,8 @@ from trioetcd.server.api.observe.interceptors import HandlingTimes
 from trioetcd.server.metrics import process, rpc
 from trioetcd.server.metrics.families import CONTENT_TYPE, Family, counter, gauge, render
 from trioetcd.wire.errors import DeadlineExceeded, EtcdError, PermissionDenied, UserEmpty
+from trioetcd.wire.grpc.health_probe import HAS_LEADER
 from trioetcd.wire.grpc.server.service import Registry
-from trioetcd.wire.health_probe import HAS_LEADER
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse, not_found
 from trioetcd.wire.net.network import Address
 from trioetcd.wire.pb import etcdserverpb as pb

@@ -27,8 +27,8 @@ from trioetcd.server.api.observe.interceptors import Ended
 from trioetcd.server.api.observe.request_summary import request_of, summarize_message
 from trioetcd.server.api.pipeline.permissions import NotYetApplied, Permissions
 from trioetcd.wire.errors import EtcdError, code_name
+from trioetcd.wire.grpc.health_probe import is_probe
 from trioetcd.wire.grpc.server.service import Context, Method
-from trioetcd.wire.health_probe import is_probe
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log

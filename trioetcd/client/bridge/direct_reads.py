@@ -18,8 +18,8 @@ from trioetcd.client.transport.endpoints import LOCAL, A, CallKind, Endpoints, K
 from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.grpc.client.failures import classify
+from trioetcd.wire.grpc.health_probe import HAS_LEADER
 from trioetcd.wire.grpc.local.threads import Result, ThreadConnection
-from trioetcd.wire.health_probe import HAS_LEADER
 from trioetcd.wire.http2.headers import Headers
 
 # These methods await nothing but one `Endpoints.call`, so they need no Trio task.

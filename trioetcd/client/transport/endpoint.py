@@ -29,7 +29,7 @@ from trioetcd.wire.errors import EtcdError, NoLeader
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.grpc.client.connection import ChannelConnection
-from trioetcd.wire.health_probe import LOCAL_PROBE, PROBE, PROBE_FIELDS, PROBE_PATH
+from trioetcd.wire.grpc.health_probe import LOCAL_PROBE, PROBE, PROBE_FIELDS, PROBE_PATH
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.tasks import background_tasks
 

@@ -41,7 +41,7 @@ from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import TRIES
 from trioetcd.wire.grpc.client.errors import Unseen
 from trioetcd.wire.grpc.client.failures import classify
-from trioetcd.wire.health_probe import HAS_LEADER
+from trioetcd.wire.grpc.health_probe import HAS_LEADER
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.tasks import checkpoint_if_late
 
