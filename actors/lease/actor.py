@@ -430,6 +430,10 @@ class _State:
         self, lease_ids: tuple[LeaseID, ...], error: EtcdError | None, now: float
     ) -> None:
         self.is_checkpointing = False
+        if error is None:
+            self.queue.confirm_checkpoints(lease_ids)
+        else:
+            self.queue.postpone_checkpoints(lease_ids, now)
         cleared, self.clearing = self.clearing, {}
         for queries in cleared.values():
             if error is not None:
@@ -438,5 +442,3 @@ class _State:
             for query in queries:
                 self.waiting -= 1
                 self._serve(query, now)
-        if error is not None:
-            self.queue.postpone_checkpoints(lease_ids, now)

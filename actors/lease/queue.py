@@ -47,6 +47,7 @@ class QueuedLease:
     deadline: float = NEVER
     postponed_to: float = NEVER  # the deadline that `postpone` has last given it
     has_checkpoint_planned: bool = False
+    has_checkpoint_proposed: bool = False  # which may be in the log, although it is not applied
 
     @property
     def start_ttl(self) -> int:
@@ -156,7 +157,7 @@ class LeaseQueue:
         self._window_ends = -NEVER
         for lease in self._leases.values():
             lease.deadline = NEVER
-            lease.has_checkpoint_planned = False
+            lease.has_checkpoint_planned = lease.has_checkpoint_proposed = False
 
     # -- Requests of clients
 
@@ -188,11 +189,14 @@ class LeaseQueue:
         return self._find(lease_id).deadline <= now
 
     def has_checkpoint(self, lease_id: LeaseID) -> bool:
-        """Return whether a new leader would give the lease less than its TTL.
+        """Return whether a new leader might give the lease less than its TTL.  Raises as `renew`.
 
-        A renewal must then reset the checkpoint in the log first.  Raises as `renew`.
+        A renewal must then reset the checkpoint in the log first.  A checkpoint counts from its
+        proposal on, because it would otherwise be applied after the renewal and undo it.  It also
+        counts if this member has checkpoints turned off, because every new leader obeys it.
         """
-        return self._find(lease_id).remaining_ttl > 0 and self._checkpoint_interval is not None
+        lease = self._find(lease_id)
+        return lease.remaining_ttl > 0 or lease.has_checkpoint_proposed
 
     def remaining(self, lease_id: LeaseID, now: float) -> tuple[int, int]:
         """Return the seconds left, negative if overdue, and the granted TTL.  Raises as `renew`."""
@@ -265,10 +269,16 @@ class LeaseQueue:
             lease.has_checkpoint_planned = False
             remaining_ttl = math.ceil(lease.deadline - now)
             if 0 < remaining_ttl < lease.ttl:
+                lease.has_checkpoint_proposed = True
                 batch.append((lease.lease_id, remaining_ttl))
             elif remaining_ttl > 0:
                 self._plan_checkpoint(lease, now)
         return batch
+
+    def confirm_checkpoints(self, lease_ids: Iterable[LeaseID]) -> None:
+        """Note that `change` has reported the last checkpoint or reset that was proposed."""
+        for lease in filter(None, map(self._leases.get, lease_ids)):
+            lease.has_checkpoint_proposed = False
 
     def postpone_checkpoints(self, lease_ids: Iterable[LeaseID], now: float) -> None:
         """Plan checkpoints that the log refused again, an interval later."""

@@ -483,6 +483,38 @@ async def test_a_renewal_resets_the_checkpoint_before_it_is_answered(log, autoju
         assert list(log.table.leases()) == [(7, 1000, 0)]
 
 
+async def test_a_renewal_resets_a_checkpoint_that_is_not_applied_yet(log, autojump_clock):
+    async with log.running(checkpoint_interval=300.0) as lessor:
+        log.grant(7, 310)
+        log.gate = trio.Event()
+        await trio.sleep(301)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(renewed, lessor, 7)
+            await trio.sleep(1)
+            log.gate.set()
+        await trio.sleep(1)
+        assert list(log.table.leases()) == [(7, 310, 0)]
+
+
+async def test_one_renewal_resets_a_checkpoint_of_unknown_outcome(log, autojump_clock):
+    async with log.running(checkpoint_interval=300.0) as lessor:
+        log.grant(7, 310)
+        log.refusal = RequestTimeout()
+        await trio.sleep(301)
+        log.refusal = None
+        assert [await renewed(lessor, 7), await renewed(lessor, 7)] == [310, 310]
+        assert log.checkpointed() == [(300.0, [(7, 10)]), (301.0, [(7, 0)])]
+
+
+async def test_a_renewal_resets_a_checkpoint_after_checkpoints_were_turned_off(log, autojump_clock):
+    log.table.grant(7, 310)
+    log.table.checkpoint(7, 10)
+    log.table.take_changes()
+    async with log.running(checkpoint_interval=None) as lessor:
+        assert await renewed(lessor, 7) == 310
+        assert list(log.table.leases()) == [(7, 310, 0)]
+
+
 async def test_a_renewal_fails_with_the_error_of_the_log(log, autojump_clock):
     async with log.running(checkpoint_interval=300.0) as lessor:
         log.grant(7, 1000)

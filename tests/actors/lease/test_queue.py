@@ -226,7 +226,7 @@ def test_without_an_interval_nothing_is_checkpointed():
     grant(queue, 7, ttl=1000, now=0.0)
     assert queue.next_checkpoint == NEVER
     checkpoint(queue, 7, 500, now=0.0)
-    assert not queue.has_checkpoint(7)
+    assert queue.next_checkpoint == NEVER
 
 
 def test_a_renewal_needs_a_reset_of_the_checkpoint():
