@@ -6,7 +6,6 @@ switched on and never had anything to do is not reported as tested.
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -23,8 +22,9 @@ from tests.sim.checks.final_checks import LEASED_RANGE
 from tests.sim.checks.history import WatchRecord
 from tests.sim.checks.liveness import check_liveness
 from tests.sim.checks.slowness import check_slow_cluster
-from tests.sim.checks.violations import Violation
+from tests.sim.checks.violations import EarlyExpiry, Violation
 from tests.sim.cluster import Cluster, replica_settings, until
+from tests.sim.faults import messages
 from tests.sim.feature import Feature, Settings
 from tests.sim.member import FaultyMember
 from tests.sim.real_storage import MountedLMDB, data_directories
@@ -40,8 +40,6 @@ from trioetcd.actors.backup.layout import History
 from trioetcd.actors.mvcc import change_feed, incremental_txn, store
 from trioetcd.actors.mvcc import txn as comparisons
 from trioetcd.actors.raft.core import progress
-from trioetcd.actors.raft.core.election import ELECTION_MESSAGES
-from trioetcd.actors.raft.types import Message, MessageType
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.watch import catchup
 from trioetcd.cli.util.archive_points import PointRequest, keys_at
@@ -51,7 +49,6 @@ from trioetcd.server.healing import origins
 from trioetcd.server.node import components
 from trioetcd.server.node.duties import reclaimer
 from trioetcd.server.offline.archive_replay import open_replay
-from trioetcd.server.peer.links import Links
 from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.testing.network import Route
 from trioetcd.testing.trace import Trace
@@ -125,12 +122,21 @@ class SmallSteps(Feature):
 
 
 class SmallBuffers(_ForAllCalls):
-    """One entry in a message, none in a repeated probe, and watch streams that are often full."""
+    """One entry in a message, none in a repeated probe, and watch streams that are often full.
+
+    A stream may stay full until a periodic progress notification is due.
+    """
 
     chance = 0.3
+    PROGRESS_SECONDS = 0.5
 
     def configure(self, members: Settings) -> Settings:
-        offer = watch.StreamSink.offer
+        offer, unblock = watch.StreamSink.offer, watch.StreamSink._unblock_when_drained
+
+        async def unblock_late(sink: watch.StreamSink) -> None:
+            if self._rng.random() < 0.3:
+                await trio.sleep(self._rng.uniform(0, 2 * self.PROGRESS_SECONDS))
+            await unblock(sink)
 
         def offer_or_block(*arguments: Any) -> bool:
             is_full = self._rng.random() < 0.15
@@ -140,43 +146,12 @@ class SmallBuffers(_ForAllCalls):
         self._patch(components, "Config", partial(components.Config, max_message_entries=1))
         self._patch(progress, "REPEATED_PROBE_BYTES", -1)
         self._patch(watch.StreamSink, "offer", offer_or_block)
+        self._patch(watch.StreamSink, "_unblock_when_drained", unblock_late)
         self._patch(change_feed, "LIMIT_BYTES", 4000)
         self._patch(change_feed, "FEW_CHANGES", 2)
         self._patch(catchup, "FIRST_CHANGES", 1)
         self._patch(catchup, "CHANGES_PER_STEP", 3)
-        return members
-
-
-class OldMessages(Feature):
-    """Raft's messages arrive again, and out of order.  A use is a repeated message.
-
-    Real connections reorder messages only when one replaces another, which is too rare here.
-    """
-
-    chance, voters = 0.3, 3
-    SHARE, KEPT = 0.2, 12  # of the messages that are followed by one of so many earlier ones
-    KINDS = ELECTION_MESSAGES | {
-        MessageType.APPEND,
-        MessageType.APPEND_REPLY,
-        MessageType.HEARTBEAT,
-        MessageType.HEARTBEAT_REPLY,
-    }
-
-    def configure(self, members: Settings) -> Settings:
-        send, sent = Links.send, defaultdict(partial(deque, maxlen=self.KEPT))
-
-        def send_and_repeat(links: Links, messages: list[Message]) -> None:
-            send(links, messages)
-            for message in messages:
-                if message.type in self.KINDS:
-                    earlier = sent[links, message.to]
-                    earlier.append(message)
-                    if self._rng.random() < self.SHARE:
-                        send(links, [self._rng.choice(earlier)])
-                        self.uses += 1
-
-        self._patch(Links, "send", send_and_repeat)
-        return members
+        return _changed(members, watch_progress_interval=self.PROGRESS_SECONDS)
 
 
 class Distance(_ForAllCalls):
@@ -224,10 +199,11 @@ class Watches(Feature):
 class Leases(Feature):
     """Leases that expire, with or without checkpoints.  A use is a granted lease."""
 
-    REVOKE_SECONDS = 0.05  # for the sync of the last revoke, so that a renewal arrives meanwhile
+    SYNC_SECONDS = 0.05  # of a revoke or a checkpoint, so that a renewal arrives meanwhile
+    CHECKPOINT_SECONDS = 1.0
 
     def configure(self, members: Settings) -> Settings:
-        self._patch(components, "CHECKPOINT_SECONDS", 1.0)
+        self._patch(components, "CHECKPOINT_SECONDS", self.CHECKPOINT_SECONDS)
         return _changed(members, lease_checkpoints=self._rng.random() < 0.5)
 
     async def watch(self, cluster: Cluster) -> None:
@@ -247,11 +223,33 @@ class Leases(Feature):
     async def check(self, cluster: Cluster) -> None:
         self.uses = sum(bool(held.renewed) for held in cluster.notes.leases)
         for member in cluster.members:
-            member.slow_disk(self.REVOKE_SECONDS)
+            member.slow_disk(self.SYNC_SECONDS)
         async with cluster.new_client() as client:
             await client.renew_at_expiry()
+        if cluster.members[0].settings.lease_checkpoints:
+            await self._renew_at_checkpoint(cluster, 0.0)  # while the checkpoint is synced
+            await self._renew_at_checkpoint(cluster, 0.5)
         for member in cluster.members:
             member.slow_disk(0.0)
+
+    async def _renew_at_checkpoint(self, cluster: Cluster, delay: float) -> None:
+        """Check that a new leader would keep the promise of a renewal after a checkpoint.
+
+        A real election would hide a stale checkpoint, because it takes longer than their interval.
+        """
+        async with cluster.new_client() as client:
+            if not (held := await client.renew_after(self.CHECKPOINT_SECONDS + delay)):
+                return
+            await trio.sleep(2 * self.SYNC_SECONDS)
+            leases = list((await cluster.leader()).node.parts.leases.leases())
+            promised = held.renewed[-1][0] + held.ttl - trio.current_time()
+            with suppress(EtcdError):
+                await client.rpc("Lease/LeaseRevoke", ID=held.lease)
+        for lease, _, left in leases:
+            if lease == held.lease and 0 < left < promised:
+                raise EarlyExpiry(
+                    f"a new leader would give {held} {left} s instead of {promised} s"
+                )
 
 
 class Locks(Feature):
@@ -534,7 +532,8 @@ FEATURES: dict[str, type[Feature]] = {
     "no-pre-vote": NoPreVote,
     "small-steps": SmallSteps,
     "small-buffers": SmallBuffers,
-    "old-messages": OldMessages,
+    "old-messages": messages.OldMessages,
+    "needless-messages": messages.NeedlessMessages,
     "distance": Distance,
     "short-log": ShortLog,
     "watches": Watches,

@@ -468,6 +468,13 @@ class Client:
             await trio.sleep(held.ttl)
             await self._renew_and_check(held)
 
+    async def renew_after(self, seconds: float) -> LeasedKey | None:
+        """Grant a lease of an hour, and renew it once.  Raises EarlyExpiry."""
+        if held := await self._grant(0, int(HOUR)):
+            await trio.sleep(seconds)
+            await self._renew_and_check(held)
+        return held
+
     async def _grant(self, number: int, ttl: int) -> LeasedKey | None:
         lease, asked = self.number * 1000 + number, trio.current_time()
         grant = etcdserverpb.LeaseGrantRequest(ID=lease, TTL=ttl).SerializeToString()

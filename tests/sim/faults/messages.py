@@ -1,0 +1,81 @@
+"""Features that deliver messages which Raft must tolerate, but which real links rarely produce."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from functools import partial
+
+from tests.sim.feature import Feature, Settings
+from trioetcd.actors.raft.core.election import ELECTION_MESSAGES
+from trioetcd.actors.raft.core.follower import Follower
+from trioetcd.actors.raft.core.raft import Raft
+from trioetcd.actors.raft.types import Message, MessageType, Snapshot, SnapshotMetadata
+from trioetcd.server.peer.links import Links
+
+
+class OldMessages(Feature):
+    """Raft's messages arrive again, and out of order.  A use is a repeated message.
+
+    Real connections reorder messages only when one replaces another, which is too rare here.
+    """
+
+    chance, voters = 0.3, 3
+    SHARE, KEPT = 0.2, 12  # of the messages that are followed by one of so many earlier ones
+    KINDS = ELECTION_MESSAGES | {
+        MessageType.APPEND,
+        MessageType.APPEND_REPLY,
+        MessageType.HEARTBEAT,
+        MessageType.HEARTBEAT_REPLY,
+    }
+
+    def configure(self, members: Settings) -> Settings:
+        send, sent = Links.send, defaultdict(partial(deque, maxlen=self.KEPT))
+
+        def send_and_repeat(links: Links, messages: list[Message]) -> None:
+            send(links, messages)
+            for message in messages:
+                if message.type in self.KINDS:
+                    earlier = sent[links, message.to]
+                    earlier.append(message)
+                    if self._rng.random() < self.SHARE:
+                        send(links, [self._rng.choice(earlier)])
+                        self.uses += 1
+
+        self._patch(Links, "send", send_and_repeat)
+        return members
+
+
+class NeedlessMessages(Feature):
+    """Followers receive appends and snapshots of what they have already.  A use is such a message.
+
+    A leader may send these at any time, and does so when it is mistaken about a follower's log.
+    Here they arrive when a wrong reaction does harm: while the log has uncommitted entries.
+    """
+
+    chance, voters = 0.3, 3
+
+    def configure(self, members: Settings) -> Settings:
+        step = Follower.step
+
+        def step_after_needless(follower: Follower, message: Message, now: float) -> None:
+            is_from_leader = message.type in (MessageType.APPEND, MessageType.HEARTBEAT)
+            if is_from_leader and (needless := self._choose(follower._raft, message)):
+                step(follower, needless, now)
+                self.uses += 1
+            step(follower, message, now)
+
+        self._patch(Follower, "step", step_after_needless)
+        return members
+
+    def _choose(self, raft: Raft, real: Message) -> Message | None:
+        log = raft.log
+        from_leader = partial(Message, to=raft.id, sender=real.sender, term=real.term)
+        if log.committed < real.commit < log.last_index and log.term(real.commit) == real.term:
+            # The snapshot needs no file, because the follower must prefer its longer log.
+            metadata = SnapshotMetadata(real.commit, real.term, raft.configuration.conf_state())
+            return from_leader(MessageType.SNAPSHOT, snapshot=Snapshot(metadata))
+        if log.offset < log.committed < log.last_index and log.last_term < real.term:
+            # The last entries are from an earlier leader, and this leader may lack them.
+            index = self._rng.randrange(log.offset, log.committed)
+            return from_leader(MessageType.APPEND, index=index, log_term=log.term(index))
+        return None
