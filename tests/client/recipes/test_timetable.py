@@ -119,6 +119,11 @@ def test_an_interval_accepts_timedeltas():
         ({"cron": "0 0 3 ? * 6#3"}, "Sunday in Quartz"),
         ({"cron": "0 0 3 * * 6L *"}, "Sunday in Quartz"),
         ({"cron": "0 0 3 * * ? 2030"}, "the year"),
+        ({"cron": "0 3 * * * 2030"}, "sixth field.*year"),
+        ({"cron": "0 3 * * MON 2027-2030"}, "sixth field.*year"),
+        ({"cron": "0 3 * * * 30"}, "begin with the second"),
+        ({"cron": "0 3 * * MON 0"}, "begin with the second"),
+        ({"cron": "'0 3 * * *"}, "quotation mark"),
         ({"cron": "0 12 * * ? *"}, "AWS"),
         ({"cron": "0 12 ? * MON *"}, "AWS"),
         ({"cron": "0 0 3 15W * ?"}, "nearest weekday"),
@@ -146,3 +151,10 @@ def test_an_interval_accepts_timedeltas():
 def test_wrong_times_are_refused(given, message):
     with pytest.raises(ValueError, match=message):
         timetable(**{"every": None, "offset": 0, "cron": None, "timezone": None} | given)
+
+
+@pytest.mark.parametrize("quotes", ['"{}"', " '{}'\n", "`{}`", "\u201c{}\u201d", "\u2018{}\u2019"])
+@pytest.mark.parametrize("cron", ["0 3 * * *", "@daily", "@every 5m", "TZ='Asia/Tokyo' 0 3 * * *"])
+def test_an_expression_in_quotes_means_the_same(quotes, cron):
+    quoted, plain = (timetable(None, 0, text, None) for text in (quotes.format(cron), cron))
+    assert quoted.following(HOUR) == plain.following(HOUR)

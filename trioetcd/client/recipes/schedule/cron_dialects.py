@@ -20,6 +20,7 @@ NICKNAMES = {  # crontab(5)
 }
 _WEEKDAYS = ("SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT")
 _MONTHS = ("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC")
+_QUOTE = "[\"'`\u2018-\u201f]"  # also the typographic ones
 _UNSUPPORTED_TERMS = {
     r"\d+W": "`W`, the nearest weekday, is supported only in `LW`",
     r"L-\d+W?": "an offset from the last day of the month, as in `L-3`, is not supported",
@@ -47,10 +48,17 @@ _FIELDS = (_SECOND, _MINUTE, _HOUR, _DAY, _MONTH, _WEEKDAY)
 
 def split_zone(expression: str) -> tuple[str | None, str]:
     """Return the zone of a leading `CRON_TZ=` or `TZ=`, if there is one, and the rest."""
-    match = re.match(r"\s*(?:CRON_)?TZ\s*=\s*(\S*)", expression, re.IGNORECASE)
+    expression = _unquoted(expression)
+    match = re.match(r"(?:CRON_)?TZ\s*=\s*(\S*)", expression, re.IGNORECASE)
     if match is None:
-        return None, expression.strip()
-    return match[1].strip("'\""), expression[match.end() :].strip()
+        return None, expression
+    return match[1].strip("'\""), _unquoted(expression[match.end() :])
+
+
+def _unquoted(text: str) -> str:
+    """Remove quotes around the whole text, which files of environment variables often keep."""
+    match = re.fullmatch(f"{_QUOTE}(.*){_QUOTE}", text.strip())
+    return (match[1] if match else text).strip()
 
 
 def six_fields(expression: str) -> list[str]:
@@ -65,15 +73,29 @@ def six_fields(expression: str) -> list[str]:
             "expected five fields (minute, hour, day, month, weekday), or six with the second "
             "first, and no user, command or comment after them"
         )
+    if re.search(_QUOTE, expression):
+        raise ValueError("it has a stray quotation mark")
     words = [word.upper() for word in words]
     if len(words) == 5:
         words.insert(0, "0")
     elif len(words) == 7 or "?" in words:
         _check_quartz(words)
+    elif re.match(r"[12]\d{3}", words[5]):
+        raise ValueError("the sixth field looks like a year, which is not supported: remove it")
     return [
         ",".join(_term(term, field) for term in word.split(","))
         for word, field in zip(words[:6], _FIELDS, strict=True)
     ]
+
+
+def order_hint(expression: str) -> str:
+    """What to add to cronsim's complaint about a field, which may just be in the wrong place."""
+    if len(expression.split()) != len(_FIELDS):
+        return ""
+    return (
+        ".  Six fields begin with the second, and end with the weekday.  If the sixth field is "
+        "meant as seconds, as in croniter, move it to the front"
+    )
 
 
 def _of_nickname(nickname: str) -> str:

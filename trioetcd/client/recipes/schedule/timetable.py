@@ -14,7 +14,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 from cronsim import CronSim, CronSimError
 
 from trioetcd.client.recipes.clock import MILLISECONDS, duration_seconds
-from trioetcd.client.recipes.schedule.cron_dialects import six_fields, split_zone
+from trioetcd.client.recipes.schedule.cron_dialects import order_hint, six_fields, split_zone
 from trioetcd.wire.go import BadValue, parse_days
 
 MAX_COUNTED = 10_000  # missed times of a cron expression, which are counted one by one
@@ -115,7 +115,8 @@ def _of_expression(expression: str, timezone: str | tzinfo | None) -> Interval |
     except BadValue as error:
         raise ValueError(f"the interval in {expression!r} {error}") from None
     except (ValueError, CronSimError) as error:
-        raise ValueError(f"{expression!r} is not a valid cron expression: {error}") from None
+        hint = order_hint(times) if isinstance(error, CronSimError) else ""
+        raise ValueError(f"{expression!r} is not a valid cron expression: {error}{hint}") from None
 
 
 def _zone(timezone: str | tzinfo | None) -> tzinfo:
