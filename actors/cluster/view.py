@@ -1,5 +1,14 @@
 """A cluster as one of its members reports it, and what other members conclude from that.
 
+A member with an empty data directory cannot tell whether it is new or has lost its disk.  The
+difference matters.  Suppose that A and B have stored a write, C has not, and B's disk is then
+replaced.  If B voted like a new member, it could elect C, and the write would be lost.
+
+So the empty member asks the others for their member lists.  At its first startup, each member
+*publishes* its client URLs with an entry in the Raft log.  A list that has B's client URLs proves
+that B has run, and B then recovers its data from a leader before it votes.  A list without them
+proves less, because its sender may be behind.  `witnesses_needed` says how many such lists count.
+
 Pure.
 """
 
@@ -35,7 +44,10 @@ class ClusterView:
 
     @property
     def is_restored(self) -> bool:
-        """Whether the member has keys from a snapshot, and still waits for its first quorum."""
+        """Whether the member has keys from a snapshot, and still waits for its first quorum.
+
+        An empty store has revision 1.  Only a restore gives it keys before any member has served.
+        """
         return self.revision > 1 and not self.has_history
 
     @property
@@ -62,7 +74,10 @@ class ClusterView:
     def differs_from(self, other: ClusterView, founders: Collection[str]) -> bool:
         """Whether these are two clusters.
 
-        Processes that have run alone with the default peer URL have the same ids, under two names.
+        Equal cluster ids do not rule that out, because ids are derived from peer URLs.  Two servers
+        that were each started alone with the default URL have the same cluster id and member id.
+        So the views also differ if they give one member id to two of the `founders`, which are the
+        names in `--founders`.
         """
         names = {one.id: one.name for one in self.members if one.name in founders}
         return self.cluster_id != other.cluster_id or any(
@@ -71,14 +86,19 @@ class ClusterView:
 
 
 def witnesses_needed(voters: int, *, has_waited: bool) -> int:
-    """How many intact members must deny that a member without data has run before.
+    """How many witnesses a member without data needs before it takes part as a new member.
 
-    `voters` counts that member, too.  A member that has run has published its client URLs, so a
-    quorum has that entry.  If the *witnesses*, which deny it, are so many that every quorum
-    contains one of them, then the entry cannot exist.  In a cluster of three that takes both other
-    members, because the member could have formed a quorum with either.
+    A *witness* is another voter with intact data, whose list says that the member has never run.
+    `voters` is the number of all voters, including the member itself.
 
-    That proof would keep two members of three without a quorum while the third one is down.  So
-    after a wait, it is enough that the witnesses form a majority with the member, as in etcd.
+    If the member has published its client URLs, then some quorum has stored that entry.  Half of
+    the voters, rounded up, overlap with every quorum, so one of so many witnesses would have the
+    entry.  In a cluster of A, B and C, the empty B needs both A and C, because it could have formed
+    a quorum with either.  (A disk that is lost before the entry is applied goes unnoticed.)
+
+    With that rule alone, a new B could never join C while A is down.  So once the member
+    `has_waited` some seconds for the missing voters, it is enough that the witnesses and the member
+    form a majority.  That is no proof: B is mistaken if it has run with A while C was away, and A
+    is down now.  etcd takes the same risk, and docs/guarantees.md lists both exceptions.
     """
     return voters // 2 if has_waited else (voters + 1) // 2

@@ -56,7 +56,8 @@ def current_caller() -> object:
 def is_in_event_loop() -> bool:
     """Whether the caller is asyncio's, so that a blocking call stops all tasks of its thread."""
     # Not `get_running_loop`: catching its RuntimeError could swallow that of a signal handler.
-    # trio-asyncio replaces asyncio's function with one that does so outside of Trio.
+    # Outside of Trio, trio-asyncio's version of `_get_running_loop` catches RuntimeError too, so
+    # this calls the original in the C module.
     original = None if trio.lowlevel.in_trio_run() else sys.modules.get("_asyncio")
     running_loop = getattr(original or sys.modules.get("asyncio"), "_get_running_loop", None)
     return running_loop is not None and running_loop() is not None

@@ -1,7 +1,19 @@
 """Typed settings that stay current: the keys of a cache as a dataclass or a pydantic model.
 
-async with client.settings("config/", Config) as config:
-    print(config.current.timeout)
+    async with client.settings("config/", Config) as config:
+        print(config.current.timeout)
+
+Operators edit the keys while programs run, and make mistakes.  A program must neither see half of
+a change, nor crash because of a typing error.
+
+A `Cache` keeps a copy of the keys below the prefix, which a watch updates by whole revisions.
+After each update, all keys are parsed into a new object, which replaces `current` in one
+assignment.  If a transaction changes `config/host` and `config/port`, no object therefore has the
+new host with the old port.
+
+If the keys are invalid, as with `config/port` set to "eighty", the previous object stays, and
+`error` says why.  A program that is only starting has no previous object.  It uses the `fallback`
+if the caller gave one, and otherwise fails with InvalidSettings.
 """
 
 from __future__ import annotations
@@ -29,12 +41,15 @@ T = TypeVar("T")
 class Settings(Generic[T]):
     """The result of `Client.settings`, whose `current` object is replaced when the keys change.
 
-    Invariant: `current` is what the keys were at one revision, the fallback, or its parent's
-    after a fork.
+    Invariant: `current` was parsed from the keys of a single revision, unless it is the fallback.
     """
 
     def __init__(self, cache: Cache, kind: type[T], inherited: T | None) -> None:
-        """`inherited` is the fallback.  Without it, invalid keys raise InvalidSettings."""
+        """Parse the cache's keys as `kind`.
+
+        If they are invalid, `inherited` stands in: the caller's fallback, or the settings of the
+        parent process.  Without it, invalid keys raise InvalidSettings.
+        """
         self._cache = cache
         self._kind = kind
         self._error: InvalidSettings | None = None
@@ -108,6 +123,8 @@ class Settings(Generic[T]):
 
 
 class _Reader(Generic[T]):
+    """The iterator of `changes`.  It has no queue, and compares `current` with its last result."""
+
     def __init__(self, settings: Settings[T]) -> None:
         self._settings = settings
         self._seen = settings.current
@@ -118,11 +135,13 @@ class _Reader(Generic[T]):
     async def __anext__(self) -> T:
         await trio.lowlevel.checkpoint_if_cancelled()
         settings, cache = self._settings, self._settings._cache
+        # Keys that are written again with the same values are no change.  `is` comes first, because
+        # an object with a NaN may not equal itself.
         while settings._current is self._seen or settings._current == self._seen:
             if cache._is_closed:
                 raise StopAsyncIteration
-            cache._check()
-            await cache._moved.park()
+            cache._check()  # raises the error that has ended the watch, if there is one
+            await cache._moved.park()  # until the cache's next update
         self._seen = settings._current
         return self._seen
 
@@ -137,7 +156,12 @@ async def open_settings(
     wait: float | timedelta = 0,
     fallback: T | None = None,
 ) -> AsyncIterator[Settings[T]]:
-    """See `Client.settings`.  A forked child begins with what its `parent` has."""
+    """Open the settings below `prefix`, waiting up to `wait` seconds for an unreachable cluster.
+
+    A watch does not survive a fork, so a child process, such as a worker of gunicorn, opens its
+    settings again with the old object as `parent`.  It begins with the parent's keys and last valid
+    settings, and so it can start even while the keys are invalid.
+    """
     require_model(kind)
     if fallback is not None and not isinstance(fallback, kind):
         raise TypeError(f"`fallback` must be an instance of {kind.__name__}")
@@ -151,6 +175,7 @@ async def open_settings(
         except PermissionDenied:
             if not start[-1:].isalnum():
                 raise
-            # The prefix `app` stands for `app/`, which may be all that the user's role can read.
+            # People write `app` when they mean `app/`.  But the prefix `app` also covers `apple`,
+            # so a role that may read only `app/` is refused.
             cache = await stack.enter_async_context(cache_of(start + b"/"))
         yield Settings(cache, kind, fallback if parent is None else parent._current)

@@ -1,4 +1,20 @@
-"""Surveys the peers and decides again, until a starting member has a plan for its storage."""
+"""Surveys the peers and decides again, until a starting member has a plan for its storage.
+
+A *plan* says what to do with the data directory, such as resume with its data, bootstrap a cluster,
+or join one.  Usually the member's own files decide that.  But an empty directory may belong to a
+new cluster, or to a member whose disk was replaced, and only the peers know which.
+
+The pure function `decide` has all the rules.  This module is the loop around it: while the result
+is WAIT, it collects the peers' responses in a *survey*, and calls `decide` again.  For example, B
+starts with an empty disk, and waits.  A responds that B has run before, so B's plan is to recover
+its data from the leader, and not to bootstrap.
+
+Members that start together would wait for each other's responses forever.  So a waiting member
+serves a *lobby* on its peer port, which answers their surveys, but accepts no messages of Raft.
+
+Waiting is safe, because the member neither votes nor serves clients before it has a plan.  The only
+step that changes the cluster is the request of `--join` to add this member.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +72,7 @@ class Planner:
 
     async def find_plan(self, serve_lobby: ServeLobby) -> Plan:
         """Return a plan for `open_storage`.  Raises StartError."""
-        plan = self._decide(Survey())
+        plan = self._decide(Survey())  # an ordinary restart needs no response from a peer
         if plan.action is not Action.WAIT:
             return plan
         settings = self._settings
@@ -74,6 +90,7 @@ class Planner:
         return plan
 
     def _decide(self, survey: Survey) -> Plan:
+        """Decide once.  The log gets a line when another rule applies, or a wait lasts long."""
         plan = decide(self._settings, self._state, survey, is_embedded=self._is_embedded)
         if plan.action is Action.REFUSE:
             raise StartError(plan.reason)
@@ -88,11 +105,16 @@ class Planner:
         return plan
 
     async def _request_join(self, plan: Plan, survey: Survey) -> Plan:
-        """Make one attempt to have this member added.  Raises StartError."""
+        """Make one attempt to have this member added.  Raises StartError.
+
+        The returned plan has an `identity`, which is the cluster's id and this member's, only if
+        the attempt has succeeded.
+        """
         from trioetcd.server.startup.join_request import JoinRequest  # loads the whole client
         from trioetcd.server.startup.preflight import check_can_start
 
         if self.join_request is None:
+            # A member that is added and then fails to start would stay in the cluster's list.
             check_can_start(self._situation, self._seams)
             self.join_request = JoinRequest(self._situation, self._seams, self._report)
         return replace(plan, identity=await self.join_request.attempt(survey))
@@ -100,7 +122,8 @@ class Planner:
     # -- Requests
 
     async def _ask(self, url: str) -> Response:
-        if url == JOIN_URLS:
+        """Ask a peer for its member list, and for the state of its log if the plan needs that."""
+        if url == JOIN_URLS:  # not a URL: it stands for all the client URLs in `--join`
             from trioetcd.server.startup.join_request import ask_at_join  # loads the whole client
 
             return await ask_at_join(self._settings, self._seams)
@@ -116,10 +139,19 @@ class Planner:
             return Response(error=str(error))
 
     def _introduction_to(self, peer: ClusterView) -> Introduction | None:
-        """A copy compares its log with all members, and a replica with the voters."""
+        """How this member identifies itself to ask for a peer's standing; None if it need not ask.
+
+        A *standing* says which history a member's log belongs to, and how far the log goes.  Two
+        kinds of member compare logs before they start:
+
+        - An embedded read replica may have to discard its data and join again.  It sends its own
+          standing to the voters, which check that the cluster has all of those data.
+        - A voter whose files were rolled back to an earlier copy asks all members.  If most voters
+          were rolled back, no leader can help them, and the latest copies have to resume.
+        """
         state = self._state
         if state.identity is None or not peer.responder:
-            return None
+            return None  # this member has no ids yet, or the peer has named none, as with Go's etcd
         caller = Introduction(state.identity.cluster_id, state.member_id, peer.responder)
         is_checked = checks_replica(self._settings, state, is_embedded=self._is_embedded)
         if is_checked and peer.member(peer.responder) in peer.voters:
