@@ -1,0 +1,1 @@
+"""Mutation testing; docs/internals/mutation.md explains the method."""
