@@ -76,8 +76,8 @@ class ClusterView:
 
         Equal cluster ids do not rule that out, because ids are derived from peer URLs.  Two servers
         that were each started alone with the default URL have the same cluster id and member id.
-        So the views also differ if they give one member id to two of the `founders`, which are the
-        names in `--founders`.
+        So the views also differ if one member id has another name in each, and both names are in
+        `founders`.  That list comes from `--founders`, which says that they are different servers.
         """
         names = {one.id: one.name for one in self.members if one.name in founders}
         return self.cluster_id != other.cluster_id or any(
@@ -94,11 +94,12 @@ def witnesses_needed(voters: int, *, has_waited: bool) -> int:
     If the member has published its client URLs, then some quorum has stored that entry.  Half of
     the voters, rounded up, overlap with every quorum, so one of so many witnesses would have the
     entry.  In a cluster of A, B and C, the empty B needs both A and C, because it could have formed
-    a quorum with either.  (A disk that is lost before the entry is applied goes unnoticed.)
+    a quorum with either.  There is one exception: a list shows the entry only once the witness has
+    applied it, so a disk that is lost in the moments before that goes unnoticed.
 
     With that rule alone, a new B could never join C while A is down.  So once the member
     `has_waited` some seconds for the missing voters, it is enough that the witnesses and the member
-    form a majority.  That is no proof: B is mistaken if it has run with A while C was away, and A
-    is down now.  etcd takes the same risk, and docs/guarantees.md lists both exceptions.
+    form a majority.  That is the second exception: B is mistaken if it has run with A while C was
+    away, and A is down now.  etcd takes the same risk.  docs/guarantees.md lists both exceptions.
     """
     return voters // 2 if has_waited else (voters + 1) // 2

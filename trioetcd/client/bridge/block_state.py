@@ -1,9 +1,11 @@
 """The state machine of a block whose body runs outside Trio: what to cancel, release and raise.
 
-A lock is an async context manager of the Trio client, its *manager*.  In Trio, a loss cancels every
-await of the body, and each cancellation finds its own scope.  The other *hosts* have neither rule.
+A lock is an async context manager of the Trio client, its *manager*.  When its lease is lost, the
+body of the `with` statement has to stop, because another program may get the lock.  Trio cancels
+every await of the body.  But the body may run on another *host*, which is asyncio or a thread.
 asyncio cancels once, and `wait_for` may drop that; a thread cannot be cancelled, but a signal
-handler can raise at any line.  Both bridges report their events here, and act on the answers.
+handler can raise at any line.  The adapters for these hosts, the *bridges*, report their events
+here, and act on the answers.  Queue items and caches have managers too, and use the same rules.
 
                  enter          lose
       ENTERING ────────► HELD ───────► LOST
@@ -11,8 +13,11 @@ handler can raise at any line.  Both bridges report their events here, and act o
 
 For example, a leader loses its lease (`lose`), and its task is cancelled.  `wait_for` drops the
 cancellation, so the task is still WORKING, and its next call is refused.  The error ends the body
-(`end`).  While the lease is revoked, the program cancels the task (`cancel`).  The `with` statement
+(`end`).  During the revoke request, the program cancels the task (`cancel`).  The `with` statement
 then raises that cancellation, and not the manager's LeaseLost.
+
+After a loss, the `finally` clauses of an asyncio body may still send calls for a short while, or
+they could not clean up.  The lock does not protect those calls, just as in a shielded Trio scope.
 
 Each event records a fact that is never taken back, and each answer follows from the facts alone.
 So a loss is not used up by reporting it, and a bridge that is interrupted between an event and its
@@ -44,7 +49,7 @@ class Activity(Enum):
 
     WORKING = auto()  # it has dropped its cancellation, or cannot be cancelled
     UNWINDING = auto()  # a cancellation is on its way, or it runs `finally` and `except` clauses
-    HELPING = auto()  # another task has started it, as `shield` does, and has not cancelled it
+    HELPING = auto()  # an uncancelled child task, as of `shield`; it may work or clean up
 
 
 class Release(Enum):
@@ -132,7 +137,11 @@ class BlockState:
 
     @property
     def release(self) -> Release | None:
-        """None while the manager has to stay open: no lock is released under a running body."""
+        """None while the manager must stay open, so that no lock is released under a running body.
+
+        Only closing the client ends the manager earlier.  The lease then counts as lost, and is
+        left to expire.
+        """
         if self.is_closed or self.cancellation is not None:
             return Release.ABANDON
         if self._exits_early:
@@ -145,7 +154,10 @@ class BlockState:
 
     @property
     def _exits_early(self) -> bool:
-        """A failed cache protects nothing, and only its exit tells the error for refused calls."""
+        """Whether a failed manager without a lease, such as a cache, exits under a thread's body.
+
+        That releases nothing, and the exit raises the error with which the body's calls then fail.
+        """
         return self.lost_at is not None and not self._lease_id and not self._is_cancellable
 
     # -- What to raise

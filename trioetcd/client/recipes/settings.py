@@ -4,7 +4,7 @@
         print(config.current.timeout)
 
 Operators edit the keys while programs run, and make mistakes.  A program must neither see half of
-a change, nor crash because of a typing error.
+a change, nor crash because of a typo.
 
 A `Cache` keeps a copy of the keys below the prefix, which a watch updates by whole revisions.
 After each update, all keys are parsed into a new object, which replaces `current` in one
@@ -167,11 +167,11 @@ async def open_settings(
         raise TypeError(f"`fallback` must be an instance of {kind.__name__}")
     seconds = inf if wait == inf else duration_seconds("wait", wait, 0)
     cache_of = partial(open_cache, client, wait=seconds)
-    inherited = None if parent is None else parent._cache
-    start = to_bytes(prefix) if inherited is None else inherited.prefix
+    old_cache = None if parent is None else parent._cache
+    start = to_bytes(prefix) if old_cache is None else old_cache.prefix
     async with AsyncExitStack() as stack:
         try:
-            cache = await stack.enter_async_context(cache_of(start, inherited))
+            cache = await stack.enter_async_context(cache_of(start, old_cache))
         except PermissionDenied:
             if not start[-1:].isalnum():
                 raise

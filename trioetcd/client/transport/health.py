@@ -11,14 +11,14 @@ example, when a follower's disk hangs:
     1 s   The probe is sent.
     2 s   The probe is overdue, so the other endpoints are probed for comparison.
     3 s   The endpoint is SLOW.  If another one serves, new calls, reads and streams go there.
-    5 s   It is STALLED, and the put is given up.  If no other endpoint serves, a second connection
-          is tried, which a load balancer may give to another member.
+    5 s   It is STALLED.  If another endpoint serves, the put is given up.  Otherwise a second
+          connection is tried, which a load balancer may give to another member.
     7 s   Even without an alternative, streams end, so that their owners know of the outage.
 
 The endpoint is used again once it answers a probe in time.
 
 Three rules keep this from making a bad day worse.  A caller's timeout is never a verdict, only a
-reason for a probe.  Work moves only to an endpoint that has served while this one did not, so in a
+reason for a probe.  Work moves only to an endpoint that has done better in the meantime, so in a
 cluster that is slow or leaderless as a whole it stays where it is.  And no verdict repeats a write:
 an interrupted call fails as if its connection had broken, and `classify` decides the rest.
 
@@ -40,8 +40,8 @@ QUIET_SECONDS = 4.0  # without progress, before a probe for the sake of open str
 REPEAT_SECONDS = 0.1, 1.0  # the bounds of the pause between two probes
 # For which a probe has been unanswered.  etcd itself gives a read up after 7 s.
 SLOW_SECONDS, STALLED_SECONDS, GIVE_UP_SECONDS = 2, 4, 6
-# Of refusals, before reads and streams move, and before writes end.  Members hear of a new leader
-# at slightly different times.
+# How long an endpoint may refuse probes before reads and streams move, and before writes end.
+# Members hear of a new leader at slightly different times.
 MOVE_SECONDS, ABANDON_SECONDS = 0.5, 3.0
 RECONNECT_SECONDS = 0.25, 30.0  # the bounds of the growing pause between two trial connections
 MEMORY_SECONDS = 60.0  # for which a late response or a trial connection is remembered
@@ -223,7 +223,7 @@ class Health:
         """Whether work should move to `other`, which has done better during this trouble.
 
         Slow members take turns at being the slowest.  So `other` must be twice as fast, and mere
-        slowness moves work only the first time.
+        slowness moves no work from an endpoint that has recently responded late.
         """
         if self.condition is Condition.SLOW and self._is_known_as_slow(now):
             return False

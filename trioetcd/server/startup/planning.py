@@ -4,8 +4,8 @@ A *plan* says what to do with the data directory, such as resume with its data, 
 or join one.  Usually the member's own files decide that.  But an empty directory may belong to a
 new cluster, or to a member whose disk was replaced, and only the peers know which.
 
-The pure function `decide` has all the rules.  This module is the loop around it: while the result
-is WAIT, it collects the peers' responses in a *survey*, and calls `decide` again.  For example, B
+The pure function `decide` has all the rules.  This module is the loop around it: until the plan is
+complete, it collects the peers' responses in a *survey*, and calls `decide` again.  For example, B
 starts with an empty disk, and waits.  A responds that B has run before, so B's plan is to recover
 its data from the leader, and not to bootstrap.
 
@@ -141,7 +141,7 @@ class Planner:
     def _introduction_to(self, peer: ClusterView) -> Introduction | None:
         """How this member identifies itself to ask for a peer's standing; None if it need not ask.
 
-        A *standing* says which history a member's log belongs to, and how far the log goes.  Two
+        A *standing* says from which bootstrap or restore a log descends, and how far it goes.  Two
         kinds of member compare logs before they start:
 
         - An embedded read replica may have to discard its data and join again.  It sends its own

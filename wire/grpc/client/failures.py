@@ -70,7 +70,8 @@ class Failure(NamedTuple):
 
 
 _REFUSAL = Failure(Fate.REFUSED)
-# A server also uses these statuses for writes that it has proposed.  All others are refusals.
+# With the statuses below, a write may already be in the log, and may still be applied.  etcd uses
+# all other statuses only for requests that it has not applied.
 _BY_STATUS = {
     Status.UNAVAILABLE: Failure(Fate.UNKNOWN, blames_endpoint=True, is_transient=True),
     Status.CANCELLED: Failure(Fate.UNKNOWN, blames_endpoint=True, is_transient=True),

@@ -2,8 +2,18 @@
 
 A cluster that is bootstrapped or restored twice with the same flags gets the same ids both times,
 and even the same indexes and terms.  Raft would take the two logs for one, and the members would
-differ for good.  The *origin* (`actors/cluster/origin.py`) tells the histories apart.  A peer with
-another origin is a *rival*.  Members never give up data for a rival; at most they refuse clients.
+differ for good.  The *origin* tells the histories apart.  It is a digest of the first request in
+the log, which has a random id (`actors/cluster/origin.py`).  A peer with another first request is a
+*rival*.  Members never give up data for a rival; at most they refuse clients.  So no write is lost,
+and the operator can choose which history to keep.
+
+A member that has not committed a request yet has no *settled* origin, and may be new or wiped.  For
+example, the empty B gets a call from A, and asks A and C whether they have seen it run.  If neither
+has, B adopts their origin.  Otherwise B *gives way*: it abstains from Raft until a leader has sent
+it the data.  That loses nothing either, because B has no write of its own.
+
+A read replica or a removed member may have writes that the voters lack, as after a restore of the
+voters.  Such a peer is refused, so that its log, which may be the last copy, stays as it is.
 
 Pure.
 """
@@ -58,14 +68,14 @@ def _against_rival(own: Own, peer: Peer) -> Verdict:
 
 
 def _is_own_cluster(own: Own, peer: Peer, theirs: ClusterView) -> bool:
-    """Whether the rival belongs to the cluster in which this member ran before its history began.
+    """Whether the rival belongs to the cluster in which this member ran before it was wiped.
 
     For example, a cluster has grown from three members to five.  Two of the first three lose their
     volumes and bootstrap again, so they have a quorum and serve an empty store.  The other three
     have never run in that new history, whereas they have seen the two run, at these addresses.
 
-    A copy in staging fails one of these tests.  Either this history has seen its member run, or it
-    is not at the address that its own list has, or it has moved this member to another address.
+    A copy in staging fails one of these tests.  Either this cluster has seen the copied member run,
+    or the copy is not at the address in its own list, or that list has this member elsewhere.
     """
     here, there = own.membership.members.get(peer.id), theirs.member(peer.id)
     if (here and here.has_published) or not (there and share_url(there.peer_urls, peer.urls)):
@@ -125,7 +135,7 @@ def why_to_refuse_clients(own: Own, rivals: Mapping[NodeID, Verdict], *, is_led:
 
 
 def enter_history(own: Own, peer: Peer) -> Verdict | None:
-    """Let a member without any request adopt its caller's history, but only if it is new to it.
+    """Let a member without a settled origin adopt its caller's history, if it is new to it.
 
     An empty directory looks the same whether the member is new or has lost its volume.  In the
     second case, it could vote for a leader that lacks a write which it had acknowledged.  Every
@@ -148,8 +158,9 @@ def _from_testimony(own: Own, peer: Peer, testimony: Testimony) -> Verdict:
     has_run = any(view and view.has_seen_run(own.id) for view in (listed, *views.values()))
     if has_run and not own.has_snapshot:
         return Verdict(Action.GIVE_WAY, "lost-data", already_bootstrapped(own.id))
-    # Giving way would undo a restore.  Only the caller's own list counts here: the caller may have
-    # been restored, too, while other voters still have the history of before.
+    # If it has run but has a snapshot, this member was restored, which giving way would undo.  Only
+    # the caller's own list counts here: the caller may have been restored, too, while other voters
+    # still have the history of before.
     if listed.has_seen_run(own.id):
         return Verdict(Action.KEEP_APART, "kept-restore", _RIVAL, ForeignHistory())
     # A voter that does not know of its own startup has lost its data, and is no witness.
@@ -162,7 +173,8 @@ def _from_testimony(own: Own, peer: Peer, testimony: Testimony) -> Verdict:
     if len(witnesses) < min(needed, len(views)):
         return _awaiting([voter for voter in views if voter not in witnesses])
     # A member that has bootstrapped next to restored ones has the same first entries as they do.
-    # The leader would append to that log, and never send the restored keys.
+    # The leader would append to that log, and never send the restored keys.  The *seed* is a
+    # digest of the keys with which a member began.
     if own.standing.last_entry > (0, 0) and own.standing.origin.seed != peer.standing.origin.seed:
         reason = "the cluster's initial data differ from this member's"
         return Verdict(Action.GIVE_WAY, "other-seed", reason)
@@ -227,7 +239,7 @@ def weigh_objection(own: Own, peer: Peer) -> Verdict | None:
     """Decide what follows from a peer's refusal of this member's stream.
 
     A member also dials unknown callers back, and a forced copy in staging has removed all other
-    members of production.  So a removal counts only if a listed member reports it, as in etcd.
+    members of production.  So a voter accepts its removal only from a listed member, as in etcd.
     """
     if peer.objection is Objection.OTHER_HISTORY:
         return _against_rival(own, peer)

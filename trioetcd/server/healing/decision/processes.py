@@ -2,7 +2,10 @@
 
 Two processes under one id have two votes.  In a cluster of A, B and C, the old machine of A could
 form a majority with B, and its new machine another with C.  The member list says which process
-counts: the one at the member's peer URL.  After a healing, the healed process counts.
+counts: the one at the member's peer URL.
+
+A member that has lost its log is *healed*: a leader sends it a snapshot, and it votes again.  If
+its old disk then turns up, the healed process counts, because only it has the later entries.
 
 Pure.
 """
@@ -30,6 +33,9 @@ def check_address(own: Own, peer: Peer) -> Verdict | None:
     dial, as with a stale DNS record.  So this member takes the caller's word, unless it has seen
     another process at that URL.  A caller that advertises a wrong URL is accepted if it responds
     at the listed one, since etcd ignores --initial-advertise-peer-urls after the first startup.
+
+    The caller's word is enough after a move, because the old machine advertises the old URL.  Two
+    machines that advertise the same URL may go unnoticed, which docs/guarantees.md admits.
     """
     listed, theirs = own.membership.members.get(peer.id), peer.standing
     if listed is None or own.listing is None:
@@ -62,8 +68,8 @@ def _has_other_url_by_right(own: Own, peer: Peer) -> bool:
 
     Or the caller has not been restarted since the update, as when all members are updated first.
     It has then been the member all along, and stays it until a process responds at the new URL.
-    An old machine cannot claim that either: it has stopped for the move, and the claim is not
-    stored.
+    An old machine cannot claim that either: it has stopped for the move, and `is_moving` is only
+    kept in memory.
     """
     theirs = peer.standing
     has_later_list = theirs.has_listed_url and theirs.commit > own.standing.commit
@@ -73,10 +79,10 @@ def _has_other_url_by_right(own: Own, peer: Peer) -> bool:
 def check_healing(own: Own, peer: Peer) -> Verdict | None:
     """Refuse a process that waits to be healed, or whose member has been healed in another one.
 
-    A leader records its commit index before it heals a member.  The healed process has a higher
-    one, and no earlier process does.  docs/internals/recovery.md has the whole argument.
+    A leader records its commit index before it heals a member.  The healed process has reached the
+    recorded index, and no earlier process has.  docs/internals/recovery.md has the whole argument.
     """
-    if peer.standing.token:
+    if peer.standing.token:  # its request to be healed
         return refuse("abstains", _ABSTAINS)
     if peer.standing.commit < own.standing.healed_at.get(peer.id, 0):
         return refuse("outdated", Refused(Status.FAILED_PRECONDITION, _OUTDATED))
@@ -95,5 +101,5 @@ def check_own_healing(own: Own, peer: Peer) -> Verdict | None:
 
 
 def check_own_abstention(own: Own, peer: Peer) -> Verdict | None:
-    """A member that abstains must look down, or `member remove` would count on its vote."""
+    """A member that abstains must seem offline, or `member remove` would count on its vote."""
     return refuse("abstains", _ABSTAINS) if own.abstains else None

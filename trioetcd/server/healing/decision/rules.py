@@ -3,7 +3,8 @@
 Raft assumes that each member id belongs to one process, which never forgets anything.  Operators
 break both assumptions when they copy, restore or empty a data directory.  Raft cannot notice that,
 because the ids, terms and indexes still fit.  So each stream begins with its sender's `Standing`,
-and `judge` compares that with this member's own, before any message reaches raft.
+a summary of its log and its voters.  `judge` compares that with this member's own, before any
+message reaches raft.
 
 The rules ask three things, each in a module of its own:
 
@@ -11,9 +12,15 @@ The rules ask three things, each in a module of its own:
     processes   Is the caller the one process that may speak for its member?
     voters      Have the two logs parted since, so that each has a quorum of its own?
 
-Refusing a peer is always safe, since to Raft it looks like a partition.  Giving way is dangerous,
-because a copy in staging has the same ids and the same origin as production.  So a member gives
-way only on the word of its own cluster, and where that is in doubt it merely refuses the peer.
+For example, B's directory is copied to a laptop and started there, and the copy calls A.  Both logs
+begin with the same request, so `histories` has no objection.  But the real B responds at B's listed
+URL, so `processes` refuses the copy.
+
+Refusing a peer is always safe, since to Raft it looks like a partition.  *Giving way* replaces this
+member's data with the peer's.  That is dangerous, because a copy in staging has the same ids and
+first request as production.  So a member with a quorum gives way only to its own cluster: one that
+lists it at its real address, and that `--force-new-cluster` has not split off.  Where that is in
+doubt, it merely refuses the peer.
 
 Pure; `Arbiter` acts on the verdicts.  docs/internals/peers.md has all rules in one table.
 """
@@ -32,7 +39,7 @@ class Occasion(Flag):
     """What the peer does."""
 
     CALL = auto()  # any call with a standing; it is judged again if it is one of the next three
-    TUNNEL = auto()  # it offers to receive what is meant for its member
+    TUNNEL = auto()  # it cannot be dialed, and offers its own connection for the way back
     SNAPSHOT = auto()  # it sends a database, perhaps to repair or to heal this member
     STREAM = auto()  # it opens a stream of raft messages
     MESSAGES = auto()  # it continues such a stream; its standing is still that of the opening
@@ -43,7 +50,7 @@ Rule = Callable[[Own, Peer], Verdict | None]
 _OPENING = Occasion.STREAM | Occasion.SNAPSHOT
 _RAFT = Occasion.STREAM | Occasion.MESSAGES
 
-# The order matters: a peer's word about this member counts only after the peer has been checked.
+# The order matters: what a caller says about this member counts only after the caller is checked.
 RULES: tuple[tuple[Occasion, Rule], ...] = (
     (Occasion.REFUSAL, histories.weigh_objection),
     (Occasion.CALL, histories.compare_replica),

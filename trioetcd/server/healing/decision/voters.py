@@ -1,4 +1,4 @@
-"""The rules for peers that have this member's origin, but other members.
+"""The rules for peers that descend from the same bootstrap, but have another member list.
 
 Raft changes the voters one at a time, so that consecutive quorums overlap.  A copy of a data
 directory escapes from that.  Suppose that A began alone, and B and C joined later.  A copy of A
@@ -9,11 +9,13 @@ a cluster remembers every voter that it has had, as a voter or as a removed memb
 
 Two different stories end with B calling A, which has never heard of B:
 
-- A was rolled back.  It has to give way, or its clients miss all writes since the copy.
+- A was rolled back.  Its clients miss all writes since the copy, so it has to *give way*: it stops
+  serving, saves its own writes in a snapshot file, and takes over the data of B's leader.
 - A is production, and B has joined a clone of A in staging.  A has to keep serving.
 
-In the second story, B's cluster was forced, or lists A at the clone's address.  The clone sees to
-that: it accepts no new member while it is listed at another's address (`clone_check.py`).
+In the second story, the clone was started with `--force-new-cluster`, or B's cluster lists A at the
+clone's address.  The clone sees to that: it accepts no new member while it is listed at another's
+address (`clone_check.py`).  So A gives way only if neither is true, and staging cannot stop it.
 
 Pure.
 """
@@ -40,7 +42,7 @@ _SEPARATE = (
 
 
 def compare_members(own: Own, peer: Peer) -> Verdict | None:
-    """Judge a caller that knows of members which this voter does not.
+    """Judge a caller that this voter does not know, or that knows more voters.
 
     Usually this member is only behind.  If it has a leader, it will catch up from that leader, and
     can refuse the caller meanwhile.  Without a leader it has to listen, because the caller may be
@@ -50,7 +52,8 @@ def compare_members(own: Own, peer: Peer) -> Verdict | None:
     if not own.is_voter:
         return None
     theirs, is_unknown = peer.standing, not own.membership.has_heard_of(peer.id)
-    # Only the survivor of a force, and members added to it later, continue in the new era.
+    # Each use of --force-new-cluster begins a new *era*.  Only the forced member, and the members
+    # that are added to it later, belong to that era.
     if is_unknown and peer.id in theirs.voters and not own.membership.is_in_era(theirs.era):
         return refuse("forced-apart", _SEPARATE, _SEPARATE)
     knows_more = own.misses_any(theirs.voters)
@@ -93,9 +96,10 @@ def _has_outgrown(own: Own, theirs: Standing, view: ClusterView) -> bool:
 
 
 def is_later_state(own: Own, theirs: Standing) -> bool:
-    """Whether a peer's voters have grown out of this member's.  `theirs` includes its removals.
+    """Whether a peer's voters have grown out of this member's.
 
     They have not if this side has since added or removed a voter, or if either side was forced.
+    The caller must have filled in `theirs.removed`.
     """
     return (
         own.id in theirs.voters

@@ -1,13 +1,18 @@
 """The state machine behind `get`, `take` and `run_worker`.
 
+Many consumers share a queue, and the server knows nothing about it.  Each item must go to one job
+at a time, and must stay until a job has succeeded.  So a consumer *claims* an item with a key under
+its lease, which expires if the consumer dies.  `take` claims one item, and `run_worker` claims
+items for several jobs until it is stopped.  `get` deletes an item instead, and so may lose it.
+
 Pure: replies, the ends of jobs and the time go in, and the next transaction or wait comes out.
 A consumer has one action outstanding at a time, and its state says which.  For one item:
 
-    LOOKING    reads a view, which shows that "a" is free
+    LOOKING    reads a *view* of the claims and the first items, which shows that "a" is free
     CLAIMING   claims "a", provided that it is as the view has shown it
     BUSY       waits for the job, which ends with an outcome: success, failure or a hand-back
     LOOKING    writes that outcome and reads a view, which shows nothing to do
-    WAITING    stands in the line until something changes
+    WAITING    stands in the line of idle workers, with a *ticket*, until something changes
 
 Three rules make this safe when requests are lost or late, and leases expire:
 
@@ -16,7 +21,11 @@ Three rules make this safe when requests are lost or late, and leases expire:
 3. An outcome stays in the outbox until a server responds, and is written before its lease is
    revoked.  Each outcome can be repeated.
 
-After anything unexpected, the consumer therefore just begins again with a new view.
+For example, the claim of "a" times out.  To withdraw it, the consumer rewrites a key that the claim
+compares.  If the claim arrives later, it fails.  If it has arrived already, the withdrawal finds
+it, and the consumer hands "a" back.  Either way, "a" is free again and no job has run.
+
+After a lost race or an outage, the consumer therefore just begins again with a new view.
 docs/internals/queue.md has a diagram of the states.
 """
 
@@ -171,7 +180,10 @@ class Consumer:
     def end_job(
         self, claim: Claim, ending: Ending, now: Now, seconds: float = inf, error: str = ""
     ) -> None:
-        """A job that ends after its lease was lost may have given up, so it has no outcome."""
+        """Queue a job's outcome.
+
+        After the lease was lost, neither a success nor a failure counts: the job may have given up.
+        """
         del self.running[claim]
         self._job_seconds = seconds
         if claim.attempt.is_suspect:
@@ -185,7 +197,7 @@ class Consumer:
             self._settle(claim, self._policy.failed(claim.attempt, now.wall, error), is_own=True)
 
     def lose_lease(self) -> None:
-        """The lease may expire.  After an outage, its claims can outlive it by a whole TTL."""
+        """Give up a lease that may expire.  After an outage, its claims can stay for a TTL."""
         if self.lease_id:
             self.memory.experience.lost_leases.append(self.lease_id)
         self.lease_id = 0
@@ -195,7 +207,7 @@ class Consumer:
         self._slots = 0
 
     def prepare_for_exit(self) -> None:
-        """The process may end while jobs still run.  Their claims stay, but do not count."""
+        """Keep the claims of running jobs, but let the process's exit count as no attempt."""
         for claim in self.running:
             self._outbox.add(HandBack(self.keys, claim, keeps_claim=True))
 
@@ -296,7 +308,8 @@ class Consumer:
         return self._enter(State.LOOKING, Send([], then))
 
     def _free_slots(self) -> int:
-        """The threads of jobs that are claimed together would start in any order."""
+        """How many items to claim now."""
+        # An ordered queue claims one at a time, or the jobs' threads would start in any order.
         is_single = self._policy.is_ordered or self._thrift is not Thrift.NONE
         free = self._slots - len(self.running) - self._outbox.failed_jobs
         return min(max(free, 0), 1 if is_single else CLAIM_BATCH)
@@ -357,7 +370,7 @@ class Consumer:
         return self._prepare()
 
     def _lacks_ticket(self, *, has_items: bool) -> bool:
-        """Only a ticket that waits depends on the first worker's lease."""
+        """Whether to write the ticket.  Only a waiting one needs the first worker's lease."""
         ticket, now = self._ticket, self._now.monotonic
         if self._thrift is not Thrift.NONE:
             return False

@@ -1,12 +1,19 @@
 """The line in which a queue's workers wait, so that an item wakes only one of them.
 
 Each waiting worker has a ticket, which says how many items it wants.  The first worker watches the
-queue, and each of the others watches the ticket before its own.  All tickets share one short lease,
-which only the first worker renews.  If that worker is dead or frozen, all tickets expire together,
-and the live workers form a new line.  During a backlog no worker waits, so the lease is renewed by
-any worker that sees the line advance.
+queue, and each of the others watches the ticket before its own.  During a backlog no worker waits,
+and the tickets divide the items instead.  If A's ticket asks for two items and B stands behind it,
+B skips the first two, so their claims do not collide.  A busy worker's ticket moves to the end.
 
-Pure.  The line only saves work.  A claim is safe whatever the line says.
+All tickets share one short lease; workers that have each granted one soon agree on one of them.
+While workers wait, only the first one renews it.  If that worker is dead or frozen, all tickets
+expire together, and the live workers form a new line.  During a backlog, any worker behind the
+first renews the lease if it sees the line advance.
+
+The line only saves work.  If it is outdated and two workers choose the same item, the second claim
+fails, because each claim requires that its item has none yet.
+
+Pure.
 """
 
 from __future__ import annotations
@@ -117,11 +124,14 @@ class Ticket:
         return [put(self._key, stored.value, lease_id=self._line.lease_id or stored.lease_id)]
 
     def should_renew(self, view: View, now: float) -> bool:
-        """The lease is renewed if all tickets are recent, which a dead worker's soon is not."""
+        """Whether to renew the lease during a backlog: all tickets were rewritten recently.
+
+        A dead worker's ticket is not rewritten, so it stops the renewals, and expires.
+        """
         if not self._ahead:
             return False
         line = self._line
-        # The first ticket changes all the time, so workers would never agree on its lease.
+        # The first ticket changes all the time, so busy workers agree on the lowest lease id.
         line.lease_id = min(ticket.lease_id for ticket in view.line)
         revision, checked_at = line.checked
         has_advanced, is_recent = view.line[0].mod_revision > revision, now < checked_at + LINE_TTL

@@ -1,13 +1,20 @@
 """Decides which items of a view may start, and in which order.
 
-Pure: callers pass the time.  Besides its own claim or delay, three rules hold an item back:
+A *view* is one read of a queue's claims and first items.  It includes each item's *record*, which
+counts its attempts.  Besides its own claim or delay, three rules hold an item back:
 
-- In a serial queue, nothing starts while any item is claimed.
-- In an ordered queue, nothing overtakes an item that will run again.  That is a failed item, or one
-  whose worker is known to have given up, although the claim has not expired yet.
+- In an ordered queue, nothing overtakes an item that will run again.  If "create" has failed, then
+  "update" waits for its retry.  The same holds if the worker of "create" is known to have given up,
+  although the claim has not expired yet.
+- A serial queue is an ordered queue in which nothing starts while any worker has a claim.
 - A client runs one *suspect* at a time.  If four items are running when one of them kills the
   process, nothing tells which it was.  All four become suspects, so the three healthy items never
-  share a process with the culprit again, however long they take.
+  run in one client with the culprit again, however long they take.
+
+The view may be outdated by the time of the claim.  That is safe, because a claim in an ordered
+queue fails if any claim or record has been written since its view.
+
+Pure: callers pass the time.
 """
 
 from __future__ import annotations
@@ -28,7 +35,7 @@ from trioetcd.client.txn import Operation
 
 SPARE_KEYS = 4  # read beyond what the previous choice needed, in case more items are claimed now
 LOST_LEASES = 64  # that a client remembers for one queue
-SUSPECT_SECONDS = 1.0  # between looks while a suspect waits for another, whose end may be silent
+SUSPECT_SECONDS = 1.0  # between views while a suspect waits, since no watch event may wake it
 BATCH_BYTES = 256 * 1024  # of the values that one transaction writes, unless it has only one
 _ORDER = attrgetter("priority", "place")
 
@@ -65,7 +72,7 @@ class Selection:
         return view_reads(self._keys, self._experience.head_keys + SPARE_KEYS)
 
     def keys_needed(self, view: View, count: int) -> int:
-        """How many keys of each kind must be read to find `count` items.  Later views have them."""
+        """How many keys of each kind hold `count` free items.  Later views read that many."""
         before = self._experience.head_keys
         needed = len(view.held) + len(self._failures(view)) + len(view.unclaimable) + count
         self._experience.head_keys = max(needed, before - 1)

@@ -1,8 +1,20 @@
 """The outcome of a failed attempt: the item waits for a retry, or becomes a dead letter.
 
-Pure.  A worker records its attempt together with its claim.  If the job fails, the worker settles
-the attempt itself.  If the worker crashes, the record outlives the claim, and the next worker does
-it.  A `Settlement` reads the item, and a `Placement` then writes it where it belongs.
+A worker writes a *record* of its attempt together with its claim.  If the job fails, the worker
+*settles* the attempt itself.  If the worker crashes, the record outlives the claim, and the next
+worker does it.  A `Settlement` reads the item, and a `Placement` then writes it where it belongs.
+
+A failure must count once, and must not lose the item.  Suppose that two workers both find the
+record of a crashed attempt at "a".  Each sends a transaction that puts the value under a retry key,
+and deletes "a" and its record, provided that both are unchanged.  The first transaction makes that
+condition false, so the second one, like any late or repeated copy, does nothing.
+
+A full quota may refuse the move.  So a placement has several *forms*, which need less and less
+space, and each refusal leads to the next one.  A form also says whether to restore the *reserve*,
+the space that is kept for one claim.  In the last forms, only this client remembers the failure.
+Other workers may then retry the item too early or too often, but the item stays.
+
+Pure.
 """
 
 from __future__ import annotations
@@ -36,12 +48,15 @@ class Place(Enum):
     RECORD = auto()  # the item stays under its key
     MEMORY = auto()  # the same, but only this client knows of the failure
     LATER = auto()  # only the claim ends, so the attempt is settled later like a crash
-    NOWHERE = auto()  # a program that knows no records has removed the item
+    NOWHERE = auto()  # another program, such as etcdctl, has removed the item
 
 
 @dataclass(eq=False)
 class Settlement(Outcome):
-    """Reads a failed item.  The token of another worker's claim is the revision of its record."""
+    """Reads a failed item.
+
+    A crashed worker's claim is gone, so `claim.token` is then the revision of its record.
+    """
 
     ended: Attempt
     is_ordered: bool
@@ -122,7 +137,8 @@ class Placement(Outcome):
     def checks(self) -> list[Operation]:
         """Go's etcd 3.4.23 and 3.5.1 check no permissions in a nested transaction.
 
-        Deleting a key that never exists keeps a role from making letters that it cannot reach.
+        So the outer transaction deletes an unused key next to the dead letter, which forces the
+        check.  Otherwise a role could move items to keys that it has no permission for.
         """
         return [delete(self._letter_key + b"~")] if self._place is Place.DEAD_LETTER else []
 
