@@ -1,8 +1,11 @@
-"""ASN.1 schemas of certificates and revocation lists, and their decoding with pyasn1.
+"""ASN.1 schemas of certificates and revocation lists, and their decoding from DER.
 
-The schemas are as tolerant as Go's crypto/x509: lists may be empty, sets need not be sorted, and
-default values may be written out.  `cryptography` rejects all of these, and more with each release.
-Fields of type `RAW` keep their encoding, and are decoded separately or not at all.
+A value is a tag, a length and the contents: `30 03 02 01 05` is a SEQUENCE of three bytes, which
+hold the INTEGER 5.  The schemas are as tolerant as Go's crypto/x509: lists may be empty, sets need
+not be sorted, and default values may be written out.  `cryptography` rejects all of these, and more
+with each release, and pyasn1 takes as long for a certificate as the rest of the handshake does.
+Fields of type `RAW` keep their encoding, and are decoded separately or not at all.  Decoding thus
+goes only as deep as the schema, however deeply the input is nested.
 Source: RFC 5280 appendix A; RFC 4055 §3.1; X.690 §8, §10.
 """
 
@@ -10,57 +13,175 @@ from __future__ import annotations
 
 import datetime
 import re
-from typing import Any
+from collections.abc import Callable
+from typing import Any, NamedTuple
 
-from pyasn1.codec.ber.encoder import encode
-from pyasn1.codec.der import decoder
-from pyasn1.error import PyAsn1Error
-from pyasn1.type import namedtype, tag, univ
+Value = Any  # its type depends on the schema
 
-Schema = Any  # pyasn1 has no type annotations
-Value = Any
-
-MAX_OID_ARC = 2**31 - 1  # Go's limit
+MAX_OID_ARC = 2**31 - 1  # Go's limit for each number of an object identifier
+MAX_WIDE_OID_ARC = 2**147 - 1  # where Go has no limit: 21 bytes, which is enough for a UUID
 NULL = b"\x05\x00"
-SEQUENCE_TAG = 0x30
+SEQUENCE_TAG, _SET_TAG = 0x30, 0x31
+_CONTEXT, _CONSTRUCTED, _TAG_NUMBER = 0x80, 0x20, 0x1F  # bits of a tag
+_KEY_USAGE_BITS = 9
 
 
 class Malformed(ValueError):
     """A certificate or revocation list that etcd cannot parse."""
 
 
-# -- Schemas
+class Schema(NamedTuple):
+    """An ASN.1 type."""
+
+    tag: int | None  # None matches every tag
+    convert: Callable[[bytes], Value]  # decodes the contents; raises ValueError or IndexError
+
+
+def decode(data: bytes, schema: Schema, what: str) -> Value:
+    """Decode `data`, which holds exactly one value.  Raises Malformed, which names it `what`."""
+    value, rest = decode_first(data, schema, what)
+    if rest:
+        raise Malformed(f"trailing data after {what}")
+    return value
+
+
+def decode_first(data: bytes, schema: Schema, what: str) -> tuple[Value, bytes]:
+    """Like `decode`, for the first value of `data`; also return the bytes that follow it."""
+    try:
+        value, end = _read(data, 0, schema)
+    except (ValueError, IndexError) as error:
+        raise Malformed(f"invalid {what}") from error
+    return value, data[end:]
+
+
+def _read(data: bytes, start: int, schema: Schema) -> tuple[Value, int]:
+    """Decode the value at the offset `start`; also return the offset at which it ends."""
+    tag, at = data[start], start + 1
+    if tag & _TAG_NUMBER == _TAG_NUMBER:  # a larger number follows, up to a byte below 0x80
+        while data[at] >= 0x80:
+            at += 1
+        at += 1
+    size, at = data[at], at + 1
+    if size >= 0x80:  # the long form: this byte counts the bytes of the length
+        length_bytes = size - 0x80
+        size = int.from_bytes(data[at : at + length_bytes])
+        is_padded = size < 0x80 or data[at] == 0
+        if not 0 < length_bytes <= 8 or (is_padded and schema is not RAW):
+            raise ValueError("the length is not in DER")
+        at += length_bytes
+    end = at + size
+    if end > len(data):
+        raise ValueError("the value is cut short")
+    if tag == schema.tag:
+        return schema.convert(data[at:end]), end
+    if schema is RAW and tag & ~_CONSTRUCTED:  # no type has the number 0
+        return data[start:end], end
+    raise ValueError("the value has another type")
+
+
+# -- Simple types
+
+
+def _boolean(contents: bytes) -> bool:
+    if contents not in (b"\x00", b"\xff"):
+        raise ValueError("invalid BOOLEAN")
+    return contents == b"\xff"
+
+
+def _integer(contents: bytes) -> int:
+    if len(contents) > 1 and (contents[0], contents[1] >> 7) in ((0x00, 0), (0xFF, 1)):
+        raise ValueError("the first byte of an INTEGER only repeats its sign")
+    return int.from_bytes(contents, signed=True)
+
+
+def _bits(contents: bytes) -> bytes:
+    """Align a BIT STRING to the right.  Its first byte counts the unused bits of its last byte."""
+    unused, data = contents[0], contents[1:]
+    if unused > (7 if data else 0):
+        raise ValueError("invalid BIT STRING")
+    return (int.from_bytes(data) >> unused).to_bytes(len(data))
+
+
+def _key_usage(contents: bytes) -> frozenset[int]:
+    """Return the numbers of the bits that are set, counted from the left."""
+    size = min(8 * len(_bits(contents)) - contents[0], _KEY_USAGE_BITS)
+    return frozenset(bit for bit in range(size) if contents[1 + bit // 8] & (0x80 >> bit % 8))
+
+
+def _oid(contents: bytes, max_arc: int = MAX_OID_ARC) -> str:
+    """Return the dotted form.  Each number has 7 bits per byte, and ends with a byte below 0x80."""
+    arcs, arc = [], 0
+    for byte in contents:
+        arc = (arc << 7) | (byte & 0x7F)
+        if arc > max_arc or (byte == 0x80 and not arc):
+            raise ValueError("a number of an object identifier is too large, or padded")
+        if byte < 0x80:
+            arcs.append(arc)
+            arc = 0
+    if arc:
+        raise ValueError("an object identifier is cut short")
+    first = min(arcs[0] // 40, 2)  # the first two numbers are stored as one
+    arcs[:1] = first, arcs[0] - 40 * first
+    return ".".join(map(str, arcs))
+
+
+# -- Composite types
 
 
 def _sequence(**fields: Schema) -> Schema:
-    """Make a SEQUENCE; a field whose name starts with `optional_` may be absent."""
-    types = (
-        namedtype.OptionalNamedType(name.removeprefix("optional_"), schema)
-        if name.startswith("optional_")
-        else namedtype.NamedType(name, schema)
+    """Make a SEQUENCE, which becomes a dict.  A field `optional_NAME` is None if it is absent."""
+    layout = [
+        (name.removeprefix("optional_"), name.startswith("optional_"), schema)
         for name, schema in fields.items()
-    )
-    return univ.Sequence(componentType=namedtype.NamedTypes(*types))
+    ]
+
+    def convert(contents: bytes) -> dict[str, Value]:
+        values: dict[str, Value] = {}
+        at = 0
+        for name, is_optional, schema in layout:
+            if is_optional and (at == len(contents) or schema.tag not in (contents[at], None)):
+                values[name] = None
+            else:
+                values[name], at = _read(contents, at, schema)
+        if at < len(contents):
+            raise ValueError("a SEQUENCE has too many fields")
+        return values
+
+    return Schema(SEQUENCE_TAG, convert)
 
 
-def _list_of(schema: Schema) -> Schema:
-    return univ.SequenceOf(componentType=schema)
+def _list_of(schema: Schema, tag: int = SEQUENCE_TAG) -> Schema:
+    def convert(contents: bytes) -> list[Value]:
+        values, at = [], 0
+        while at < len(contents):
+            value, at = _read(contents, at, schema)
+            values.append(value)
+        return values
+
+    return Schema(tag, convert)
 
 
 def _implicit(number: int, schema: Schema) -> Schema:
-    return schema.subtype(implicitTag=tag.Tag(tag.tagClassContext, tag.tagFormatSimple, number))
+    """Replace the tag of a type by the number of a field."""
+    form = _CONSTRUCTED if schema.tag == SEQUENCE_TAG else 0
+    return Schema(_CONTEXT | form | number, schema.convert)
 
 
 def _explicit(number: int, schema: Schema) -> Schema:
-    return schema.subtype(explicitTag=tag.Tag(tag.tagClassContext, tag.tagFormatSimple, number))
+    """Wrap a value, with its own tag, in the number of a field."""
+    return Schema(_CONTEXT | _CONSTRUCTED | number, lambda data: decode(data, schema, "field"))
 
 
-RAW = univ.Any()
-INTEGER = univ.Integer()
-OID = univ.ObjectIdentifier()
-BITS = univ.BitString()
-OCTETS = univ.OctetString()
-_BOOLEAN = univ.OctetString(tagSet=univ.Boolean.tagSet)  # pyasn1 accepts any byte for TRUE
+# -- Schemas
+
+RAW = Schema(None, bytes)
+_BOOLEAN = Schema(0x01, _boolean)
+INTEGER = Schema(0x02, _integer)
+BITS = Schema(0x03, _bits)
+KEY_USAGE = Schema(0x03, _key_usage)
+OCTETS = Schema(0x04, bytes)
+OID = Schema(0x06, _oid)
+_WIDE_OID = Schema(0x06, lambda contents: _oid(contents, MAX_WIDE_OID_ARC))
 RAW_LIST = _list_of(RAW)
 
 SIGNED = _sequence(body=RAW, algorithm=RAW, signature=BITS)  # a certificate or a CRL
@@ -74,7 +195,7 @@ CERTIFICATE_BODY = _sequence(
     key_info=RAW,
     optional_issuer_id=_implicit(1, BITS),
     optional_subject_id=_implicit(2, BITS),
-    optional_extensions=_explicit(3, RAW),
+    optional_extensions=Schema(_CONTEXT | _CONSTRUCTED | 3, bytes),
 )
 ALGORITHM = _sequence(oid=OID, optional_parameters=RAW)
 PSS_PARAMETERS = _sequence(
@@ -85,7 +206,7 @@ PSS_PARAMETERS = _sequence(
 )
 KEY_INFO = _sequence(algorithm=ALGORITHM, key=BITS)
 RSA_KEY = _sequence(modulus=INTEGER, exponent=INTEGER)
-NAME = _list_of(univ.SetOf(componentType=_sequence(oid=OID, value=RAW)))
+NAME = _list_of(_list_of(_sequence(oid=OID, value=RAW), _SET_TAG))
 
 EXTENSIONS = _list_of(_sequence(oid=OID, optional_critical=_BOOLEAN, value=OCTETS))
 BASIC_CONSTRAINTS = _sequence(optional_is_ca=_BOOLEAN, optional_path_length=INTEGER)
@@ -94,71 +215,26 @@ NAME_CONSTRAINTS = _sequence(
     optional_permitted=_implicit(0, _list_of(RAW_LIST)),
     optional_excluded=_implicit(1, _list_of(RAW_LIST)),
 )
-POLICIES = _list_of(_sequence(oid=OID, optional_qualifiers=RAW))
-POLICY_MAPPINGS = _list_of(_sequence(issuer=OID, subject=OID))
+POLICIES = _list_of(_sequence(oid=_WIDE_OID, optional_qualifiers=RAW))
+POLICY_MAPPINGS = _list_of(_sequence(issuer=_WIDE_OID, subject=_WIDE_OID))
 POLICY_CONSTRAINTS = _sequence(
     optional_require_explicit=_implicit(0, INTEGER),
     optional_inhibit_mapping=_implicit(1, INTEGER),
 )
 DISTRIBUTION_POINTS = _list_of(RAW_LIST)
-ACCESS_DESCRIPTIONS = _list_of(_sequence(method=OID, location=RAW))
+ACCESS_DESCRIPTIONS = _list_of(_sequence(method=_WIDE_OID, location=RAW))
 
 REVOKED_CERTIFICATES = _list_of(_sequence(serial=INTEGER, time=RAW, optional_extensions=RAW))
 
 
-# -- Decoding.  Every function raises Malformed.
+# -- Fields of type `RAW`.  Every function raises Malformed.
 
 
-def decode(data: bytes, schema: Schema, what: str) -> Value:
-    """Decode `data`, which holds exactly one value; `what` names it in errors."""
-    value, rest = decode_first(data, schema, what)
-    if rest:
-        raise Malformed(f"trailing data after {what}")
-    return value
-
-
-def decode_first(data: bytes, schema: Schema, what: str) -> tuple[Value, bytes]:
-    """Decode the first value of `data`; also return the bytes that follow it."""
-    try:
-        value, rest = decoder.decode(data, asn1Spec=schema)
-        shortest = len(encode(value))
-    # pyasn1 lets the built-in errors escape for some damaged inputs.
-    except (PyAsn1Error, ValueError, TypeError, LookupError, OverflowError) as error:
-        raise Malformed(f"invalid {what}") from error
-    if shortest < len(data) - len(rest):  # pyasn1 tolerates padded lengths and integers
-        raise Malformed(f"{what} is not in DER")
-    return value, bytes(rest)
-
-
-def tag_and_contents(raw: Value) -> tuple[int, bytes]:
-    """Split a `RAW` field, whose type is only known from its tag."""
-    data = bytes(raw)
-    length_bytes = data[1] - 0x80 if data[1] > 0x80 else 0
-    contents = data[2 + length_bytes :]
-    if data[0] & 0x1F == 0x1F or (length_bytes and (len(contents) < 0x80 or data[2] == 0)):
-        raise Malformed("a tag or length is not in DER")
-    return data[0], contents
-
-
-def optional_bytes(value: Value) -> bytes:
-    return bytes(value) if value.isValue else b""
-
-
-def optional_integer(value: Value) -> int | None:
-    return int(value) if value.isValue else None
-
-
-def boolean(value: Value) -> bool:
-    """Read an optional BOOLEAN whose default is FALSE."""
-    if value.isValue and bytes(value) not in (b"\x00", b"\xff"):
-        raise Malformed("invalid BOOLEAN")
-    return optional_bytes(value) == b"\xff"
-
-
-def oid(value: Value) -> str:
-    if max(value) > MAX_OID_ARC:
-        raise Malformed("an object identifier has a number of more than 31 bits")
-    return str(value)
+def tag_and_contents(raw: bytes) -> tuple[int, bytes]:
+    """Split a field whose type is only known from its tag."""
+    if raw[0] & _TAG_NUMBER == _TAG_NUMBER:
+        raise Malformed("a tag has more than one byte")
+    return raw[0], decode(raw, Schema(raw[0], bytes), "length")
 
 
 _STRING_TYPES = {  # by tag: the encoding, and the characters that Go allows
@@ -171,7 +247,7 @@ _STRING_TYPES = {  # by tag: the encoding, and the characters that Go allows
 }
 
 
-def text(raw: Value) -> str | None:
+def text(raw: bytes) -> str | None:
     """Read a string; None if the field has another type."""
     kind, contents = tag_and_contents(raw)
     if kind not in _STRING_TYPES:
@@ -193,7 +269,7 @@ _TIME_TYPES = {
 }
 
 
-def time(raw: Value) -> datetime.datetime:
+def time(raw: bytes) -> datetime.datetime:
     """Read a time, and return it in UTC."""
     kind, contents = tag_and_contents(raw)
     match = _TIME_TYPES[kind].fullmatch(contents) if kind in _TIME_TYPES else None

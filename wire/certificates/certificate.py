@@ -1,6 +1,5 @@
 """A parsed X.509 certificate.  It accepts and rejects the encodings that Go's crypto/x509 does.
 
-It is parsed with pyasn1, since `cryptography` rejects encodings that are in use.
 Source: RFC 5280 §4; Go crypto/x509 (ParseCertificate) in versions 1.16 and 1.25, which etcd 3.5.1
 and 3.6 are built with.
 """
@@ -28,11 +27,10 @@ from trioetcd.wire.certificates.names import (
 )
 from trioetcd.wire.certificates.pem import certificate_blocks
 
-CACHED_CERTIFICATES = 512  # parsing takes milliseconds, longer than the rest of a handshake
+CACHED_CERTIFICATES = 512  # parsing and verifying a certificate adds a fifth to a handshake
 MAX_CACHED_BYTES = 8192  # of one certificate, because strangers can fill the cache
 
 DIGITAL_SIGNATURE, KEY_CERT_SIGN = 0, 5  # bits of the key usage
-_KEY_USAGE_BITS = 9
 _EMAIL, _DNS, _URI, _IP = 0x81, 0x82, 0x86, 0x87  # tags of a GeneralName
 _COMMON_NAME = "2.5.4.3"
 _ATTRIBUTES = {"2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.10": "O", "2.5.4.11": "OU"}
@@ -51,20 +49,21 @@ class Certificate:
         """Raises Malformed."""
         signed = asn1.decode(der, asn1.SIGNED, "certificate")
         self.der = der
-        self._body, self._signature = bytes(signed["body"]), signed["signature"].asOctets()
+        self._body, self._signature = signed["body"], signed["signature"]
         body = asn1.decode(self._body, asn1.CERTIFICATE_BODY, "certificate")
-        self.version = (asn1.optional_integer(body["version"]) or 0) + 1
+        self.version = (body["version"] or 0) + 1
         if self.version not in (1, 2, 3):
             raise Malformed("invalid version")
-        if bytes(body["algorithm"]) != bytes(signed["algorithm"]):
+        if body["algorithm"] != signed["algorithm"]:
             raise Malformed("inner and outer signature algorithm identifiers don't match")
-        self.signature_algorithm = parse_signature_algorithm(bytes(body["algorithm"]))
-        self.serial = int(body["serial"])
-        self.issuer, self.subject = bytes(body["issuer"]), bytes(body["subject"])
+        self.signature_algorithm = parse_signature_algorithm(body["algorithm"])
+        self.serial: int = body["serial"]
+        self.issuer: bytes = body["issuer"]
+        self.subject: bytes = body["subject"]
         self.not_before = asn1.time(body["validity"]["not_before"])
         self.not_after = asn1.time(body["validity"]["not_after"])
-        self.key_info = bytes(body["key_info"])
-        self._extensions = asn1.optional_bytes(body["extensions"])
+        self.key_info: bytes = body["key_info"]
+        self._extensions = body["extensions"] or b""
         self._signer: bytes | None = None  # the `key_info` that has verified the signature
 
     def __eq__(self, other: object) -> bool:
@@ -129,7 +128,7 @@ _cached_certificate = lru_cache(maxsize=CACHED_CERTIFICATES)(Certificate)
 
 
 def parse_certificate(der: bytes) -> Certificate:
-    """Like `Certificate`, with a cache: the same peers connect again and again."""
+    """Like `Certificate`, with a cache: peers reconnect, and share their intermediate CAs."""
     return _cached_certificate(der) if len(der) <= MAX_CACHED_BYTES else Certificate(der)
 
 
@@ -153,7 +152,7 @@ class Name:
     def __init__(self, der: bytes) -> None:
         """Raises Malformed."""
         self.attributes = [  # a value is None if it is not a string of a type that Go knows
-            (asn1.oid(attribute["oid"]), asn1.text(attribute["value"]))
+            (attribute["oid"], asn1.text(attribute["value"]))
             for part in asn1.decode(der, asn1.NAME, "name")
             for attribute in part
         ]
@@ -209,9 +208,8 @@ class Extensions:
         self.rejected_by_etcd_36: list[str] = []  # the reasons
         self.oids: set[str] = set()
         for extension in asn1.decode(der, asn1.EXTENSIONS, "extensions") if der else ():
-            oid, is_critical = asn1.oid(extension["oid"]), asn1.boolean(extension["critical"])
             try:
-                self._add(oid, is_critical, bytes(extension["value"]))
+                self._add(extension["oid"], bool(extension["critical"]), extension["value"])
             except ValueError as error:
                 raise Malformed(str(error)) from error
 
@@ -239,36 +237,36 @@ class Extensions:
         """Store an extension's contents; return whether Go understands them."""
         match name:
             case "basicConstraints":
-                self.is_ca = asn1.boolean(value["is_ca"])
-                self.path_length = asn1.optional_integer(value["path_length"])
+                self.is_ca = bool(value["is_ca"])
+                self.path_length = value["path_length"]
                 if not 0 <= (self.path_length or 0) < 2**63:
                     raise Malformed("invalid basicConstraints")
             case "keyUsage":
-                bits = range(min(len(value), _KEY_USAGE_BITS))
-                self.key_usage = frozenset(bit for bit in bits if value[bit])
+                self.key_usage = value
             case "extendedKeyUsage":
-                self.extended_key_usage = frozenset(map(asn1.oid, value))
+                self.extended_key_usage = frozenset(value)
             case "subjectAltName":
                 self.alt_names = _alt_names(value)
                 return self.alt_names != AltNames()
             case "nameConstraints":
                 return self._read_name_constraints(value)
             case "certificatePolicies":
-                self.policies = frozenset(str(policy["oid"]) for policy in value)
-                self.rejected_by_etcd_35 |= any(max(one["oid"]) > asn1.MAX_OID_ARC for one in value)
+                self.policies = frozenset(policy["oid"] for policy in value)
+                arcs = (int(arc) for policy in self.policies for arc in policy.split("."))
+                self.rejected_by_etcd_35 |= any(arc > asn1.MAX_OID_ARC for arc in arcs)
                 if len(self.policies) < len(value):
                     self.rejected_by_etcd_36.append("certificatePolicies lists a policy twice")
             case "policyMappings":
-                self.policy_mappings = [(str(one["issuer"]), str(one["subject"])) for one in value]
+                self.policy_mappings = [(one["issuer"], one["subject"]) for one in value]
             case "policyConstraints":
-                self.require_explicit_policy = asn1.optional_integer(value["require_explicit"])
-                self.inhibit_policy_mapping = asn1.optional_integer(value["inhibit_mapping"])
+                self.require_explicit_policy = value["require_explicit"]
+                self.inhibit_policy_mapping = value["inhibit_mapping"]
             case "inhibitAnyPolicy":
-                self.inhibit_any_policy = int(value)
+                self.inhibit_any_policy = value
         return True
 
     def _read_name_constraints(self, value: asn1.Value) -> bool:
-        permitted, excluded = (_bases(value[kind]) for kind in ("permitted", "excluded"))
+        permitted, excluded = (_bases(value[kind] or []) for kind in ("permitted", "excluded"))
         if not permitted and not excluded:
             raise Malformed("empty name constraints extension")
         self.name_constraints = _subtrees(permitted), _subtrees(excluded)
@@ -277,7 +275,7 @@ class Extensions:
 
 _KNOWN_EXTENSIONS = {  # with the names of openssl's configuration files
     "2.5.29.14": ("subjectKeyIdentifier", asn1.OCTETS),
-    "2.5.29.15": ("keyUsage", asn1.BITS),
+    "2.5.29.15": ("keyUsage", asn1.KEY_USAGE),
     "2.5.29.17": ("subjectAltName", asn1.RAW_LIST),
     "2.5.29.19": ("basicConstraints", asn1.BASIC_CONSTRAINTS),
     "2.5.29.30": ("nameConstraints", asn1.NAME_CONSTRAINTS),
@@ -297,7 +295,7 @@ _NEVER_CRITICAL = ("subjectKeyIdentifier", "authorityKeyIdentifier", "authorityI
 # -- General names.  These functions raise ValueError.
 
 
-def _alt_names(general_names: Iterable[asn1.Value]) -> AltNames:
+def _alt_names(general_names: Iterable[bytes]) -> AltNames:
     names = AltNames()
     for tag, contents in map(asn1.tag_and_contents, general_names):
         if tag == _DNS:
@@ -314,11 +312,9 @@ def _alt_names(general_names: Iterable[asn1.Value]) -> AltNames:
     return names
 
 
-def _bases(subtrees: asn1.Value) -> list[tuple[int, bytes]]:
+def _bases(subtrees: list[list[bytes]]) -> list[tuple[int, bytes]]:
     """Return the general name of each subtree.  Go ignores their minimum and maximum."""
-    if not subtrees.isValue:
-        return []
-    if not all(map(len, subtrees)):
+    if not all(subtrees):
         raise ValueError("invalid nameConstraints")
     return [asn1.tag_and_contents(subtree[0]) for subtree in subtrees]
 

@@ -6,7 +6,6 @@ Source: RFC 3279, RFC 4055, RFC 5480, RFC 5758 and RFC 8410 for the identifiers.
 from __future__ import annotations
 
 from contextlib import suppress
-from functools import lru_cache
 from typing import NamedTuple
 
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -49,8 +48,8 @@ _PSS_HASHES = {
 def parse_public_key(key_info: bytes) -> PublicKey | None:
     """Parse a SubjectPublicKeyInfo; None for an unsupported algorithm.  Raises Malformed."""
     info = asn1.decode(key_info, asn1.KEY_INFO, "public key")
-    algorithm, key = asn1.oid(info["algorithm"]["oid"]), info["key"].asOctets()
-    parameters = asn1.optional_bytes(info["algorithm"]["parameters"])
+    algorithm, key = info["algorithm"]["oid"], info["key"]
+    parameters = info["algorithm"]["parameters"] or b""
     try:
         if algorithm == _RSA:
             return _rsa_key(key, parameters)
@@ -69,7 +68,7 @@ def _rsa_key(key: bytes, parameters: bytes) -> rsa.RSAPublicKey | None:
     if parameters != asn1.NULL:
         raise ValueError("RSA key missing NULL parameters")
     numbers = asn1.decode(key, asn1.RSA_KEY, "RSA key")
-    modulus, exponent = int(numbers["modulus"]), int(numbers["exponent"])
+    modulus, exponent = numbers["modulus"], numbers["exponent"]
     if modulus <= 0 or exponent <= 0:
         raise ValueError("RSA key with a number that is not positive")
     if exponent > MAX_RSA_EXPONENT:
@@ -78,7 +77,7 @@ def _rsa_key(key: bytes, parameters: bytes) -> rsa.RSAPublicKey | None:
 
 
 def _ec_key(key: bytes, parameters: bytes) -> ec.EllipticCurvePublicKey:
-    curve = _CURVES.get(str(asn1.decode(parameters, asn1.OID, "ECDSA parameters")))
+    curve = _CURVES.get(asn1.decode(parameters, asn1.OID, "ECDSA parameters"))
     if curve is None:
         raise ValueError("unsupported elliptic curve")
     if not key.startswith(b"\x04"):
@@ -148,11 +147,10 @@ _SIGNATURE_ALGORITHMS = {
 }
 
 
-@lru_cache(maxsize=16)
 def parse_signature_algorithm(identifier: bytes) -> SignatureAlgorithm | None:
     """Parse an AlgorithmIdentifier; None for an unsupported algorithm.  Raises Malformed."""
     algorithm = asn1.decode(identifier, asn1.ALGORITHM, "signature algorithm")
-    oid, parameters = asn1.oid(algorithm["oid"]), asn1.optional_bytes(algorithm["parameters"])
+    oid, parameters = algorithm["oid"], algorithm["parameters"] or b""
     if oid == _ED25519 and not parameters:
         return SignatureAlgorithm("Ed25519", hashes.SHA512())
     if oid == _PSS:
@@ -164,18 +162,18 @@ def parse_signature_algorithm(identifier: bytes) -> SignatureAlgorithm | None:
 def _pss_algorithm(parameters: bytes) -> SignatureAlgorithm | None:
     """Go supports PSS with one hash for message and mask, and a salt as long as that hash."""
     pss = asn1.decode(parameters, asn1.PSS_PARAMETERS, "PSS parameters")
-    mask = asn1.decode(asn1.optional_bytes(pss["mask"]["parameters"]), asn1.ALGORITHM, "PSS mask")
+    mask = asn1.decode(pss["mask"]["parameters"] or b"", asn1.ALGORITHM, "PSS mask")
     digest = _pss_hash(pss["hash"])
     is_supported = (
         digest is not None
         and digest is _pss_hash(mask)
-        and str(pss["mask"]["oid"]) == _MGF1
-        and int(pss["salt_length"]) == digest.digest_size
-        and asn1.optional_integer(pss["trailer"]) in (None, 1)
+        and pss["mask"]["oid"] == _MGF1
+        and pss["salt_length"] == digest.digest_size
+        and pss["trailer"] in (None, 1)
     )
     return SignatureAlgorithm("RSA-PSS", digest) if digest and is_supported else None
 
 
 def _pss_hash(algorithm: asn1.Value) -> hashes.HashAlgorithm | None:
-    has_parameters = asn1.optional_bytes(algorithm["parameters"]) not in (b"", asn1.NULL)
-    return None if has_parameters else _PSS_HASHES.get(str(algorithm["oid"]))
+    has_parameters = algorithm["parameters"] not in (None, asn1.NULL)
+    return None if has_parameters else _PSS_HASHES.get(algorithm["oid"])

@@ -12,8 +12,6 @@ from trioetcd.wire.certificates import asn1
 from trioetcd.wire.certificates.asn1 import Malformed
 from trioetcd.wire.certificates.pem import pem_blocks
 
-_INTEGER_TAG = 0x02
-
 
 def revoked_serials(data: bytes) -> frozenset[int]:
     """Return the serial numbers of all lists in a PEM or DER file, without their signs.
@@ -33,12 +31,12 @@ def _lists_in(data: bytes) -> list[bytes]:
     lists = []
     while data.strip() or not lists:
         der, data = asn1.decode_first(data, asn1.RAW, "CRL")
-        lists.append(bytes(der))
+        lists.append(der)
     return lists
 
 
 def _serials_in(der: bytes) -> list[int]:
-    """Try `cryptography` first: it rejects some valid lists, but is far faster for long ones."""
+    """Try `cryptography` first: it rejects some valid lists, but is three times as fast."""
     try:
         return [entry.serial_number for entry in x509.load_der_x509_crl(der)]
     except (ValueError, x509.InvalidVersion):
@@ -46,15 +44,15 @@ def _serials_in(der: bytes) -> list[int]:
 
 
 def _tolerant_serials_in(der: bytes) -> list[int]:
-    body = bytes(asn1.decode(der, asn1.SIGNED, "CRL")["body"])
-    fields = [bytes(field) for field in asn1.decode(body, asn1.RAW_LIST, "CRL")]
-    if fields and fields[0][0] == _INTEGER_TAG:  # the version, which is optional
+    body = asn1.decode(der, asn1.SIGNED, "CRL")["body"]
+    fields = asn1.decode(body, asn1.RAW_LIST, "CRL")
+    if fields and fields[0][0] == asn1.INTEGER.tag:  # the version, which is optional
         del fields[0]
     if len(fields) < 3:  # algorithm, issuer and time of issue
         raise Malformed("invalid CRL")
     asn1.time(fields[2])
     return [
-        int(entry["serial"])
+        entry["serial"]
         for field in fields[3:]
         if field[0] == asn1.SEQUENCE_TAG
         for entry in asn1.decode(field, asn1.REVOKED_CERTIFICATES, "CRL entry")
