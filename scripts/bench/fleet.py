@@ -1,7 +1,8 @@
 """Measure the CPU time that a fleet of agents costs a member, and whether it survives a restart.
 
-Each agent has a connection with mutual TLS, a lease of 10 seconds and five watches.  The member is
-killed and started again, all agents connect within a second, and then they renew their leases.
+Each agent has its own certificate for mutual TLS, a lease of 10 seconds and five watches.  The
+member is killed and started again, all agents connect within a second, and then they renew their
+leases.  The member thus sees each certificate for the first time.
 A ratio is the other server's CPU time divided by ours, so higher is better.
 
     python scripts/bench.py fleet
@@ -219,7 +220,7 @@ def main(arguments: list[str]) -> None:
     with scratch_directory(options.directory) as directory:
         scratch, servers = Path(directory), []
         mutual = replace(security("clients", scratch), is_mutual=True)
-        contexts = client_contexts(scratch, options.certificates, options.curve)
+        contexts = client_contexts(scratch, options.certificates or options.agents, options.curve)
         for name, command in compared(options, scratch).items():
             (scratch / name).mkdir()
             servers.append(Server(name, command, scratch / name, security=mutual))
@@ -232,7 +233,7 @@ def main(arguments: list[str]) -> None:
 def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser("bench.py fleet", description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--agents", type=int, default=3000)
-    parser.add_argument("--certificates", type=int, default=1, help="that the agents share")
+    parser.add_argument("--certificates", type=int, help="let the agents share this many")
     parser.add_argument("--curve", default="prime256v1", help="of the key exchange")
     parser.add_argument("--rounds", type=int, default=1)
     add_server_options(parser)
