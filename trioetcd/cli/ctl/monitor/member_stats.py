@@ -28,8 +28,7 @@ class MemberStats:
     used_bytes: int = 0
     puts: float | None = None  # per second, since the last scrape
     reads: float | None = None
-    p50: dict[str, float | None] | None = None  # seconds, by histogram
-    p99: dict[str, float | None] | None = None
+    p99: dict[str, float | None] | None = None  # seconds, by histogram
     probe: float | None = None  # duration of one read, in seconds
     watchers: float = 0
     leases: float = 0
@@ -97,7 +96,6 @@ def _row(one: MemberFacts, before: Samples | None, seconds: float, furthest: int
         status.dbSizeInUse,
         puts / seconds if has_rates else None,
         reads / seconds if has_rates else None,
-        {key: quantile(0.50, buckets[key], past[key]) for key in buckets},
         {key: quantile(0.99, buckets[key], past[key]) for key in buckets},
         one.probe_seconds,
         metrics.number("etcd_debugging_mvcc_watcher_total"),
