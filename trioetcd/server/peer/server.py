@@ -36,6 +36,7 @@ from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.peer.traffic import Traffic, TrafficBook
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
+from trioetcd.wire.grpc.server.streaming_call import consume
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.version import ETCD_VERSION
 
@@ -222,7 +223,7 @@ class PeerService:
         log_stream(self._log, caller.sender, "reader", for_entries=for_entries)
         reason = "EOF"
         try:
-            await stream.consume(deliver)
+            await consume(stream, deliver)
         except EtcdError as error:
             reason = str(error)
             raise

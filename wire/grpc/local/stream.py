@@ -129,10 +129,6 @@ class StreamPipe:
     def unread(self) -> int:
         return len(self._requests)
 
-    async def consume(self, consumer: Callable[[bytes], None]) -> None:
-        while (message := await self.receive()) is not None:
-            consumer(message)
-
     async def send(self, message: bytes) -> None:
         await self.drained(SEND_BUFFER_BYTES)
         if self._is_closed:  # a handler that sends in a loop might never wait

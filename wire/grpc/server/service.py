@@ -176,14 +176,6 @@ class ServerStream(Protocol):
         """Number of messages that `receive` can return without waiting for the client."""
         ...
 
-    async def consume(self, consumer: Callable[[bytes], None]) -> None:
-        """Call `consumer` with each message as soon as it comes in, without a task switch.
-
-        Returns after the client's last message.  `consumer` may raise an `EtcdError`, which ends
-        the call; it must raise nothing else.
-        """
-        ...
-
     async def send(self, message: bytes) -> None:
         """Send a response message; waits while too much is unsent."""
         ...

@@ -19,12 +19,30 @@ from trioetcd.wire.grpc.server.handlers import wait_for_admission
 from trioetcd.wire.grpc.server.message_calls import MessageCalls
 from trioetcd.wire.grpc.server.request_admission import BUFFER_FULL
 from trioetcd.wire.grpc.server.request_headers import CallHeaders
+from trioetcd.wire.grpc.server.service import ServerStream
 from trioetcd.wire.grpc.server.streams import Stream, Streams
 from trioetcd.wire.grpc.server.unary_calls import response_head, trailers_of
 from trioetcd.wire.support.invariant import invariant
 
 SEND_BUFFER_BYTES = 256 * 1024  # unsent; with as many, `send` waits
 GRANT_BYTES = 256 * 1024  # of window, given back together; a sender on a narrow link sees progress
+
+Consumer = Callable[[bytes], Callable[[], Awaitable[object]] | None]
+"""Handles a message.  Like an actor's step, it returns a continuation if it has to wait."""
+
+
+async def consume(stream: ServerStream, consumer: Consumer) -> None:
+    """Pass each message to `consumer`, and return after the client's last message.
+
+    A connection does this in the step that reads the message, which saves a task switch.
+    Continuations run in the caller's task, while further messages wait.  `consumer` may raise an
+    `EtcdError`, which is raised here; it must raise nothing else.
+    """
+    if isinstance(stream, StreamingCall):
+        return await stream.consume(consumer)
+    while (message := await stream.receive()) is not None:
+        if continuation := consumer(message):
+            await continuation()
 
 
 class StreamingCall(Stream):
@@ -49,7 +67,8 @@ class StreamingCall(Stream):
         self._owed = 0  # window bytes to give back
         self._fault: EtcdError | None = None
         self._receiver: trio.lowlevel.Task | None = None
-        self._consumer: Callable[[bytes], None] | None = None
+        self._consumer: Consumer | None = None
+        self._continuation: Callable[[], Awaitable[object]] | None = None  # of the consumer
         self._calls: MessageCalls | None = None  # if the connection submits the messages
         self._scope: trio.CancelScope | None = None  # of the task, if there is one
         self._status = Status.CANCELLED  # for the metrics; else that of `_tail`
@@ -147,19 +166,29 @@ class StreamingCall(Stream):
     def unread(self) -> int:
         return len(self._messages)
 
-    async def consume(self, consumer: Callable[[bytes], None]) -> None:
+    async def consume(self, consumer: Consumer) -> None:
+        """See the function `consume`."""
         self._consumer = consumer
-        self._deliver(consumer)
-        self._give_back()
-        while self._fault is None and not self.ended:
-            await self._wait()
-        if self._fault is not None:
-            raise self._fault
-
-    def _deliver(self, consumer: Callable[[bytes], None]) -> None:
         try:
-            while self._messages and self._fault is None:
-                consumer(self._messages.popleft())
+            while True:
+                self._deliver(consumer)
+                self._give_back()
+                if self._continuation is not None:
+                    await self._continuation()
+                    self._continuation = None
+                elif self._fault is not None:
+                    raise self._fault
+                elif self.ended:
+                    return
+                else:
+                    await self._wait()
+        finally:
+            self._consumer = self._continuation = None
+
+    def _deliver(self, consumer: Consumer) -> None:
+        try:
+            while self._messages and self._fault is None and self._continuation is None:
+                self._continuation = consumer(self._messages.popleft())
         except EtcdError as fault:
             self._fault = fault
 
@@ -232,7 +261,7 @@ class StreamingCall(Stream):
         if self._scope is None:
             assert self._calls is not None
             self._submit(self._calls)
-        elif self._receiver is not None and (self._messages or self._fault or self.ended):
+        elif self._receiver and (self._messages or self._continuation or self._fault or self.ended):
             receiver, self._receiver = self._receiver, None
             trio.lowlevel.reschedule(receiver)
         self._give_back(max(len(data), size))

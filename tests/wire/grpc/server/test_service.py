@@ -27,6 +27,7 @@ from tests.wire.hostile.peer import (
 )
 from trioetcd.wire.errors import KeyNotProvided, Refused, Status
 from trioetcd.wire.grpc.server.service import ServerStream, UnaryCall
+from trioetcd.wire.grpc.server.streaming_call import consume
 from trioetcd.wire.http2.limits import Limits
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.support.invariant import InvariantBroken
@@ -563,11 +564,11 @@ async def test_messages_may_be_cut_anywhere(autojump_clock):
 def consuming(seen: list[bytes]) -> EchoServer:
     """A server whose method CONSUME puts each message into `seen` as it comes in."""
 
-    async def consume(stream: ServerStream) -> None:
-        await stream.consume(seen.append)
+    async def serve(stream: ServerStream) -> None:
+        await consume(stream, seen.append)
 
     server = EchoServer()
-    server.registry.stream(CONSUME, consume, "client_stream")
+    server.registry.stream(CONSUME, serve, "client_stream")
     return server
 
 
@@ -591,6 +592,33 @@ async def test_a_consumer_gets_each_message_however_it_comes(autojump_clock):
 
         assert (await peer.response(1)).status == Status.OK
     assert seen == [b"alone", b"two", b"together", b"in parts", b"beside a call", b"", b"last"]
+
+
+@pytest.mark.parametrize("pause", [0, 0.4, 2])
+async def test_messages_and_the_end_wait_for_a_consumers_continuation(autojump_clock, pause):
+    seen: list[bytes] = []
+
+    async def continuation() -> None:
+        await trio.sleep(1)
+        seen.append(b"done")
+
+    def consumer(one: bytes):
+        seen.append(one)
+        return continuation if one == b"wait" else None
+
+    server = EchoServer()
+    server.registry.stream(CONSUME, lambda stream: consume(stream, consumer), "client_stream")
+    async with attacked(server) as peer:
+        await peer.hello()
+        await peer.send(headers(1, CONSUME))
+        await wait_all_tasks_blocked()
+        await peer.send(data(1, message(b"wait"), end=False))
+        await trio.sleep(pause)
+        assert (b"done" in seen) is (pause > 1)
+        await peer.send(data(1, message(b"next") + message(b"wait")))
+
+        assert (await peer.response(1)).status == Status.OK
+    assert seen == [b"wait", b"done", b"next", b"wait", b"done"]
 
 
 @pytest.mark.slow

@@ -142,10 +142,6 @@ class LiveStream(GatewayStream):
         except trio.EndOfChannel:
             return None
 
-    async def consume(self, consumer: Callable[[bytes], None]) -> None:
-        async for request in self._heard:
-            consumer(request)
-
 
 class LineSender:
     """A `Sender` that turns each line of a response into a WebSocket message."""

@@ -163,9 +163,6 @@ class _Stream:
     def unread(self) -> int:
         return self._stream.unread
 
-    async def consume(self, consumer: Callable[[bytes], None]) -> None:
-        await self._stream.consume(consumer)
-
     async def receive(self) -> bytes | None:
         message = await self._stream.receive()
         if message is not None:

@@ -204,11 +204,6 @@ class LocalStream:
     def unread(self) -> int:
         return len(self._requests)
 
-    async def consume(self, consumer: Callable[[bytes], None]) -> None:
-        await trio.lowlevel.checkpoint()
-        while self._requests:
-            consumer(self._requests.popleft())
-
     async def send(self, message: bytes) -> None:
         await self.drained(UNSENT_BYTES)
         self._put(message)
