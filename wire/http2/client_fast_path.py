@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from struct import Struct
 from typing import Any
 
 from trioetcd.wire.http2.client_connection import CONNECTION_WINDOW, STREAM_WINDOW, ClientConnection
@@ -30,7 +29,6 @@ from trioetcd.wire.http2.frames import (
 )
 from trioetcd.wire.http2.headers import Headers
 
-PREFIX_BYTES = 5  # of a body: gRPC's compressed flag and length
 LAZY_BYTES = CONNECTION_WINDOW // 16  # that may come in before h2's window is charged with them
 
 # Members of an enum are slow to look up.
@@ -40,7 +38,6 @@ _LAST_HEADERS = _END_HEADERS | _END_STREAM
 # The first four bytes of a frame are its length and type.
 _PING, _WINDOW_UPDATE = 8 << 8 | Type.PING, 4 << 8 | Type.WINDOW_UPDATE
 _TOO_LONG = MAX_FRAME_BYTES + 1 << 8
-_ID_BYTES = 4  # the stream id, at the end of a frame's header
 _header_at, _pack_header = HEADER.unpack_from, HEADER.pack
 
 
@@ -59,8 +56,6 @@ class FastClientConnection(ClientConnection[H]):
         self._initial_window = DEFAULT_WINDOW  # of a new stream; h2 is slow to look it up
         self._may_bypass = False  # the next frame may take the fast path
         self._bypassed = 0  # bytes of DATA that h2 has not been told of
-        self._last_size = 0  # bytes of the last response that was handled whole
-        self._pattern: ResponsePattern | None = None
 
     def _settings_changed(self) -> None:
         super()._settings_changed()
@@ -158,7 +153,7 @@ class FastClientConnection(ClientConnection[H]):
             if stream is None:
                 if stream_id or flags or not self._read_control(first, payload):
                     break
-            elif stream.bypassed and (stop := self._read_responses(stream, buffer, at)) > at:
+            elif stream.bypassed and (stop := self._read_whole(stream, buffer, at)) > at:
                 end = stop
             elif not self._read_part(stream, first, flags, payload):
                 break
@@ -201,21 +196,6 @@ class FastClientConnection(ClientConnection[H]):
             return False
         return True
 
-    def _read_responses(self, stream: ClientStream[H], buffer: bytes, at: int) -> int:
-        """Handle whole responses from `at` on, first that of `stream`; return where they end."""
-        pattern = self._pattern
-        if pattern is not None and pattern.table_changes == self._decoder.changes:
-            end = pattern.deliver(buffer, at, self.streams)
-            if end > at:
-                self.data_bytes += (end - at) // pattern.size * pattern.body_bytes
-                return end
-        end = self._read_whole(stream, buffer, at)
-        if end > at:
-            if end - at == self._last_size:  # more of this size may follow
-                self._pattern = ResponsePattern(buffer[at:end], self._decoder.changes)
-            self._last_size = end - at
-        return end
-
     def _read_whole(self, stream: ClientStream[H], buffer: bytes, at: int) -> int:
         """Handle the response whose first frame is at `at`; return where it ends.
 
@@ -248,51 +228,3 @@ class FastClientConnection(ClientConnection[H]):
         self.data_bytes += middle - start
         del self.streams[stream_id]
         return end
-
-
-class ResponsePattern:
-    """The layout of one response (HEADERS, DATA, HEADERS), to be matched with those after it.
-
-    Responses to calls of one kind differ only in the stream id and the message.  Unpacking a whole
-    run with one `struct` takes a third of the time that parsing frame by frame takes.
-    """
-
-    __slots__ = ("_fixed", "_row", "body_bytes", "size", "table_changes")
-
-    def __init__(self, answer: bytes, table_changes: int) -> None:
-        """`table_changes`: the pattern is valid while the HPACK decoder has this count."""
-        fixed = HEADER_BYTES - _ID_BYTES
-        head_bytes = _length_at(answer, 0)
-        body_bytes = _length_at(answer, HEADER_BYTES + head_bytes)
-        trailer_bytes = len(answer) - head_bytes - body_bytes - 3 * HEADER_BYTES
-        self._row = Struct(
-            f">{fixed}sI{head_bytes + fixed}sI{PREFIX_BYTES}s{body_bytes - PREFIX_BYTES}s"
-            f"{fixed}sI{trailer_bytes}s"
-        )
-        self._fixed = self._row.unpack(answer)[::2]
-        self.size = len(answer)
-        self.body_bytes = body_bytes
-        self.table_changes = table_changes
-
-    def deliver(self, buffer: bytes, at: int, streams: dict[int, ClientStream[H]]) -> int:
-        """Give the messages, without prefix, to their streams, and delete those from `streams`.
-
-        Returns where the first frame starts that does not match.
-        """
-        size, fixed = self.size, self._fixed
-        end = len(buffer) - (len(buffer) - at) % size
-        for row in self._row.iter_unpack(buffer[at:end]):
-            a, stream_id, b, second, c, message, d, third, e = row
-            stream = streams.get(stream_id)
-            if (a, b, c, d, e) != fixed or not stream_id == second == third or stream is None:
-                break
-            if not (stream.bypassed and stream.similar_response(message)):
-                break
-            del streams[stream_id]
-            at += size
-        return at
-
-
-def _length_at(frames: bytes, at: int) -> int:
-    """Return the payload's length of the frame that starts at `at`."""
-    return int.from_bytes(frames[at : at + 3], "big")

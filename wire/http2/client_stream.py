@@ -66,13 +66,6 @@ class ClientStream(ABC, Generic[H]):
         """Handle a whole response at once.  False: `head` and `data` are called with its parts."""
         return False
 
-    def similar_response(self, message: bytes) -> bool:
-        """Handle a response that matches one given to `whole_response`, except for its message.
-
-        `message` is the body after its first PREFIX_BYTES, see `ResponsePattern`.
-        """
-        return False
-
     @abstractmethod
     def was_reset(self, code: int) -> None:
         """Handle RST_STREAM from the server."""

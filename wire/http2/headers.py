@@ -279,7 +279,7 @@ class HeaderDecoder(Generic[T]):
         self._decoder = BlockDecoder(MAX_LIST_BYTES)
         self._cache: dict[bytes, T] = {}
         # Counts changes of the table; between two, the same bytes mean the same headers
-        self.changes = 0
+        self._changes = 0
         self.get = self._cache.get  # looks up a block in the cache
         self.pending: T | None = None  # see `put_back`
 
@@ -304,8 +304,8 @@ class HeaderDecoder(Generic[T]):
             meaning, is_kept = self._too_many, False
         except BadBlock as error:
             raise ConnectionFault(Code.COMPRESSION_ERROR, f"bad header block: {error}") from error
-        if decoder.changes != self.changes:
-            self.changes = decoder.changes
+        if decoder.changes != self._changes:
+            self._changes = decoder.changes
             self._cache.clear()
         elif is_kept:
             self._cache[block] = meaning

@@ -17,7 +17,6 @@ import pytest
 from tests.wire.hostile.peer import block, message, ping, raw, rst, settings, window_update
 from trioetcd.wire.grpc.client import calls
 from trioetcd.wire.grpc.client.response_headers import ResponseHeaders
-from trioetcd.wire.http2 import client_fast_path
 from trioetcd.wire.http2.client_connection import STREAM_WINDOW, ClientConnection
 from trioetcd.wire.http2.client_fast_path import FastClientConnection
 from trioetcd.wire.http2.client_stream import ClientStream
@@ -215,7 +214,7 @@ def edge_cases() -> Iterator[list[tuple]]:
             + raw(1, 5, stream, trailers)
         )
 
-    # After these responses the fast path has a pattern, which the next ones nearly match.
+    # After these responses the fast path knows their headers; the next ones differ slightly.
     encode, early = hpack.Encoder().encode, block(OTHER_BLOCKS[2])
     alike = response(1, encode(OK)) + b"".join(map(response, (3, 5, 7)))
     nearly = [response(9, encode(OTHER_BLOCKS[4])) + response(11)]
@@ -256,7 +255,7 @@ def test_h2_sees_the_frames_of_ordinary_calls_only_without_the_fast_path(kind, m
     assert seen[1:] == (others if kind is ClientConnection else [])
 
 
-FAST, PATTERN = FastClientConnection, client_fast_path.ResponsePattern
+FAST = FastClientConnection
 BUGS = [
     (FAST._send_request, "size > MAX_FRAME_BYTES", "False"),
     (FAST._send_request, "count <= self._initial_window", "True"),
@@ -276,13 +275,9 @@ BUGS = [
     (FAST._read_part, "if informational or", "if"),
     (FAST._read_part, "self._decoder.put_back(block)", ""),
     (FAST._read_part, "self._end_stream", "self._forget"),
-    (FAST._read_responses, "pattern.table_changes == self._decoder.changes", "True"),
     (FAST._read_whole, "flags or owner != stream_id", "flags"),
     (FAST._read_whole, "flags != _LAST_HEADERS", "False"),
     (FAST._read_whole, " or head[1] or trailers[1]", ""),
-    (PATTERN.deliver, "(a, b, c, d, e) != fixed", "(a, b, c, d) != fixed[:4]"),
-    (PATTERN.deliver, "stream_id == second == third", "stream_id == second"),
-    (PATTERN.deliver, "stream.bypassed and ", ""),
     (H2Endpoint.take_data, " and machine.headers_received", ""),
     (H2Endpoint.take_data, "count > window.current_window_size", "False"),
     (H2Endpoint.take_window, "0 < increment", "0 <= increment"),

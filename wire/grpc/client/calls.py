@@ -122,10 +122,7 @@ class ClientUnaryCall(ClientCall):
         compressed, size = _unpack(data)
         if compressed or len(data) != size + PREFIX_BYTES or size > self.connection.receive_bytes:
             return False
-        return self.similar_response(data[PREFIX_BYTES:])
-
-    def similar_response(self, message: bytes) -> bool:
-        self.answer = message
+        self.answer = data[PREFIX_BYTES:]
         reschedule(self.task, self)  # type: ignore[arg-type]
         return True
 
