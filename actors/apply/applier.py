@@ -9,6 +9,7 @@ Source: etcd server/etcdserver/apply (uber_applier, backend, capped, corrupt).
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Callable
 from functools import partial
 from typing import ParamSpec, Protocol, TypeVar
@@ -35,13 +36,13 @@ from trioetcd.actors.auth.tokens import ANONYMOUS, Principal
 from trioetcd.actors.cluster.versions import has_rules_of_3_5
 from trioetcd.actors.lease.table import LeaseID, LeaseTable
 from trioetcd.actors.mvcc.checks import has_put
-from trioetcd.actors.mvcc.flat_txn import FlatTxn, decode_txn, run_flat_txn
-from trioetcd.actors.mvcc.incremental_txn import apply_txn, check_puts
 from trioetcd.actors.mvcc.put_runs import apply_put_run, decode_run, find_put
-from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices, run_to_end
+from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices
 from trioetcd.actors.mvcc.store import Answer, Store
+from trioetcd.actors.mvcc.txn import TxnRun
+from trioetcd.actors.mvcc.txn_request import Txn, decode_txn, txn_of
 from trioetcd.actors.raft.types import Entry, Result
-from trioetcd.wire.errors import Compacted, Corrupt, EtcdError, FutureRevision, NoSpace
+from trioetcd.wire.errors import Corrupt, EtcdError, NoSpace
 from trioetcd.wire.pb import etcdserverpb, membershippb, quotapb
 from trioetcd.wire.pb.lenient_parser import parse
 from trioetcd.wire.pb.varint import encode, encode_signed
@@ -157,9 +158,12 @@ class Applier:
 
     def apply_leading_puts(self, entries: list[Entry]) -> list[Answer]:
         """Like `apply`, for the run of plain puts at the start of `entries`, which may be empty."""
-        if self.auth.enabled or self.alarms.active or self.quotas.active:
+        if self.auth.enabled or self.alarms.active:
             return []
         keys, values = decode_run(leading_requests(_PUT_TAG, entries))
+        if self.quotas.active:
+            admitted = self.quotas.admit_puts(keys, values)
+            del keys[admitted:], values[admitted:]
         return apply_put_run(self.store, keys, values) if keys else []
 
     def finish(self, data: bytes, work: Slices[tuple[int, bytes]]) -> Slices[Result]:
@@ -217,20 +221,25 @@ class Applier:
         if self.alarms.active:
             self._refuse_write(grows=True)
         found = find_put(data, start, end)
-        if found is None or self.quotas.active:
+        if found is None:
             return self._do_put(etcdserverpb.PutRequest.FromString(data[start:end]))
         key_end, value_start, value_end, lease = found
         key, value = data[start + 2 : key_end], data[value_start:value_end]
+        if self.quotas.active and self.quotas.prefixes.of(key):
+            apply = partial(self.store.apply_plain_put, key, value, lease)
+            return self.quotas.write(("request_put", key, value, lease, None), apply)
         return self.store.apply_plain_put(key, value, lease)
 
     def _do_put(self, request: etcdserverpb.PutRequest) -> Answer:
-        if self.quotas.active:
-            return self.quotas.write(request, partial(self.store.apply_put, request))
+        if self.quotas.active and self.quotas.prefixes.of(request.key):
+            operation = "request_put", request.key, b"", 0, request
+            return self.quotas.write(operation, partial(self.store.apply_put, request))
         return self.store.apply_put(request)
 
     def _do_delete_range(self, request: etcdserverpb.DeleteRangeRequest) -> Answer:
-        if self.quotas.active:
-            return self.quotas.write(request, partial(self.store.apply_delete_range, request))
+        if self.quotas.active and self.quotas.prefixes.overlap(request.key, request.range_end):
+            operation = "request_delete_range", request.key, b"", 0, request
+            return self.quotas.write(operation, partial(self.store.apply_delete_range, request))
         return self.store.apply_delete_range(request)
 
     def _range(self, payload: bytes) -> tuple[int, bytes]:
@@ -243,49 +252,18 @@ class Applier:
     def _txn(self, payload: bytes, data: bytes) -> tuple[int, bytes]:
         """Apply the TxnRequest `payload` of the entry `data`."""
         user = Principal(*user_of(data)) if self.auth.enabled else None
-        flat = self.checked_txns.take(data) or decode_txn(payload)
-        if flat and not self.alarms.active and not self.quotas.active:
-            if user is not None:
-                self.checks.flat_txn(user, flat, leases=not self._has_rules_of_3_5())
-            answer = run_flat_txn(self.store, flat)
-            if answer is not None:
-                return answer
-        request = parse(etcdserverpb.TxnRequest, payload)
+        txn = (
+            self.checked_txns.take(data)
+            or decode_txn(payload)
+            or txn_of(parse(etcdserverpb.TxnRequest, payload))
+        )
         if self.alarms.active:
-            self._refuse_txn(request)
+            self._refuse_write(grows=has_put(txn, nested=not self._has_rules_of_3_5()))
         if user is not None:
-            self.checks.txn(user, request, leases=not self._has_rules_of_3_5())
-        if self.quotas.active:
-            return self.quotas.write(request, partial(self._do_txn, request))
-        return self._do_txn(request)
-
-    def _do_txn(self, request: etcdserverpb.TxnRequest) -> tuple[int, bytes]:
-        try:
-            return apply_txn(self.store, request)
-        except NeedsIncrementalRun as large:
-            raise NeedsIncrementalRun(self._do_txn_in_slices(request, large.work)) from None
-        except EtcdError as refusal:
-            run_to_end(self._do_rest(request, refusal))
-            raise
-
-    def _do_txn_in_slices(
-        self, request: etcdserverpb.TxnRequest, work: Slices[tuple[int, bytes]]
-    ) -> Slices[tuple[int, bytes]]:
-        try:
-            return (yield from work)
-        except EtcdError as refusal:
-            yield from self._do_rest(request, refusal)
-            raise
-
-    def _do_rest(self, request: etcdserverpb.TxnRequest, refusal: EtcdError) -> Slices[None]:
-        """Apply a failed transaction without its ranges; see `is_done_without_ranges`."""
-        if is_done_without_ranges(refusal, self.members.version):
-            yield from check_puts(self.store, request)  # etcd 3.5 reports their errors first
-            remove_ranges(request)
-            try:
-                apply_txn(self.store, request)
-            except NeedsIncrementalRun as large:
-                yield from large.work
+            self.checks.txn(user, txn, leases=not self._has_rules_of_3_5())
+        run = TxnRun(self.store, self.store, self._has_rules_of_3_5)
+        work = self.quotas.apply_txn(run, txn) if self.quotas.active else run.apply(txn)
+        return self.store.in_one_step(work)
 
     def _compaction(self, payload: bytes) -> tuple[int, bytes]:
         self._refuse_write()
@@ -384,9 +362,6 @@ class Applier:
         self.store.publish()
         return self.store.revision, b""
 
-    def _refuse_txn(self, request: etcdserverpb.TxnRequest) -> None:
-        self._refuse_write(grows=has_put(request, nested=not self._has_rules_of_3_5()))
-
     def _has_rules_of_3_5(self) -> bool:
         return has_rules_of_3_5(self.members.version)
 
@@ -402,42 +377,23 @@ class Applier:
             raise NoSpace
 
 
-def is_done_without_ranges(refusal: EtcdError, cluster_version: str) -> bool:
-    """Whether a transaction that failed with this error is still applied, without its ranges.
-
-    In etcd up to 3.5, the member that proposed a transaction with an unreadable range changes
-    nothing, while all others skip the ranges and apply the rest. In a cluster that may have such
-    members we apply the rest, too, and the client gets the range's error.
-    Source: etcd server/etcdserver/server.go (applyEntryNormal, removeNeedlessRangeReqs).
-    """
-    return isinstance(refusal, Compacted | FutureRevision) and has_rules_of_3_5(cluster_version)
-
-
-def remove_ranges(request: etcdserverpb.TxnRequest) -> None:
-    """Remove the ranges from a transaction's branches.  Like etcd, keep those of nested ones."""
-    for branch in (request.success, request.failure):
-        for at in reversed(range(len(branch))):
-            if branch[at].HasField("request_range"):
-                del branch[at]
-
-
 class CheckedTxns:
-    """Flat transactions that were decoded for validation, kept until their entry is applied.
+    """Transactions that were decoded for validation, kept until their entry is applied.
 
     Entries are told apart by identity: the one to be applied is the proposed object, unless it has
     come from disk or from another member.
     """
 
     def __init__(self) -> None:
-        self._txns: dict[int, tuple[bytes, FlatTxn]] = {}  # an entry's id stays its own meanwhile
+        self._txns: dict[int, tuple[bytes, Txn]] = {}  # an entry's id stays its own meanwhile
 
-    def keep(self, entry: bytes, txn: FlatTxn) -> None:
+    def keep(self, entry: bytes, txn: Txn) -> None:
         if len(entry) <= MAX_CHECKED_TXN_BYTES:
             if len(self._txns) >= MAX_CHECKED_TXNS:
                 self._txns.clear()
             self._txns[id(entry)] = entry, txn
 
-    def take(self, entry: bytes) -> FlatTxn | None:
+    def take(self, entry: bytes) -> Txn | None:
         found = self._txns.pop(id(entry), None)
         return found and found[1]
 
@@ -469,7 +425,7 @@ class ApplyTimes:
         self.latest_mean = 0.0  # seconds for one request of the latest slice
         self.v2_requests = 0  # requests of the v2 API in the present slice
         # Requests of the present slice other than successful puts, by kind and success.
-        self._counted: dict[tuple[int, bool], int] = {}
+        self._counted: defaultdict[tuple[int, bool], int] = defaultdict(int)
 
     def counted(self, number: int, step: Callable[P, T]) -> Callable[P, T]:
         """Wrap the function of an operation other than a put, so that each success is counted."""
@@ -483,11 +439,11 @@ class ApplyTimes:
 
     def count(self, number: int) -> None:
         """Count a successful operation of the present slice."""
-        self._counted[number, True] = self._counted.get((number, True), 0) + 1
+        self._counted[number, True] += 1
 
     def refused(self, number: int) -> None:
         """Count a refused operation of the present slice."""
-        self._counted[number, False] = self._counted.get((number, False), 0) + 1
+        self._counted[number, False] += 1
 
     def note(self, requests: int, seconds: float) -> bool:
         """End a slice: `requests` were applied in `seconds`. Returns True if that was slow."""

@@ -3,27 +3,26 @@
 Pure, replicated state.  Only the limits are stored.  The use is counted when a quota is set and
 when a database is loaded, and then follows each write: the write's net effect is computed before it
 changes anything, checked against the limits, and added to the use once the write is complete.
-A key counts for every quota whose prefix it has.
+A key counts for every quota whose prefix it has.  A write to other keys costs one binary search for
+each key, and is then applied as if there were no quotas.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
-from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator
-from dataclasses import dataclass, field
+from bisect import bisect_left, bisect_right, insort
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from itertools import islice
-
-from sortedcontainers import SortedDict
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import ALARM, QUOTA_ROW
 from trioetcd.actors.mvcc.index import KeyIndex
-from trioetcd.actors.mvcc.ranges import NO_LIMIT, bounds
-from trioetcd.actors.mvcc.rows import row_keys
+from trioetcd.actors.mvcc.ranges import bounds
+from trioetcd.actors.mvcc.rows import row_key
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, NeedsIncrementalRun, Slices, run_to_end
 from trioetcd.actors.mvcc.store import Answer, Store
-from trioetcd.actors.mvcc.txn import holds, holds_incrementally
+from trioetcd.actors.mvcc.txn import TxnRun
+from trioetcd.actors.mvcc.txn_request import Operation, Txn
 from trioetcd.wire.errors import EtcdError, QuotaExceeded, Refused, Status
 from trioetcd.wire.pb import etcdserverpb, mvccpb, quotapb
 
@@ -31,19 +30,10 @@ MAX_QUOTAS = 10_000
 MAX_PREFIX_BYTES = 480  # with the name of its row it must fit into a key of the database
 COUNTED_KEYS = 1000  # keys or operations that one step examines: a few milliseconds
 
-Write = etcdserverpb.PutRequest | etcdserverpb.DeleteRangeRequest | etcdserverpb.TxnRequest
+Use = dict[bytes, tuple[int, int]]
+"""Keys and bytes by prefix: a total, or the difference that a write makes."""
 
-
-@dataclass(slots=True)
-class Use:
-    """Keys and bytes by prefix: a total, or the difference that a write makes."""
-
-    keys: Counter[bytes] = field(default_factory=Counter)
-    size: Counter[bytes] = field(default_factory=Counter)
-
-    def add(self, other: Use) -> None:
-        self.keys.update(other.keys)
-        self.size.update(other.size)
+_NOTHING = 0, 0
 
 
 class Quotas:
@@ -56,19 +46,17 @@ class Quotas:
         self._store = store
         self._on_last_removed = on_last_removed
         self._limits: dict[bytes, quotapb.SetRequest] = {}
-        self._use = Use()
-        self._index_prefixes()
+        self._use: Use = {}
+        self.prefixes = Prefixes([])
+        self.active = False  # there is a quota; read for every write
 
     def restore(self, use: Use | None = None) -> None:
         """Load the quotas of the restored store.  `use` is the result of `read_use`, if known."""
         rows = self._store.backend
         self._limits = _stored_limits(rows)
-        self._use = use or run_to_end(read_use(rows, self._store.index))
-        self._index_prefixes()
-
-    def _index_prefixes(self) -> None:
-        self._prefixes = _Prefixes(self._limits)
-        self.active = bool(self._limits)  # read for every write
+        self._use = run_to_end(read_use(rows, self._store.index)) if use is None else use
+        self.prefixes = Prefixes(self._limits)
+        self.active = bool(self._limits)
 
     def all(self) -> list[quotapb.Quota]:
         """All quotas with their use, ordered by prefix."""
@@ -82,7 +70,7 @@ class Quotas:
     def _describe(self, prefix: bytes) -> quotapb.Quota:
         # A Quota begins with the fields of a SetRequest.
         quota = quotapb.Quota.FromString(self._limits[prefix].SerializeToString())
-        quota.used_bytes, quota.used_keys = self._use.size[prefix], self._use.keys[prefix]
+        quota.used_keys, quota.used_bytes = self._use.get(prefix, _NOTHING)
         return quota
 
     # -- Entries.  Each may raise EtcdError, or NeedsIncrementalRun before it changes anything.
@@ -93,37 +81,85 @@ class Quotas:
         if request.prefix not in self._limits and len(self._limits) >= MAX_QUOTAS:
             words = f"etcdserver: there are {MAX_QUOTAS} quotas, which is the limit"
             raise Refused(Status.FAILED_PRECONDITION, words)
-        return self._run(self._set(request))
+        return self._store.in_one_step(self._set(request))
 
     def _set(self, request: quotapb.SetRequest) -> Slices[Answer]:
         store, prefix = self._store, request.prefix
         if prefix not in self._limits:
-            tally = _Tally(store.backend, store.index, _Prefixes([prefix]))
+            tally = _Tally(store.backend, store.index, Prefixes([prefix]))
             yield from tally.count_range(*_range_of(prefix), 1)
-            self._use.add(tally.use)
+            self._add(tally.use)
+            self.prefixes.add(prefix)
         self._limits[prefix] = request
-        self._index_prefixes()
+        self.active = True
         store.backend.put(ALARM, QUOTA_ROW + prefix, request.SerializeToString())
         return store.revision, self._describe(prefix).SerializeToString()
 
     def remove(self, prefix: bytes) -> Answer:
         self.require(prefix)
-        del self._limits[prefix], self._use.keys[prefix], self._use.size[prefix]
-        self._index_prefixes()
+        del self._limits[prefix]
+        self._use.pop(prefix, None)
+        self.prefixes.remove(prefix)
+        self.active = bool(self._limits)
         self._store.backend.delete(ALARM, QUOTA_ROW + prefix)
         if not self.active and self._on_last_removed is not None:
             self._on_last_removed()
         return self._store.revision, b""
 
-    def write(self, request: Write, apply: Callable[[], Answer]) -> Answer:
-        """Call `apply`, which executes `request`, unless that would exceed a quota."""
-        effect = _Effect(self._store, self._prefixes)
-        return self._run(self._write(effect.of(request), apply))
+    def apply_txn(self, run: TxnRun, txn: Txn) -> Slices[Answer]:
+        """Like `run.apply`, unless that would exceed a quota; this refusal precedes all others."""
+        path = yield from run.choose(txn)
+        work = run.apply(txn, path)
+        if run.is_long or self._may_count(path[1]):
+            effect = _Effect(self._store, self.prefixes)
+            work = self._write(effect.of(path[1]), partial(self._store.in_one_step, work))
+        return (yield from work)
+
+    def _may_count(self, operations: list[Operation]) -> bool:
+        """Return False if the operations of a transaction's path cannot change any use."""
+        start = stop = b""  # of a range without quotas; the keys of one transaction are often close
+        for kind, key, _, _, request in operations:
+            if kind == "request_txn":
+                if self._may_count(request[1]):
+                    return True
+            elif kind == "request_delete_range" and request is not None:
+                if self.prefixes.overlap(key, request.range_end):
+                    return True
+            elif kind != "request_range" and not start <= key < stop:
+                if (gap := self.prefixes.gap_at(key)) is None:
+                    return True
+                start, stop = gap
+        return False
+
+    def write(self, operation: Operation, apply: Callable[[], Answer]) -> Answer:
+        """Call `apply`, which executes `operation`, unless that would exceed a quota."""
+        effect = _Effect(self._store, self.prefixes)
+        return self._store.in_one_step(self._write(effect.of([operation]), apply))
+
+    def admit_puts(self, keys: list[bytes], values: list[bytes]) -> int:
+        """Return how many puts at the start of a run fit, and add those to the use.
+
+        The caller must apply exactly these puts in the same step.  This gives the verdicts of
+        `write`, but a put under a quota need not end its run.
+        """
+        sizes: dict[bytes, int] = {}  # of the keys that the run has written so far
+        for at, prefixes in enumerate(map(self.prefixes.of, keys)):
+            if prefixes:
+                key = keys[at]
+                before = sizes.get(key) or _stored_size(self._store.backend, self._store.index, key)
+                sizes[key] = len(key) + len(values[at])
+                change = dict.fromkeys(prefixes, (0 if before else 1, sizes[key] - before))
+                try:
+                    self._check(change)
+                except QuotaExceeded:
+                    return at
+                self._add(change)
+        return len(keys)
 
     def delete_keys(self, keys: Iterable[bytes], apply: Callable[[], Answer]) -> Answer:
         """Call `apply`, which deletes these keys."""
-        tally = _Tally(self._store.backend, self._store.index, self._prefixes)
-        return self._run(self._write(tally.count_keys(keys, -1), apply))
+        tally = _Tally(self._store.backend, self._store.index, self.prefixes)
+        return self._store.in_one_step(self._write(tally.count_keys(keys, -1), apply))
 
     def _write(self, measure: Slices[Use], apply: Callable[[], Answer]) -> Slices[Answer]:
         change = yield from measure
@@ -133,37 +169,27 @@ class Quotas:
             try:
                 answer = apply()
             except NeedsIncrementalRun as long:
-                yield  # the first slice must change nothing; see `_run`
+                yield  # the first slice must change nothing; see `Store.in_one_step`
                 answer = yield from long.work
         except EtcdError:
-            if self._store.revision != before:  # see `applier.is_done_without_ranges`
-                self._use.add(change)
+            if self._store.revision != before:  # see `TxnRun._apply_without_ranges`
+                self._add(change)
             raise
-        self._use.add(change)
+        self._add(change)
         return answer
 
     def _check(self, change: Use) -> None:
         """Raise QuotaExceeded if a number grows, and ends above its limit."""
-        for prefix in sorted(change.keys):
-            limits = self._limits[prefix]
-            if limits.HasField("max_keys"):
-                _check_limit(prefix, limits.max_keys, "keys", self._use.keys, change.keys)
-            if limits.HasField("max_bytes"):
-                _check_limit(prefix, limits.max_bytes, "bytes", self._use.size, change.size)
+        for prefix, (keys, size) in sorted(change.items()):
+            limits, used = self._limits[prefix], self._use.get(prefix, _NOTHING)
+            if keys > 0 and limits.HasField("max_keys"):
+                _check_limit(prefix, limits.max_keys, "keys", used[0], keys)
+            if size > 0 and limits.HasField("max_bytes"):
+                _check_limit(prefix, limits.max_bytes, "bytes", used[1], size)
 
-    def _run(self, work: Slices[Answer]) -> Answer:
-        """Return the result of work that has one slice, or raise NeedsIncrementalRun.
-
-        The caller may drop longer work and start again, so its first slice must change nothing.
-        """
-        if self._store.step_keys == NO_LIMIT:
-            return run_to_end(work)
-        try:
-            next(work)
-        except StopIteration as end:
-            answer: Answer = end.value
-            return answer
-        raise NeedsIncrementalRun(work)
+    def _add(self, change: Use) -> None:
+        for prefix, (keys, size) in change.items():
+            _add_use(self._use, prefix, keys, size)
 
 
 def check_quota(request: quotapb.SetRequest) -> None:
@@ -176,20 +202,18 @@ def check_quota(request: quotapb.SetRequest) -> None:
         raise Refused(Status.INVALID_ARGUMENT, words)
 
 
-def _check_limit(
-    prefix: bytes, limit: int, unit: str, used: Counter[bytes], added: Counter[bytes]
-) -> None:
-    if added[prefix] > 0 and used[prefix] + added[prefix] > limit:
+def _check_limit(prefix: bytes, limit: int, unit: str, used: int, added: int) -> None:
+    if used + added > limit:
         raise QuotaExceeded(
             f"{QuotaExceeded.START}prefix {_quoted(prefix)} is limited to {limit} {unit}; "
-            f"it has {used[prefix]}, and the write adds {added[prefix]}"
+            f"it has {used}, and the write adds {added}"
         )
 
 
 def read_use(rows: Backend, index: KeyIndex) -> Slices[Use]:
     """Count the use of all quotas in a database, whose keys are in `index`."""
     limits = _stored_limits(rows)
-    tally = _Tally(rows, index, _Prefixes(limits))
+    tally = _Tally(rows, index, Prefixes(limits))
     outer: bytes | None = None
     for prefix in sorted(limits):
         if outer is None or not prefix.startswith(outer):  # else its keys have been counted
@@ -220,23 +244,84 @@ def _quoted(prefix: bytes) -> str:
 # -- Counting
 
 
-class _Prefixes:
-    """Finds the prefixes of a key with one lookup for each length that a prefix has."""
+class Prefixes:
+    """Finds the prefixes of a key with one binary search, however many prefixes there are.
 
-    def __init__(self, prefixes: Collection[bytes]) -> None:
-        self._prefixes = prefixes
-        self._lengths = sorted({len(prefix) for prefix in prefixes})
+    The keys with a prefix are a range, and the ends of all ranges cut the key space into segments.
+    For example, "a" and "ab" give segments that start at "", "a", "ab", "ac" and "b".  All keys of
+    a segment have the same prefixes.  Invariant: adjacent segments have different prefixes.
+    """
 
-    def of(self, key: bytes) -> list[bytes]:
-        starts = (key[:length] for length in self._lengths if length <= len(key))
-        return [start for start in starts if start in self._prefixes]
+    def __init__(self, prefixes: Iterable[bytes]) -> None:
+        self._starts = [b""]  # of the segments
+        self._prefixes: list[tuple[bytes, ...]] = [()]  # of each segment
+        for prefix in prefixes:
+            self.add(prefix)
+
+    def of(self, key: bytes) -> tuple[bytes, ...]:
+        return self._prefixes[bisect_right(self._starts, key) - 1]
+
+    def gap_at(self, key: bytes) -> tuple[bytes, bytes] | None:
+        """Return a range of neighbours of `key` that have no prefix, or None if `key` has one."""
+        starts = self._starts
+        at = bisect_right(starts, key)
+        if self._prefixes[at - 1]:
+            return None
+        return starts[at - 1], starts[at] if at < len(starts) else b"\xff"
+
+    def overlap(self, key: bytes, range_end: bytes) -> bool:
+        """Return False if no key in a request's range has a prefix."""
+        start, stop = bounds(key, range_end)
+        first = bisect_right(self._starts, start) - 1
+        end = len(self._starts) if stop is None else bisect_left(self._starts, stop)
+        return end - first > 1 or bool(self._prefixes[first])
+
+    def add(self, prefix: bytes) -> None:
+        for at in range(*self._segments(prefix)):
+            self._prefixes[at] += (prefix,)
+
+    def remove(self, prefix: bytes) -> None:
+        first, end = self._segments(prefix)
+        for at in range(first, end):
+            self._prefixes[at] = tuple(other for other in self._prefixes[at] if other != prefix)
+        for at in (end, first):
+            if 0 < at < len(self._starts) and self._prefixes[at] == self._prefixes[at - 1]:
+                del self._starts[at], self._prefixes[at]
+
+    def _segments(self, prefix: bytes) -> tuple[int, int]:
+        """Return the positions of a prefix's first segment, and of the one after its last."""
+        _, stop = _range_of(prefix)
+        return self._cut(prefix), len(self._starts) if stop is None else self._cut(stop)
+
+    def _cut(self, key: bytes) -> int:
+        """Let a segment start at `key`, and return its position."""
+        at = bisect_left(self._starts, key)
+        if at == len(self._starts) or self._starts[at] != key:
+            self._starts.insert(at, key)
+            self._prefixes.insert(at, self._prefixes[at - 1])
+        return at
+
+
+def _add_use(use: Use, prefix: bytes, keys: int, size: int) -> None:
+    used_keys, used_size = use.get(prefix, _NOTHING)
+    use[prefix] = used_keys + keys, used_size + size
+
+
+def _stored_size(rows: Backend, index: KeyIndex, key: bytes) -> int:
+    """The bytes of a key and its value; 0 if the key is not alive."""
+    record = index.get(key)
+    if record is None or not record[3]:
+        return 0
+    row = rows.row(row_key(record[0], record[1]))
+    assert row is not None
+    return len(key) + len(mvccpb.KeyValue.FromString(row).value)
 
 
 class _Tally:
     """Adds up the sizes of keys by prefix, in slices.  The store must not change meanwhile."""
 
-    def __init__(self, rows: Backend, index: KeyIndex, prefixes: _Prefixes) -> None:
-        self.use = Use()
+    def __init__(self, rows: Backend, index: KeyIndex, prefixes: Prefixes) -> None:
+        self.use: Use = {}
         self._rows = rows
         self._index = index
         self._prefixes = prefixes
@@ -252,22 +337,12 @@ class _Tally:
 
     def add(self, key: bytes, size: int, sign: int) -> None:
         for prefix in self._prefixes.of(key):
-            self.use.keys[prefix] += sign
-            self.use.size[prefix] += sign * size
-
-    def stored_size(self, key: bytes) -> int:
-        """The bytes of a key and its value; 0 if the key is not alive."""
-        record = self._index.get(key)
-        if record is None or not record[3]:
-            return 0
-        row = self._rows.row(row_keys([record])[0])
-        assert row is not None
-        return len(key) + len(mvccpb.KeyValue.FromString(row).value)
+            _add_use(self.use, prefix, sign, sign * size)
 
     def count_keys(self, keys: Iterable[bytes], sign: int) -> Slices[Use]:
         """Add (`sign` 1) or subtract (-1) the stored keys."""
         for key in keys:
-            size = self.stored_size(key) if self._prefixes.of(key) else 0
+            size = _stored_size(self._rows, self._index, key) if self._prefixes.of(key) else 0
             if size:
                 self.add(key, size, sign)
             yield from self.spend(1, size)
@@ -284,17 +359,17 @@ class _Tally:
 class _Effect:
     """Computes the net effect of a write on the use, without changing the store."""
 
-    def __init__(self, store: Store, prefixes: _Prefixes) -> None:
+    def __init__(self, store: Store, prefixes: Prefixes) -> None:
         self._store = store
         self._prefixes = prefixes
         self._tally = _Tally(store.backend, store.index, prefixes)
         self._deleted = _RangeSet()
-        self._written: SortedDict = SortedDict()  # key -> size, without keys deleted afterwards
-        self._compared: dict[bytes, bool] = {}  # results of encoded comparisons of ranges
+        self._written: dict[bytes, int] = {}  # key -> size, without keys deleted afterwards
+        self._written_keys: list[bytes] = []  # the same keys, sorted
 
-    def of(self, request: Write) -> Slices[Use]:
+    def of(self, operations: list[Operation]) -> Slices[Use]:
         tally = self._tally
-        yield from self._follow(request)
+        yield from self._follow(operations)
         for start, stop in self._deleted:
             yield from tally.count_range(start, stop, -1)
         for key, size in self._written.items():
@@ -302,58 +377,44 @@ class _Effect:
             yield from tally.count_keys(() if key in self._deleted else (key,), -1)
         return tally.use
 
-    def _follow(self, request: Write) -> Slices[None]:
-        """Record the puts and deletions of a request, in their order."""
-        if isinstance(request, etcdserverpb.PutRequest):
-            yield from self._put(request)
-        elif isinstance(request, etcdserverpb.DeleteRangeRequest):
-            self._delete(request)
-        else:
-            succeeded = yield from self._compare(request)
-            for operation in request.success if succeeded else request.failure:
-                yield from self._tally.spend(1)
-                kind = operation.WhichOneof("request")
-                if kind is not None and kind != "request_range":
-                    yield from self._follow(getattr(operation, kind))
+    def _follow(self, operations: list[Operation]) -> Slices[None]:
+        """Record the puts and deletions of a path, in their order."""
+        for kind, key, value, _, request in operations:
+            read_bytes = 0
+            if kind == "request_txn":
+                yield from self._follow(request[1])
+            elif kind == "request_delete_range":
+                self._delete(key, b"" if request is None else request.range_end)
+            elif kind == "request_put" and self._prefixes.of(key):
+                read_bytes = self._put(key, value, request)
+            yield from self._tally.spend(1, read_bytes)
 
-    def _put(self, request: etcdserverpb.PutRequest) -> Slices[None]:
-        key = request.key
-        if not self._prefixes.of(key):
-            return
-        size = len(key) + len(request.value)
-        if request.ignore_value and key in self._written:
-            return
-        if request.ignore_value and key not in self._deleted:
-            size = self._tally.stored_size(key)
-            if not size:
-                return  # the store refuses the request
-            yield from self._tally.spend(0, size)
+    def _put(self, key: bytes, value: bytes, request: etcdserverpb.PutRequest | None) -> int:
+        """Record a put, and return how many bytes had to be read for that."""
+        size, read_bytes = len(key) + len(value if request is None else request.value), 0
+        if request is not None and request.ignore_value:
+            if key in self._written:
+                return 0
+            if key not in self._deleted:
+                size = read_bytes = _stored_size(self._store.backend, self._store.index, key)
+                if not size:
+                    return 0  # the store refuses the request
+        if key not in self._written:
+            insort(self._written_keys, key)
         self._written[key] = size
+        return read_bytes
 
-    def _delete(self, request: etcdserverpb.DeleteRangeRequest) -> None:
-        start, stop = bounds(request.key, request.range_end)
-        if stop is None or start < stop:
+    def _delete(self, key: bytes, range_end: bytes) -> None:
+        start, stop = bounds(key, range_end)
+        if (stop is None or start < stop) and self._prefixes.overlap(key, range_end):
             self._deleted.add(start, stop)
-            for written in list(self._written.irange(start, stop, inclusive=(True, False))):
+            keys = self._written_keys
+            covered = slice(
+                bisect_left(keys, start), None if stop is None else bisect_left(keys, stop)
+            )
+            for written in keys[covered]:
                 del self._written[written]
-
-    def _compare(self, request: etcdserverpb.TxnRequest) -> Slices[bool]:
-        """Whether all comparisons hold.  They see the state before the outermost transaction."""
-        store = self._store
-        for compare in request.compare:
-            if compare.range_end:
-                encoded = compare.SerializeToString()
-                if encoded not in self._compared:
-                    self._compared[encoded] = yield from holds_incrementally(store, compare)
-                    keys = store.index.count(*bounds(compare.key, compare.range_end))
-                    yield from self._tally.spend(keys)
-                is_true = self._compared[encoded]
-            else:
-                is_true = holds(store, compare)
-            yield from self._tally.spend(1)
-            if not is_true:
-                return False
-        return True
+            del keys[covered]
 
 
 class _RangeSet:

@@ -12,7 +12,7 @@ from typing import Any
 from trioetcd.actors.auth.store import AuthStore
 from trioetcd.actors.auth.tokens import Principal
 from trioetcd.actors.lease.table import LeaseID, LeaseTable
-from trioetcd.actors.mvcc.flat_txn import FlatTxn
+from trioetcd.actors.mvcc.txn_request import Txn
 from trioetcd.wire.pb import etcdserverpb
 
 MAX_CACHED = 1000  # permitted lease accesses that are cached
@@ -51,40 +51,26 @@ class AccessChecks:
         if request.prev_kv:
             self.auth.require_read(principal, request.key, request.range_end)
 
-    def txn(
-        self, principal: Principal, request: etcdserverpb.TxnRequest, *, leases: bool = True
-    ) -> None:
+    def txn(self, principal: Principal, txn: Txn, *, leases: bool = True) -> None:
         """Check both branches, whichever is taken, because the choice alone reveals something.
 
         `leases`: the leases of puts are checked, too.
         """
-        for compare in request.compare:
-            self.auth.require_read(principal, compare.key, compare.range_end)
-        self._operations(principal, request.success, leases)
-        self._operations(principal, request.failure, leases)
-
-    def flat_txn(self, principal: Principal, txn: FlatTxn, *, leases: bool = True) -> None:
-        """Like `txn`, for a decoded flat transaction."""
-        for _, _, key, _ in txn[0]:
-            self.auth.require_read(principal, key)
+        for _, _, key, range_end, _ in txn[0]:
+            self.auth.require_read(principal, key, range_end)
         for kind, key, _, lease, request in (*txn[1], *txn[2]):
             if request is not None:
                 self._operation(principal, kind, request, leases)
             elif kind == "request_range":
                 self.auth.require_read(principal, key)
-            else:
+            elif kind is not None:
                 self.auth.require_write(principal, key)
                 if lease and leases:
                     self.lease_write(principal, lease)
 
-    def _operations(
-        self, principal: Principal, operations: Iterable[etcdserverpb.RequestOp], leases: bool
+    def _operation(
+        self, principal: Principal, kind: str | None, request: Any, leases: bool
     ) -> None:
-        for operation in operations:
-            if kind := operation.WhichOneof("request"):
-                self._operation(principal, kind, getattr(operation, kind), leases)
-
-    def _operation(self, principal: Principal, kind: str, request: Any, leases: bool) -> None:
         match kind:
             case "request_range":
                 self.range(principal, request)

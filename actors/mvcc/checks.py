@@ -7,12 +7,12 @@ Source: etcd server/etcdserver/api/v3rpc/key.go, server/storage/quota.go.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass, field
-from itertools import count
-from typing import Any
+from itertools import chain, count
 
-from trioetcd.actors.mvcc.step_limits import Slices, run_to_end
+from trioetcd.actors.mvcc.step_limits import SLICE_OPERATIONS, Slices
+from trioetcd.actors.mvcc.txn_request import Operation, Txn
 from trioetcd.wire.errors import (
     DuplicateKey,
     InvalidSortOption,
@@ -27,9 +27,6 @@ from trioetcd.wire.errors import (
 from trioetcd.wire.pb import etcdserverpb
 
 DEFAULT_MAX_TXN_OPS = 128
-SLICE_OPERATIONS = 250  # of a transaction, checked in one step: 1 to 3 ms
-RUN_OPERATIONS = 25  # checked before the number of operations is compared with SLICE_OPERATIONS
-SLICE_RUNS = SLICE_OPERATIONS // RUN_OPERATIONS
 _ORDERS, _TARGETS = range(3), range(5)  # valid values of the enums SortOrder and SortTarget
 _NONE = etcdserverpb.RangeRequest.NONE
 _BY_KEY = etcdserverpb.RangeRequest.KEY, etcdserverpb.RangeRequest.ASCEND
@@ -81,13 +78,21 @@ class TxnFacts:
     intervals: list[Interval] = field(default_factory=list)
 
     def note_range(self, request: etcdserverpb.RangeRequest) -> None:
+        """Check and add a range."""
+        check_range(request)
+        self.is_serializable &= request.serializable
         if request.range_end:
             self.intervals.append(request)
         else:
             self.read_keys.append(request.key)
             self.values += not request.count_only
 
-    def note_deletion(self, request: etcdserverpb.DeleteRangeRequest) -> None:
+    def note_deletion(self, request: etcdserverpb.DeleteRangeRequest | None) -> None:
+        """Check and add a deletion."""
+        if request is None:
+            self.deletions += 1
+            return
+        check_delete_range(request)
         if request.range_end:
             self.intervals.append(request)
         else:
@@ -95,128 +100,93 @@ class TxnFacts:
             self.values += request.prev_kv
 
 
-_Write = tuple[str, Any]
-"""An operation that is not a range: the name of its field, and its request.
+_Writes = list[Operation]
+"""The operations of a branch that are not ranges.
 
-For a nested transaction, its two branches.
-"""
-
-_Operations = Sequence[etcdserverpb.RequestOp]
-
-_Branch = tuple[int, bool, list[_Write], int]
-"""A checked branch.
-
-The cost of its puts, whether all its ranges are serializable, its other operations, and the number
-of all its operations.
+Here the request of a nested transaction is the _Writes of those of its branches that have any.
 """
 
 _Count = Iterator[int]
 """Numbers the operations from 1.  After every SLICE_OPERATIONS there is a pause."""
 
 
-def check_txn(request: etcdserverpb.TxnRequest, max_ops: int = DEFAULT_MAX_TXN_OPS) -> TxnFacts:
-    """Like `check_txn_incrementally`, in one step."""
-    return run_to_end(check_txn_incrementally(request, max_ops))
-
-
-def check_txn_incrementally(
-    request: etcdserverpb.TxnRequest, max_ops: int = DEFAULT_MAX_TXN_OPS
-) -> Slices[TxnFacts]:
-    """Check everything about a transaction that does not depend on the store.
-
-    Each access to a field of a message makes an object, so the facts are collected in this pass.
-    """
-    checked, facts = count(1), TxnFacts()
-    then, otherwise = yield from _check_operations(request, max_ops, checked, facts)
-    yield from _check_overlaps(then[2], checked)
-    yield from _check_overlaps(otherwise[2], checked)
-    facts.cost = max(then[0], otherwise[0])
-    facts.is_read_only = not (then[2] or otherwise[2])
-    facts.is_serializable = then[1] and otherwise[1]
-    return facts
-
-
-def _operations(
-    request: etcdserverpb.TxnRequest, max_ops: int, facts: TxnFacts
-) -> tuple[_Operations, _Operations, int]:
-    """Return the operations of both branches, and how many each nested transaction may have."""
-    # Iterating over a repeated field is slower than copying it: the iteration ends with an
-    # exception.  A copy makes an object of each element, so it stops past the limit.
-    some = slice(max_ops + 1)
-    compares, success, failure = request.compare[some], request.success[some], request.failure[some]
-    size = max(len(compares), len(success), len(failure))
-    if size > max_ops:
-        raise TooManyOperations
-    for compare in compares:
-        if not compare.key:
-            raise KeyNotProvided
-        if compare.range_end:
-            facts.intervals.append(compare)
-        else:
-            facts.read_keys.append(compare.key)
-    return success, failure, max_ops - size
-
-
-def _check_plain(operations: _Operations, facts: TxnFacts) -> _Branch:
-    """Check operations up to the first nested transaction."""
-    cost, is_serializable, checked = 0, True, 0
-    writes: list[_Write] = []
-    for operation in operations:
-        kind = operation.WhichOneof("request")
-        subrequest: Any
-        if kind == "request_txn":
-            break
-        checked += 1
-        if kind == "request_range":
-            subrequest = operation.request_range
-            check_range(subrequest)
-            facts.note_range(subrequest)
-            if not subrequest.serializable:
-                is_serializable = False
-            continue
-        if kind == "request_put":
-            subrequest = operation.request_put
-            check_put(subrequest)
-            cost += cost_of_put(subrequest)
-            facts.values += subrequest.prev_kv
-        elif kind == "request_delete_range":
-            subrequest = operation.request_delete_range
-            check_delete_range(subrequest)
-            facts.note_deletion(subrequest)
-        else:
-            raise KeyNotFound  # what etcd answers to an empty operation
-        writes.append((kind, subrequest))
-    return cost, is_serializable, writes, checked
+def check_txn_incrementally(txn: Txn, max_ops: int, facts: TxnFacts) -> Slices[None]:
+    """Check everything about a transaction that does not depend on the store, and fill `facts`."""
+    facts.cost, branches, _ = yield from _check_operations(txn, max_ops, facts, 0)
+    for writes in branches:
+        facts.is_read_only = False
+        if _may_overlap(writes):
+            yield from _check_overlaps(writes, count(1))
 
 
 def _check_operations(
-    request: etcdserverpb.TxnRequest, max_ops: int, checked: _Count, facts: TxnFacts
-) -> Slices[tuple[_Branch, _Branch]]:
-    success, failure, nested_max = _operations(request, max_ops, facts)
-    then = yield from _check_branch(success, nested_max, checked, facts)
-    return then, (yield from _check_branch(failure, nested_max, checked, facts))
+    txn: Txn, max_ops: int, facts: TxnFacts, checked: int
+) -> Slices[tuple[int, list[_Writes], int]]:
+    """Check each part alone.  `checked` is the number of parts since the last pause.
 
-
-def _check_branch(
-    operations: _Operations, max_ops: int, checked: _Count, facts: TxnFacts
-) -> Slices[_Branch]:
-    cost, is_serializable, at = 0, True, 0
-    writes: list[_Write] = []
-    while at < len(operations):
-        if not next(checked) % SLICE_RUNS:
+    Returns the higher cost of the two branches, the branches that write, and the new `checked`.
+    """
+    comparisons, success, failure = txn
+    if len(comparisons) > max_ops or len(success) > max_ops or len(failure) > max_ops:
+        raise TooManyOperations
+    for _, _, key, range_end, _ in comparisons:
+        checked += 1
+        if checked == SLICE_OPERATIONS:
+            checked = 0
             yield
-        plain = _check_plain(operations[at : at + RUN_OPERATIONS], facts)
-        cost += plain[0]
-        is_serializable = is_serializable and plain[1]
-        writes += plain[2]
-        at += plain[3]
-        if plain[3] < RUN_OPERATIONS and at < len(operations):
-            nested = operations[at].request_txn
-            branches = yield from _check_operations(nested, max_ops, checked, facts)
-            cost += max(branches[0][0], branches[1][0])
-            writes.append(("request_txn", branches))
-            at += 1
-    return cost, is_serializable, writes, at
+        if not key:
+            raise KeyNotProvided
+        if range_end:
+            facts.intervals.append(etcdserverpb.Compare(key=key, range_end=range_end))
+        else:
+            facts.read_keys.append(key)
+    highest_cost, branches = 0, []
+    for operations in (success, failure):
+        cost, writes = 0, []
+        for operation in operations:
+            checked += 1
+            if checked == SLICE_OPERATIONS:
+                checked = 0
+                yield
+            kind, key, value, _, request = operation
+            if kind == "request_range":
+                if request is None:
+                    facts.read_keys.append(key)
+                    facts.values += 1
+                    facts.is_serializable = False
+                else:
+                    facts.note_range(request)
+                continue
+            if kind == "request_put" and request is None:
+                cost += KEY_BYTES + len(key) + len(value)
+            elif kind == "request_put":
+                check_put(request)
+                facts.values += request.prev_kv
+                cost += cost_of_put(request)
+            elif kind == "request_delete_range":
+                facts.note_deletion(request)
+            elif kind == "request_txn":
+                nested_max = max_ops - max(map(len, txn))
+                more, nested, checked = yield from _check_operations(
+                    request, nested_max, facts, checked
+                )
+                cost += more
+                operation = kind, b"", b"", 0, nested
+            else:
+                raise KeyNotFound  # what etcd answers to an empty operation
+            writes.append(operation)
+        if writes:
+            branches.append(writes)
+        if cost > highest_cost:
+            highest_cost = cost
+    return highest_cost, branches, checked
+
+
+def _may_overlap(writes: _Writes) -> bool:
+    """Return False in the usual cases: one write, or writes of different keys without options."""
+    if len(writes) == 1:
+        return writes[0][0] == "request_txn"
+    return len({key for _, key, _, _, request in writes if request is None}) < len(writes)
 
 
 class _DeletedIntervals:
@@ -241,7 +211,7 @@ class _DeletedIntervals:
 
 
 def _check_overlaps(
-    writes: list[_Write], checked: _Count
+    writes: _Writes, checked: _Count
 ) -> Slices[tuple[set[bytes], _DeletedIntervals]]:
     """Refuse two puts to one key, and a put to a key that a deletion covers.
 
@@ -250,48 +220,42 @@ def _check_overlaps(
     """
     puts: set[bytes] = set()
     deleted = _DeletedIntervals()
-    for kind, subrequest in writes:
-        if kind == "request_delete_range":
-            if not next(checked) % SLICE_OPERATIONS:
-                yield
-            deleted.add(*_interval(subrequest))
-    for kind, subrequest in writes:
-        if kind == "request_txn":
-            nested = []
-            for branch in subrequest:
-                nested.append((yield from _check_overlaps(branch[2], checked)))
-                yield from _refuse_shared_keys(nested[-1][0], puts, deleted)
-            # The smaller set goes into the larger one, so nesting does not copy keys repeatedly.
-            for more_puts, more_deleted in nested:
-                if len(more_puts) > len(puts):
-                    puts, more_puts = more_puts, puts
-                puts |= more_puts
-                if len(more_deleted.starts) > len(deleted.starts):
-                    deleted, more_deleted = more_deleted, deleted
-                for start, stop in zip(more_deleted.starts, more_deleted.stops, strict=True):
-                    if not next(checked) % SLICE_OPERATIONS:
-                        yield
-                    deleted.add(start, stop)
     own: set[bytes] = set()  # puts of this transaction, without nested ones
-    for kind, subrequest in writes:
+    transactions = []
+    for kind, key, _, _, request in writes:
+        if not next(checked) % SLICE_OPERATIONS:
+            yield
         if kind == "request_put":
-            if not next(checked) % SLICE_OPERATIONS:
-                yield
-            key = subrequest.key
             if key in own:
                 raise DuplicateKey
             own.add(key)
+        elif kind == "request_txn":
+            transactions.append(request)
+        elif request is None or not request.range_end:
+            deleted.add(key, key + b"\0")
+        else:
+            # A NUL end deletes to the end of the key space, and yet counts as an empty interval
+            # here.  etcd's interval tree treats it as the key NUL.
+            deleted.add(key, request.range_end)
+    for branches in transactions:
+        nested = []
+        for branch in branches:
+            nested.append((yield from _check_overlaps(branch, checked)))
+            yield from _refuse_shared_keys(nested[-1][0], puts, deleted)
+        # The smaller set goes into the larger one, so nesting does not copy keys repeatedly.
+        for more_puts, more_deleted in nested:
+            if len(more_puts) > len(puts):
+                puts, more_puts = more_puts, puts
+            puts |= more_puts
+            if len(more_deleted.starts) > len(deleted.starts):
+                deleted, more_deleted = more_deleted, deleted
+            for start, stop in zip(more_deleted.starts, more_deleted.stops, strict=True):
+                if not next(checked) % SLICE_OPERATIONS:
+                    yield
+                deleted.add(start, stop)
     yield from _refuse_shared_keys(own, puts, deleted)
     puts |= own
     return puts, deleted
-
-
-def _interval(request: etcdserverpb.DeleteRangeRequest) -> tuple[bytes, bytes]:
-    if not request.range_end:
-        return request.key, request.key + b"\0"
-    # A NUL end deletes to the end of the key space, and yet counts as an empty interval here.
-    # etcd's interval tree treats it as the key NUL.
-    return request.key, request.range_end
 
 
 def _refuse_shared_keys(
@@ -337,14 +301,12 @@ def cost_of_put(request: etcdserverpb.PutRequest) -> int:
     return KEY_BYTES + len(request.key) + len(request.value)
 
 
-def has_put(request: etcdserverpb.TxnRequest, *, nested: bool = True) -> bool:
+def has_put(txn: Txn, *, nested: bool = True) -> bool:
     """Return whether a transaction has a put in any branch, and so may use disk space.
 
     `nested`: those of transactions inside it count.
     """
     return any(
-        operation.HasField("request_put")
-        or (nested and operation.HasField("request_txn") and has_put(operation.request_txn))
-        for branch in (request.success, request.failure)
-        for operation in branch
+        kind == "request_put" or (nested and kind == "request_txn" and has_put(request))
+        for kind, _, _, _, request in chain(txn[1], txn[2])
     )

@@ -31,22 +31,23 @@ NEVER_COMPACTED = -1
 ROW_BYTES = _ROW.size
 TOMBSTONE_BYTES = _ROW.size + 1
 
-_pack = _ROW.pack
+pack_row_key = _ROW.pack
+"""Like `row_key`, with the arguments (main, b"_", sub); it saves a call in the hottest code."""
 
 
 def row_key(main: int, sub: int) -> bytes:
     """Return the row key of a put."""
-    return _pack(main, b"_", sub)
+    return pack_row_key(main, b"_", sub)
 
 
 def row_keys(revisions: Iterable[tuple[int, ...]]) -> list[bytes]:
     """Return the row key of each revision, which is a tuple that begins with main and sub."""
-    return [_pack(each[0], b"_", each[1]) for each in revisions]
+    return [pack_row_key(each[0], b"_", each[1]) for each in revisions]
 
 
 def tombstone_key(main: int, sub: int) -> bytes:
     """Return the row key of a deletion."""
-    return _pack(main, b"_", sub) + b"t"
+    return pack_row_key(main, b"_", sub) + b"t"
 
 
 parse_row_key = cast("Callable[[bytes], tuple[int, bytes, int]]", _ROW.unpack_from)

@@ -15,6 +15,7 @@ from collections.abc import Generator, Iterator, Sequence
 from typing import Any, TypeAlias, TypeVar
 
 SLICE_BYTES = 4 << 20  # of rows that one step reads, however few they are: 1 to 2 ms
+SLICE_OPERATIONS = 250  # of a transaction, checked or executed in one step: 1 to 3 ms
 
 T = TypeVar("T")
 Slices: TypeAlias = Generator[None, None, T]

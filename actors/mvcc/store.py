@@ -9,7 +9,7 @@ slices, with reads in between.  The work writes to the index and to the rows at 
 the current one.  Readers do not see its changes, because they read at `revision`, which advances
 only at the end (`begin_unpublished`, `publish`).
 
-Transactions are in `txn.py` and `incremental_txn.py`, which call the methods of this store.
+Transactions are in `txn.py`, which calls the methods of this store.
 Source: etcd server/storage/mvcc/kvstore.go, kvstore_txn.go.
 """
 
@@ -33,6 +33,7 @@ from trioetcd.actors.mvcc.rows import (
     encode_tombstone,
     is_tombstone,
     missing_row,
+    pack_row_key,
     parse_row,
     parse_row_key,
     row_key,
@@ -86,7 +87,6 @@ class Store:
         """`follows_3_7`: respond as etcd 3.7 does, where it differs; the data are the same."""
         self.backend = backend
         self.leases = leases
-        self._lease_of = leases.lease_of
         self.current_lease: Callable[[bytes], int] | None = leases.lease_of
         self.feed = feed or ChangeFeed()
         self.pins = Pins()
@@ -101,8 +101,7 @@ class Store:
         self.compaction_hashes: dict[int, Hash] = {}  # by revision; see `hash.py`
         self.changes = 0  # in the current step; the next change gets this sub-revision
         self.has_unpublished = False  # the index is ahead of `revision`; see `begin_unpublished`
-        self.step_keys = NO_LIMIT  # keys that one step may read; beyond it, StepLimitExceeded
-        self.charged_keys = 0  # keys that the current transaction reads
+        self.step_keys = NO_LIMIT  # keys that one step may read; beyond it, NeedsIncrementalRun
         self.counts = OperationCounts()
         self.follows_3_7 = follows_3_7
 
@@ -215,10 +214,10 @@ class Store:
         record = self.index.get(key)
         if record is None or not record[3]:
             return b""
-        row = self.backend.row(row_key(record[0], record[1]))
+        row = self.backend.row(pack_row_key(record[0], b"_", record[1]))
         if row is None:
             raise missing_row()
-        return b"\x12%b%b\x20\x01" % (encode_length(len(row)), row)  # kvs = 2, count = 4
+        return b"".join((b"\x12", encode_length(len(row)), row, b"\x20\x01"))  # kvs = 2, count = 4
 
     def read_key_at(self, key: bytes, revision: int) -> bytes:
         """Like `read_key`, at a revision.  Raises Compacted, FutureRevision."""
@@ -280,10 +279,10 @@ class Store:
         create, version = self.index.put(key, main, sub)
         self.counts.put_bytes += len(key) + len(value)
         keyvalue = encode_put(key, value, create, main, version, lease)
-        self.backend.put_row(row_key(main, sub), keyvalue)
+        self.backend.put_row(pack_row_key(main, b"_", sub), keyvalue)
         if self.feed.is_active:
             self.feed.add(Event(main, sub, key, keyvalue, False))
-        old_lease = self._lease_of(key)
+        old_lease = self.leases.lease_of(key)
         if old_lease != lease:
             if old_lease:
                 self.leases.detach(old_lease, key)
@@ -394,7 +393,7 @@ class Store:
         self.backend.put_row(tombstone_key(main, sub), keyvalue)
         if self.feed.is_active:
             self.feed.add(Event(main, sub, key, keyvalue, True))
-        lease = self._lease_of(key)
+        lease = self.leases.lease_of(key)
         if lease:
             self.leases.detach(lease, key)
 
@@ -406,15 +405,19 @@ class Store:
 
     # -- Revisions that take several steps
 
-    def charge(self, keys: int) -> None:
-        """Count `keys` that the current transaction is about to read.
+    def in_one_step(self, work: Slices[Answer]) -> Answer:
+        """Return the result of work that has one slice, or raise NeedsIncrementalRun.
 
-        Raises:
-            StepLimitExceeded: the transaction would read more than one step may.
+        The caller may drop longer work and start again, so its first slice must change nothing.
         """
-        self.charged_keys += keys
-        if self.charged_keys > self.step_keys:
-            raise StepLimitExceeded
+        if self.step_keys == NO_LIMIT:
+            return run_to_end(work)
+        try:
+            next(work)
+        except StopIteration as end:
+            answer: Answer = end.value
+            return answer
+        raise NeedsIncrementalRun(work)
 
     def begin_unpublished(self) -> None:
         """Hide all changes from readers until `publish`.
@@ -495,10 +498,6 @@ class OperationCounts:
     deletes: int = 0
     transactions: int = 0  # that had more than one operation
     put_bytes: int = 0  # of the keys and values of all puts
-
-    @property
-    def operations(self) -> int:
-        return self.puts + self.ranges + self.deletes
 
 
 # -- Rebuilding the store from its rows.  Source: etcd server/storage/mvcc/kvstore.go (restore).

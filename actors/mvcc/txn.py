@@ -1,8 +1,14 @@
-"""Transactions: compare, choose a branch, check its operations, and execute them.
+"""Transactions of any size: choose the branches, check their operations, and execute them.
 
-All comparisons, including those of nested transactions, see the state before the outer
-transaction.  They decide which branches are taken.  The operations on that path are checked next,
-and a refusal is raised there.  The rest cannot fail, so it is done in one step.
+All comparisons, including those of nested transactions, see the state before the outer transaction.
+So a first pass, which changes nothing, finds the *path*: the operations of the branches that are
+taken.  It also finds every reason to refuse them, and counts the keys that they read.  The second
+pass executes the path, and cannot fail halfway.
+
+Both passes are generators, which pause only in a *long* transaction: one that reads more keys than
+a step may.  Entries are applied one after the other, so only the transaction itself changes the
+store between its slices, and readers do not see its changes before its end
+(`Store.begin_unpublished`).
 Source: etcd server/etcdserver/txn/txn.go.
 """
 
@@ -10,10 +16,11 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Callable, Sequence
+from functools import lru_cache
 from itertools import islice, repeat
-from typing import Any, Protocol
+from typing import Any
 
-from trioetcd.actors.mvcc.checks import SLICE_OPERATIONS
+from trioetcd.actors.mvcc.checks import DEFAULT_MAX_TXN_OPS
 from trioetcd.actors.mvcc.index import Record
 from trioetcd.actors.mvcc.ranges import (
     NO_LIMIT,
@@ -24,232 +31,330 @@ from trioetcd.actors.mvcc.ranges import (
     keys_to_read,
 )
 from trioetcd.actors.mvcc.rows import parse_row, row_key, row_keys
-from trioetcd.actors.mvcc.step_limits import Slices, run_to_end
-from trioetcd.actors.mvcc.store import Answer, OperationCounts, Store
-from trioetcd.wire.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
+from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, SLICE_OPERATIONS, Slices
+from trioetcd.actors.mvcc.store import Answer, Store
+from trioetcd.actors.mvcc.txn_request import (
+    CREATE,
+    MOD,
+    TARGET_FIELDS,
+    VALUE,
+    VERSION,
+    Comparison,
+    Operation,
+    Txn,
+)
+from trioetcd.wire.errors import (
+    Compacted,
+    EtcdError,
+    FutureRevision,
+    KeyNotFound,
+    LeaseNotFound,
+    Refused,
+    Status,
+)
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.pb.varint import encode, encode_length
+from trioetcd.wire.pb.varint import encode
+
+# Of a transaction's ranges.  It may list all keys many times, and every member makes its response.
+MAX_RESPONSE_BYTES = 512 << 20
+TOO_LARGE = f"the ranges of one transaction are limited to {MAX_RESPONSE_BYTES >> 20} MiB"
+CACHED_FRAMINGS = 1024  # for each kind of operation; a framing has a few bytes
 
 # Field 1 of a response, a ResponseHeader that has the revision alone (its field 3), up to the
 # revision's value; indexed by the length of that value.
 _HEADERS = tuple(b"\x0a" + encode(1 + size) + b"\x18" for size in range(11))
 
 SUCCEEDED = b"\x10\x01"  # TxnResponse: field 2, succeeded = true
+_ONE_DELETED = b"\x10\x01"  # DeleteRangeResponse: field 2, deleted = 1
 
-Step = tuple[str | None, Any]
-"""An operation: its field in RequestOp, and its request or, for a transaction, its Path."""
+Path = tuple[bool, list[Operation]]
+"""Whether the comparisons are true, and the operations of the branch that is taken.
 
-Path = tuple[bool, list[Step]]
-"""Whether the comparisons are true, and the operations of the branch that is taken."""
-
-ReadRange = Callable[[Any, etcdserverpb.RangeRequest], bytes]
-"""Reads a range by means of an OperationTarget, and returns the response without a header."""
+Here the request of a nested transaction is its own Path.
+"""
 
 
-class OperationTarget(Protocol):
-    """Interface for `execute`: the store, or a stand-in for an operation that is done."""
-
-    changes: int
-
-    @property
-    def counts(self) -> OperationCounts: ...
-
-    def put_with_previous(self, request: etcdserverpb.PutRequest, /) -> bytes: ...
-
-    def delete_range(self, request: etcdserverpb.DeleteRangeRequest, /) -> bytes: ...
+def run_txn(store: Store, txn: Txn) -> Slices[Answer]:
+    """Run both passes.  Raises the exceptions of `TxnRun.apply`."""
+    return TxnRun(store, store).apply(txn)
 
 
-def run_txn(store: Store, request: etcdserverpb.TxnRequest) -> Answer:
-    """Execute a transaction in one step, also one that only reads and was not proposed.
+class TxnRun:
+    """One run of a transaction."""
 
-    Raises:
-        Compacted, FutureRevision, KeyNotFound, LeaseNotFound: the transaction is refused.
-        StepLimitExceeded: it is too large for one step; see `incremental_txn.py`.
-        In each case nothing was changed.
-    """
-    counts = store.counts
-    before = counts.ranges
-    store.charged_keys = 0
-    path = choose_path(store, request)
-    lookups, after = counts.ranges - before, counts.operations
-    pieces: list[bytes] = []
-    execute(store, path, store.revision, pieces, _range)
-    is_read = not store.changes and only_reads(request)
-    count_operations(counts, lookups, counts.operations - after, is_read)
-    store.end_revision()
-    return store.revision, b"".join(pieces)
+    # Only long transactions change these defaults.
+    has_skipped = False  # a range was not read because of MAX_RESPONSE_BYTES
+    listed_keys = 0  # upper bound of the keys that the second pass has read
+    _response_bytes = 0  # of the ranges read so far
+    _visited = 0  # operations of both passes; there is a pause after every SLICE_OPERATIONS
+    _slice_keys = _slice_bytes = 0  # read since the last pause between two ranges
 
+    def __init__(
+        self,
+        store: Store,
+        source: ReadableStore,
+        has_rules_of_3_5: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """`source` is what the transaction reads: the store, or the snapshot of a TxnCursor."""
+        self._store = store
+        self._source = source
+        self._has_rules_of_3_5 = has_rules_of_3_5
+        self.is_long = source is not store
+        self.refusals: list[type[EtcdError]] = []  # in the order of the operations
+        self._keys = 0  # that it will read; many or nested operations count as keys, too
+        self._lookups = 0  # reads of the first pass, for the metrics
+        self._compared: dict[Comparison, bool] = {}
 
-def count_operations(counts: OperationCounts, lookups: int, done: int, is_read: bool) -> None:
-    """Add to the number of transactions by etcd's rule.
+    # -- The first pass
 
-    `lookups` operations were done to choose the branches, `done` operations to execute them.
-    `is_read`: nothing was changed, and neither branch could have changed anything.
-    """
-    if lookups and done and is_read:
-        counts.transactions += 1
-    else:  # etcd compares in one transaction and writes in another
-        counts.transactions += (lookups > 1) + (done > 1)
+    def choose(self, txn: Txn) -> Slices[Path]:
+        """Return the path that the transaction takes, and collect its `refusals`."""
+        store = self._store
+        comparisons, operations, otherwise = txn
+        succeeded = True
+        for comparison in comparisons:
+            self._lookups += 1
+            if comparison[3] or self.is_long:  # it has a range_end, or may read a snapshot
+                succeeded = yield from self._compare(comparison)
+            else:
+                succeeded = _holds_for_key(store, comparison)
+            if not succeeded:
+                operations = otherwise
+                break
+        if len(operations) > DEFAULT_MAX_TXN_OPS:
+            self._charge(len(operations))
+        chosen = []
+        for operation in operations:
+            if self.is_long and self._is_pause_due():
+                yield
+            kind, _, _, lease, request = operation
+            if request is None:
+                if lease and not store.leases.exists(lease):
+                    self.refusals.append(LeaseNotFound)
+            elif kind == "request_txn":
+                nested = yield from self.choose(request)
+                self._charge(len(nested[1]))
+                operation = kind, b"", b"", 0, nested
+            elif refusal := self._check(kind, request):
+                self.refusals.append(refusal)
+            chosen.append(operation)
+        return succeeded, chosen
 
+    def _compare(self, comparison: Comparison) -> Slices[bool]:
+        """Evaluate a comparison in slices, and only once, however often it occurs."""
+        if comparison not in self._compared:
+            self._compared[comparison] = yield from _holds_incrementally(self._source, comparison)
+            _, _, key, range_end, _ = comparison
+            if range_end:
+                self._charge(self._store.index.count(*bounds(key, range_end)))
+                if self.is_long:
+                    yield
+        return self._compared[comparison]
 
-def only_reads(request: etcdserverpb.TxnRequest) -> bool:
-    """Return whether both branches have ranges alone.  A nested transaction counts as a write."""
-    operations = request.success[:] + request.failure[:]
-    return all(operation.HasField("request_range") for operation in operations)
-
-
-def choose_path(store: Store, request: etcdserverpb.TxnRequest) -> Path:
-    """Return the operations to execute, checked in their order as in etcd 3.6.
-
-    etcd 3.5 checks all puts first; see `check_puts`.
-    """
-    # Iterating over a repeated field is slower than copying it: the iteration ends with an
-    # exception.
-    succeeded = True
-    for compare in request.compare[:]:
-        store.counts.ranges += 1
-        if compare.range_end:
-            store.charge(store.index.count(*bounds(compare.key, compare.range_end)))
-        if not holds(store, compare):
-            succeeded = False
-            break
-    operations = request.success[:] if succeeded else request.failure[:]
-    if len(operations) > SLICE_OPERATIONS:
-        store.charge(len(operations))
-    steps: list[Step] = []
-    for operation in operations:
-        kind = operation.WhichOneof("request")
-        if kind == "request_txn":
-            nested = choose_path(store, operation.request_txn)
-            store.charge(len(nested[1]))
-            steps.append((kind, nested))
-        else:
-            subrequest = getattr(operation, kind) if kind else None
-            check_operation(store, store, kind, subrequest)
-            steps.append((kind, subrequest))
-    return succeeded, steps
-
-
-def check_operation(store: Store, source: ReadableStore, kind: str | None, subrequest: Any) -> None:
-    """Check one operation of a transaction whose ranges read from `source`."""
-    if kind == "request_put":
-        lacks_lease = subrequest.lease and not store.leases.exists(subrequest.lease)
-        if subrequest.ignore_value or subrequest.ignore_lease:
-            store.counts.ranges += 1
-            if not store.is_alive(subrequest.key):
-                raise LeaseNotFound if lacks_lease and store.follows_3_7 else KeyNotFound
-        if lacks_lease:
-            raise LeaseNotFound
-    elif kind == "request_range":
-        if revision := subrequest.revision:
-            if revision > source.revision:
-                raise FutureRevision
-            if revision < source.compact_revision:
-                raise Compacted
-        if subrequest.range_end:
-            store.charge(keys_to_read(store.index, subrequest))
-    elif kind == "request_delete_range" and subrequest.range_end:
-        store.charge(store.index.count(*bounds(subrequest.key, subrequest.range_end)))
-
-
-def execute(
-    store: OperationTarget, path: Path, base_revision: int, pieces: list[bytes], read: ReadRange
-) -> None:
-    """Execute operations, and add the body of a TxnResponse to `pieces`.
-
-    `base_revision` is the store's revision before the first operation.
-    """
-    succeeded, steps = path
-    if succeeded:
-        pieces.append(SUCCEEDED)
-    counts = store.counts
-    header, header_at = b"", -1  # header of an operation's response, and its revision
-    for kind, subrequest in steps:
+    def _check(self, kind: str | None, request: Any) -> type[EtcdError] | None:
+        """Return the reason to refuse an operation, if there is one, and count its keys."""
+        store = self._store
         if kind == "request_put":
-            counts.puts += 1
-            tag, body = b"\x12", store.put_with_previous(subrequest)
+            lacks_lease = request.lease and not store.leases.exists(request.lease)
+            if request.ignore_value or request.ignore_lease:
+                self._lookups += 1
+                if not store.is_alive(request.key):
+                    return LeaseNotFound if lacks_lease and store.follows_3_7 else KeyNotFound
+            if lacks_lease:
+                return LeaseNotFound
         elif kind == "request_range":
-            counts.ranges += 1
-            tag, body = b"\x0a", read(store, subrequest)
-        elif kind == "request_delete_range":
-            counts.deletes += 1
-            tag, body = b"\x1a", store.delete_range(subrequest)
-        elif kind == "request_txn":
-            nested: list[bytes] = []
-            execute(store, subrequest, base_revision, nested, read)
-            add_nested(pieces, nested)
-            continue
+            if revision := request.revision:
+                if revision > self._source.revision:
+                    return FutureRevision
+                if revision < self._source.compact_revision:
+                    return Compacted
+            if request.range_end:
+                self._charge(keys_to_read(store.index, request))
+        elif request.range_end:
+            self._charge(store.index.count(*bounds(request.key, request.range_end)))
+        return None
+
+    def _charge(self, keys: int) -> None:
+        self._keys += keys
+        if self._keys > self._store.step_keys:
+            self.is_long = True
+
+    def _is_pause_due(self) -> bool:
+        self._visited += 1
+        return not self._visited % SLICE_OPERATIONS
+
+    # -- The second pass
+
+    def apply(self, txn: Txn, path: Path | None = None) -> Slices[Answer]:
+        """Execute `txn` as one revision.  `path` is the result of `choose`, if that was called.
+
+        Raises:
+            Compacted, FutureRevision, KeyNotFound, LeaseNotFound: the first of the `refusals`, as
+                in etcd 3.6.  Nothing was changed, except by `_apply_without_ranges`.
+            Refused: the response is too large.  All writes were made, and the status says so.
+        """
+        store, counts = self._store, self._store.counts
+        if path is None:
+            path = yield from self.choose(txn)
+        if self.refusals:
+            counts.ranges += self._lookups
+            if self._has_rules_of_3_5():
+                yield from self._apply_without_ranges(txn)
+            raise self.refusals[0]
+        if self.is_long:
+            yield  # the first slice must change nothing; see `Store.in_one_step`
+            store.begin_unpublished()
+        before = counts.puts + counts.ranges + counts.deletes
+        pieces = yield from self.execute(path)
+        self.count(txn, counts.puts + counts.ranges + counts.deletes - before)
+        if self.is_long:
+            store.publish()
+            if self.has_skipped:
+                words = f"etcdserver: applied without a response: {TOO_LARGE}"
+                raise Refused(Status.UNKNOWN, words)
         else:
-            pieces.append(b"\x1a\x00")  # an empty RequestOp, which is refused before it is proposed
-            continue
-        revision = base_revision + 1 if store.changes else base_revision
-        if revision != header_at:
-            header, header_at = response_header(revision), revision
-        add_response(pieces, tag, header, body)
+            store.end_revision()
+        return store.revision, b"".join(pieces)
+
+    def _apply_without_ranges(self, txn: Txn) -> Slices[None]:
+        """Apply a refused transaction without its ranges if only those are at fault.
+
+        In etcd up to 3.5, the member that proposed a transaction with an unreadable range changes
+        nothing, while all others skip the ranges and apply the rest. In a cluster that may have
+        such members we apply the rest, too, and the client gets the range's error. Like etcd, we
+        keep the ranges of nested transactions, and report an invalid put before any range.
+        Source: etcd server/etcdserver/server.go (applyEntryNormal, removeNeedlessRangeReqs).
+        """
+        for refusal in self.refusals:
+            if refusal in (KeyNotFound, LeaseNotFound):
+                raise refusal
+        success, failure = (
+            [operation for operation in branch if operation[0] != "request_range"]
+            for branch in txn[1:]
+        )
+        yield from run_txn(self._store, (txn[0], success, failure))
+
+    def execute(self, path: Path) -> Slices[list[bytes]]:
+        """Execute operations, and return the pieces of a TxnResponse without its header."""
+        store, source, is_long = self._store, self._source, self.is_long
+        counts = store.counts
+        succeeded, operations = path
+        pieces = [SUCCEEDED] if succeeded else []
+        header, header_at = b"", -1  # header of an operation's response, and its revision
+        for kind, key, value, lease, request in operations:
+            if is_long and self._is_pause_due():
+                yield
+            body = b""
+            if kind == "request_put":
+                counts.puts += 1
+                frame = _frame_put
+                if request is None:
+                    store.put(key, value, lease)
+                else:
+                    body = store.put_with_previous(request)
+            elif kind == "request_range":
+                counts.ranges += 1
+                frame = _frame_range
+                if is_long:
+                    body = yield from self._read(request or etcdserverpb.RangeRequest(key=key))
+                elif request is None:
+                    body = store.read_key(key)
+                else:
+                    body = self._cursor(request, NO_LIMIT).body
+            elif kind == "request_delete_range":
+                counts.deletes += 1
+                frame = _frame_deletion
+                if request is None:
+                    body = _ONE_DELETED if store.is_alive(key) else b""
+                    store.delete(key)
+                elif is_long:
+                    body = yield from store.delete_range_incrementally(request)
+                else:
+                    body = store.delete_range(request)
+            elif kind == "request_txn":
+                nested = yield from self.execute(request)
+                body = b"".join((b"\x0a\x00", *nested))  # its header is empty
+                pieces += _frame_txn(len(body)), body
+                continue
+            else:  # an empty RequestOp, which is refused before it is proposed
+                pieces.append(b"\x1a\x00")
+                continue
+            revision = store.revision + 1 if store.changes and source is store else source.revision
+            if revision != header_at:
+                number = encode(revision)
+                header, header_at = _HEADERS[len(number)] + number, revision
+            pieces += frame(len(header) + len(body)), header, body
+        return pieces
+
+    def _cursor(self, request: etcdserverpb.RangeRequest, immediate_keys: int = -1) -> RangeCursor:
+        """Start a range that sees the earlier operations of its own transaction."""
+        store = self._store
+        before = store.revision
+        if store.changes:
+            store.revision += 1
+        try:
+            return RangeCursor(request, self._source, immediate_keys)
+        finally:
+            store.revision = before
+
+    def _read(self, request: etcdserverpb.RangeRequest) -> Slices[bytes]:
+        """Read a range in slices, and also pause when short ranges add up to a slice."""
+        if self._response_bytes > MAX_RESPONSE_BYTES:
+            self.has_skipped = True
+            return b""
+        cursor = self._cursor(request)
+        self.listed_keys += cursor.size
+        self._slice_keys += 1 + cursor.size
+        while cursor.step():
+            yield
+        body = cursor.body
+        self._slice_bytes += len(body)
+        self._response_bytes += len(body)
+        if self._slice_keys >= SLICE_KEYS or self._slice_bytes >= SLICE_BYTES:
+            self._slice_keys = self._slice_bytes = 0
+            yield
+        return body
+
+    def count(self, txn: Txn, done: int) -> None:
+        """Add `txn`, whose second pass had `done` operations, to the metrics by etcd's rule."""
+        counts, lookups = self._store.counts, self._lookups
+        counts.ranges += lookups
+        has_written = self._store.changes and self._source is self._store
+        if lookups and done and not has_written and _only_reads(txn):
+            counts.transactions += 1
+        else:  # etcd compares in one transaction and writes in another
+            counts.transactions += (lookups > 1) + (done > 1)
 
 
-def response_header(revision: int) -> bytes:
-    """Return the header of the response to an operation."""
-    number = encode(revision)
-    return _HEADERS[len(number)] + number
+def _only_reads(txn: Txn) -> bool:
+    """Return whether both branches have ranges alone.  A nested transaction counts as a write."""
+    return all(operation[0] == "request_range" for branch in txn[1:] for operation in branch)
 
 
-def add_response(pieces: list[bytes], tag: bytes, header: bytes, body: bytes) -> None:
-    """Add a ResponseOp with the response to an operation.
+def _framings(tag: bytes) -> Callable[[int], bytes]:
+    """Return a function from the length of an operation's response to the bytes before it.
 
-    `tag` is its field: response_range 1, response_put 2, response_delete_range 3.
+    `tag` is the response's field in ResponseOp.
     """
-    length = len(header) + len(body)
-    size = encode_length(length)
-    # TxnResponse field 3, responses.
-    pieces += b"\x1a", encode_length(1 + len(size) + length), tag, size, header, body
+
+    @lru_cache(CACHED_FRAMINGS)
+    def framing(length: int) -> bytes:
+        size = encode(length)
+        return b"\x1a" + encode(1 + len(size) + length) + tag + size  # TxnResponse: responses = 3
+
+    return framing
 
 
-def add_nested(pieces: list[bytes], nested: list[bytes]) -> None:
-    """Add a ResponseOp with the TxnResponse of a nested transaction, whose header is empty."""
-    inner = b"".join((b"\x0a\x00", *nested))  # field 1, header
-    size = encode(len(inner))
-    # TxnResponse field 3, responses, with ResponseOp field 4, response_txn.
-    pieces += b"\x1a", encode(1 + len(size) + len(inner)), b"\x22", size, inner
+# response_range = 1, response_put = 2, response_delete_range = 3, response_txn = 4.
+_frame_range, _frame_put, _frame_deletion, _frame_txn = map(
+    _framings, (b"\x0a", b"\x12", b"\x1a", b"\x22")
+)
 
 
-def _range(store: Store, request: etcdserverpb.RangeRequest) -> bytes:
-    """Return the body of a RangeResponse for a range inside a transaction."""
-    key = request.key
-    if key and request.ByteSize() == 2 + len(key):  # it has only a key, below 128 bytes
-        return store.read_key(key)
-    return cursor_in_txn(store, request, NO_LIMIT).body
-
-
-def cursor_in_txn(
-    store: Store, request: etcdserverpb.RangeRequest, immediate_keys: int = -1
-) -> RangeCursor:
-    """Start a range that sees the earlier operations of its own transaction."""
-    before = store.revision
-    if store.changes:
-        store.revision += 1
-    try:
-        return store.cursor(request, immediate_keys)
-    finally:
-        store.revision = before
-
-
-# -- Comparisons: of one key, or of every key in a range
+# -- Comparisons.  An unknown target compares as equal, and an unknown result is true, as in etcd.
 
 _Compare = etcdserverpb.Compare
-
-# Constants of this module, because reading an enum constant of a message class takes longer than
-# reading a key's record.
-_MOD, _CREATE, _VERSION = _Compare.MOD, _Compare.CREATE, _Compare.VERSION
-VALUE, _LEASE = _Compare.VALUE, _Compare.LEASE
-_GIVEN: dict[int, str] = {  # target -> field, of the same name in Compare and in KeyValue
-    _MOD: "mod_revision",
-    _CREATE: "create_revision",
-    _VERSION: "version",
-    VALUE: "value",
-    _LEASE: "lease",
-}
-_PLACES: dict[int, int] = {_MOD: 0, _CREATE: 2, _VERSION: 3}  # positions in a Record
+_PLACES: dict[int, int] = {MOD: 0, CREATE: 2, VERSION: 3}  # positions in a Record
 _RELATIONS: dict[int, Callable[[Any, Any], bool]] = {
     _Compare.EQUAL: operator.eq,
     _Compare.NOT_EQUAL: operator.ne,
@@ -258,22 +363,9 @@ _RELATIONS: dict[int, Callable[[Any, Any], bool]] = {
 }
 
 
-def holds(source: ReadableStore, compare: _Compare) -> bool:
-    """Return whether a comparison is true for every key that it names.
-
-    An unknown target compares as equal, and an unknown result is true, as in etcd.
-    """
-    if compare.range_end:
-        return run_to_end(holds_incrementally(source, compare))
-    target = compare.target
-    given = getattr(compare, _GIVEN[target]) if target in _GIVEN else 0
-    return holds_for_key(source, compare.result, target, compare.key, given)
-
-
-def holds_for_key(
-    source: ReadableStore, result: int, target: int, key: bytes, given: int | bytes
-) -> bool:
-    """Like `holds`, for the fields of a comparison of one key."""
+def _holds_for_key(source: ReadableStore, comparison: Comparison) -> bool:
+    """Return whether a comparison without a `range_end` is true for the key's newest revision."""
+    result, target, key, _, given = comparison
     record = source.index.get(key)
     if record is None or not record[3]:
         stored = _absent(target)
@@ -284,12 +376,11 @@ def holds_for_key(
     return stored is not None and _RELATIONS.get(result, _always)(stored, given)
 
 
-def holds_incrementally(source: ReadableStore, compare: _Compare) -> Slices[bool]:
-    """Like `holds`, in slices, at the current revision, whatever is written meanwhile."""
-    target = compare.target
-    given = getattr(compare, _GIVEN[target]) if target in _GIVEN else 0
-    relation = _RELATIONS.get(compare.result, _always)
-    start, stop = bounds(compare.key, compare.range_end)
+def _holds_incrementally(source: ReadableStore, comparison: Comparison) -> Slices[bool]:
+    """Return whether a comparison is true for all its keys, as of the revision of `source`."""
+    result, target, key, range_end, given = comparison
+    relation = _RELATIONS.get(result, _always)
+    start, stop = bounds(key, range_end)
     is_anything = False
     while True:
         keys, found = _slice(source, start, stop, target)
@@ -300,7 +391,7 @@ def holds_incrementally(source: ReadableStore, compare: _Compare) -> Slices[bool
             break
         start = keys[-1] + b"\0"
         yield
-    # A range without keys compares like one absent key. This is not `holds` of the start key, which
+    # A range without keys compares like one absent key. Its start key is not compared, because it
     # may be alive if the range ends before it.
     absent = _absent(target)
     return is_anything or (absent is not None and relation(absent, given))
@@ -319,9 +410,9 @@ def _slice(
     else:
         keys = index.all_keys(start, stop, SLICE_KEYS, revision)
         entries = [entry for key in keys if (entry := index.at(key, revision)) is not None]
-    if target not in _GIVEN:
+    if target not in TARGET_FIELDS:
         return keys, [0] * len(entries)
-    field = operator.attrgetter(_GIVEN[target])
+    field = operator.attrgetter(TARGET_FIELDS[target])
     rows = source.backend.rows(row_keys(entries))
     return keys, [field(parse_row(row)) for row in rows if row != b""]
 
@@ -341,4 +432,4 @@ def _absent(target: int) -> int | None:
 def _stored(source: ReadableStore, record: Record, target: int) -> Any:
     """Return the compared field from the row of a key's newest revision."""
     row = source.backend.row(row_key(record[0], record[1]))
-    return getattr(parse_row(row), _GIVEN[target]) if target in _GIVEN else 0
+    return getattr(parse_row(row), TARGET_FIELDS[target]) if target in TARGET_FIELDS else 0

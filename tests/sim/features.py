@@ -37,8 +37,8 @@ from trioetcd.actors.apply import actor as apply
 from trioetcd.actors.apply import quotas
 from trioetcd.actors.apply.applier import Applier
 from trioetcd.actors.backup.layout import History
-from trioetcd.actors.mvcc import change_feed, incremental_txn, store
-from trioetcd.actors.mvcc import txn as comparisons
+from trioetcd.actors.mvcc import change_feed, store
+from trioetcd.actors.mvcc import txn as transactions
 from trioetcd.actors.raft.core import progress
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.watch import catchup
@@ -114,8 +114,8 @@ class SmallSteps(Feature):
     def configure(self, members: Settings) -> Settings:
         self._patch(trio.lowlevel, "checkpoint", partial(trio.sleep, self.TURN_SECONDS))
         self._patch(apply, "SLICE_KEYS", 0)
-        self._patch(comparisons, "SLICE_KEYS", 1)
-        self._patch(incremental_txn, "SLICE_OPERATIONS", 1)
+        self._patch(transactions, "SLICE_KEYS", 1)
+        self._patch(transactions, "SLICE_OPERATIONS", 1)
         self._patch(store, "DELETED_KEYS", 1)
         self._after(Applier, "finish", self._count)
         return members

@@ -6,11 +6,11 @@ import pytest
 
 from trioetcd import open_node
 from trioetcd.actors.apply.applier import MAX_CHECKED_TXN_BYTES, MAX_CHECKED_TXNS, CheckedTxns
-from trioetcd.actors.mvcc.flat_txn import FlatTxn
+from trioetcd.actors.mvcc.txn_request import Txn
 from trioetcd.client.txn import get, put
 from trioetcd.server.config.node_settings import NodeSettings
 
-TXN: FlatTxn = ([], [("request_put", b"k", b"v", 0, None)], [])
+TXN: Txn = ([], [("request_put", b"k", b"v", 0, None)], [])
 
 
 def test_a_transaction_belongs_to_one_entry_and_is_taken_once():

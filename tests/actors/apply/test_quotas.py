@@ -1,6 +1,7 @@
 """Quotas judge a write by its net effect, and their use always equals a recount."""
 
 import random
+from itertools import takewhile
 
 import pytest
 
@@ -10,6 +11,7 @@ from trioetcd.actors.auth.tokens import NoTokens
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import ALARM, META, is_quota
 from trioetcd.actors.backend.engine import MemoryEngine
+from trioetcd.actors.mvcc.ranges import bounds
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, run_to_end
 from trioetcd.actors.raft.types import Entry
 from trioetcd.server.storage.state import ReplicatedState
@@ -154,15 +156,56 @@ def test_many_keys_are_counted_in_slices(monkeypatch):
     assert counted(state) == {b"a": (200, 1000)}
 
 
-def test_puts_are_no_run_while_there_are_quotas():
-    state, entries = (
-        new_state(),
-        [Entry(0, 1, 1, data_of("put", pb.PutRequest(key=b"a", value=b"v")))],
-    )
+def test_a_run_of_puts_equals_single_puts_up_to_the_first_refusal():
+    refusals = 0
+    for seed in range(60):
+        rng, together, singly = random.Random(seed), new_state(), new_state()
+        for prefix in rng.sample(PREFIXES, 2):
+            limits = {"max_keys": rng.randrange(8), "max_bytes": rng.randrange(60)}
+            for state in (together, singly):
+                apply(state, "quota_set", quotapb.SetRequest(prefix=prefix, **limits))
+        for _ in range(4):
+            keys = rng.choices(KEYS, k=8)
+            puts = [pb.PutRequest(key=key, value=b"v" * rng.randint(1, 12)) for key in keys]
+            results = (apply(singly, "put", put) for put in puts)
+            expected = list(takewhile(lambda result: isinstance(result, tuple), results))
+            entries = [Entry(0, 1, 1, data_of("put", put)) for put in puts]
+            assert together.applier.apply_leading_puts(entries) == expected, seed
+            assert counted(together) == counted(singly), seed
+            refusals += len(expected) < len(puts)
+    assert 20 < refusals < 220  # of 240 runs
+
+
+def test_writes_outside_all_quotas_are_not_measured(monkeypatch):
+    state, rng = new_state(), random.Random(0)
+    apply(state, "quota_set", quotapb.SetRequest(prefix=b"/other/", max_keys=0))
+    monkeypatch.setattr(quotas, "_Effect", None)
+    for _ in range(100):
+        apply(state, *random_write(rng))
+    assert state.store.revision > 20
+
+
+def test_prefixes_are_found_after_any_additions_and_removals():
+    rng, present, prefixes = random.Random(0), set(), quotas.Prefixes([])
+    for _ in range(200):
+        prefix = rng.choice((*PREFIXES, b"a\xff", b"a0"))
+        (prefixes.remove if prefix in present else prefixes.add)(prefix)
+        present ^= {prefix}
+        for key in KEYS:
+            assert sorted(prefixes.of(key)) == sorted(filter(key.startswith, present))
+            gap = prefixes.gap_at(key)
+            assert (gap is None) == bool(prefixes.of(key))
+            assert not (gap and gap[0] < gap[1] and prefixes.overlap(*gap))
+            end = rng.choice([b"", b"\0", *(other for other in KEYS if other > key)])
+            start, stop = bounds(key, end)
+            begins_inside = any(start <= one and (stop is None or one < stop) for one in present)
+            assert prefixes.overlap(key, end) == (begins_inside or bool(prefixes.of(key)))
+
+
+def test_a_removed_quota_leaves_no_row():
+    state = new_state()
     apply(state, "quota_set", quotapb.SetRequest(prefix=b"a", max_keys=0))
-    assert state.applier.apply_leading_puts(entries) == []
     apply(state, "quota_remove", quotapb.RemoveRequest(prefix=b"a"))
-    assert len(state.applier.apply_leading_puts(entries)) == 1
     assert not any(map(is_quota, state.rows.scan(ALARM) + state.rows.scan(META)))
 
 

@@ -11,7 +11,7 @@ from tests.actors.auth.world import Rows
 from trioetcd.actors.auth.access_checks import AccessChecks
 from trioetcd.actors.auth.permissions import KeyRanges
 from trioetcd.actors.lease.table import LeaseTable
-from trioetcd.actors.mvcc.flat_txn import decode_txn
+from trioetcd.actors.mvcc.txn_request import decode_txn, txn_of
 from trioetcd.wire.errors import AuthOldRevision, PermissionDenied
 from trioetcd.wire.pb import authpb, etcdserverpb
 
@@ -46,14 +46,14 @@ def test_a_lease_with_many_keys_is_checked_a_few_times_per_transaction(leases, m
             etcdserverpb.PutRequest(key=b"ab%d" % number, lease=7)
         )
     checks = AccessChecks(store, leases)
-    checks.txn(who, txn)
+    checks.txn(who, txn_of(txn))
     assert len(looks) < 110
 
     leases.attach(7, b"x")  # by another user
     with pytest.raises(PermissionDenied):
-        checks.txn(who, txn)
+        checks.txn(who, txn_of(txn))
     leases.detach(7, b"x")
-    checks.txn(who, txn)
+    checks.txn(who, txn_of(txn))
     store.revoke_role("ann", "writer")
     with pytest.raises(AuthOldRevision):
         checks.lease_write(who, 7)
@@ -82,10 +82,10 @@ def test_both_forms_of_a_transaction_can_skip_the_check_of_leases(leases):
     store = enabled()
     checks, alice = AccessChecks(store, leases), now(store, "alice")
     txn = etcdserverpb.TxnRequest(success=[{"request_put": {"key": b"b", "lease": 7}}])
-    for check, form in ((checks.txn, txn), (checks.flat_txn, decode_txn(txn.SerializeToString()))):
-        check(alice, form, leases=False)
+    for form in (txn_of(txn), decode_txn(txn.SerializeToString())):
+        checks.txn(alice, form, leases=False)
         with pytest.raises(PermissionDenied):
-            check(alice, form)
+            checks.txn(alice, form)
 
 
 def test_keys_in_several_permissions_are_checked_one_by_one():

@@ -7,14 +7,25 @@ import time
 
 import pytest
 
-from tests.actors.mvcc.transactions import Delete, Put, Range, Request, Txn, deep, txn, wide
-from trioetcd.actors.mvcc.checks import (
-    SLICE_OPERATIONS,
+from tests.actors.mvcc.transactions import (
+    Delete,
+    Put,
+    Range,
+    Request,
+    Txn,
     check_txn,
+    deep,
+    txn,
+    wide,
+)
+from trioetcd.actors.mvcc.checks import (
+    TxnFacts,
     check_txn_incrementally,
     cost_of_put,
     has_put,
 )
+from trioetcd.actors.mvcc.step_limits import SLICE_OPERATIONS
+from trioetcd.actors.mvcc.txn_request import txn_of
 from trioetcd.wire.errors import DuplicateKey, TooManyOperations
 from trioetcd.wire.pb import etcdserverpb
 
@@ -31,13 +42,13 @@ SMALL, LARGE = Put(key=b"a"), Put(key=b"b", value=b"v" * 50)
         (txn([Delete(key=b"a")]), (0, False, True)),
         (txn([SMALL], [LARGE]), (cost_of_put(LARGE), False, True)),
         (txn([SMALL, txn([], [LARGE])]), (cost_of_put(SMALL) + cost_of_put(LARGE), False, True)),
-        (txn([txn([READ])]), (0, False, True)),  # a nested one is proposed, whatever it does
+        (txn([txn([FREE_READ])]), (0, False, True)),  # a nested one is proposed, whatever it does
     ],
 )
 def test_the_check_returns_the_cost_and_whether_a_transaction_only_reads(request_: Txn, facts):
     found = check_txn(request_)
     assert (found.cost, found.is_read_only, found.is_serializable) == facts
-    assert has_put(request_) == bool(facts[0])
+    assert has_put(txn_of(request_)) == bool(facts[0])
 
 
 def test_the_check_collects_the_keys_and_values_of_all_branches():
@@ -162,7 +173,11 @@ def some_of_each(number: int) -> Request:
 @pytest.mark.parametrize("kind", [lambda number: Put(key=b"%d" % number), some_of_each])
 def test_many_operations_are_checked_in_slices(shape, kind):
     request = shape([kind(number) for number in range(MANY)])
-    work, slices, began = check_txn_incrementally(request, MANY), 0, time.process_time()
+    work, slices, began = (
+        check_txn_incrementally(txn_of(request), MANY, TxnFacts()),
+        0,
+        time.process_time(),
+    )
     for _ in work:
         slices += 1
     assert slices >= MANY // SLICE_OPERATIONS

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.actors.mvcc.stores import get, new_store, put
-from trioetcd.actors.mvcc.incremental_txn import apply_txn
+from tests.actors.mvcc.transactions import apply_txn
 from trioetcd.wire.pb import etcdserverpb
 
 

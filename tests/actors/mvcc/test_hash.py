@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from tests.actors.mvcc.stores import clean, compact, hash_of, new_store, put, reopened, replaced
+from tests.actors.mvcc.transactions import apply_txn
 from trioetcd.actors.backend.buckets import KEY, META, SCHEDULED_COMPACTION
 from trioetcd.actors.mvcc.hash import KVHash
-from trioetcd.actors.mvcc.incremental_txn import apply_txn
 from trioetcd.actors.mvcc.rows import row_key
 from trioetcd.wire.errors import Compacted, FutureRevision
 from trioetcd.wire.pb import etcdserverpb

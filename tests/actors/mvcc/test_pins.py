@@ -8,11 +8,12 @@ from collections.abc import Callable
 import pytest
 
 from tests.actors.mvcc.stores import commit, delete, new_store, put
+from tests.actors.mvcc.transactions import apply_txn, txn_cursor
 from trioetcd.actors.mvcc.compaction import BackgroundCompaction, CompactionTimes
-from trioetcd.actors.mvcc.incremental_txn import Cursor, TxnCursor, apply_txn
 from trioetcd.actors.mvcc.pins import Pins
 from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor
 from trioetcd.actors.mvcc.store import Store
+from trioetcd.actors.mvcc.txn_cursor import Cursor
 from trioetcd.wire.errors import Compacted
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.support.invariant import InvariantBroken
@@ -61,7 +62,7 @@ BEGINNINGS = pytest.mark.parametrize(
     "begin",
     [
         lambda store, revision: store.cursor(everything(revision)),
-        lambda store, revision: TxnCursor(store, in_txn(everything(), everything(revision))),
+        lambda store, revision: txn_cursor(store, in_txn(everything(), everything(revision))),
     ],
     ids=["range", "transaction"],
 )
@@ -186,7 +187,7 @@ def test_every_response_has_the_state_of_its_first_step(seed: int, monkeypatch: 
                 request = everything(rng.randint(max(store.compact_revision, 1), store.revision))
                 if rng.random() < 0.5:
                     expected = apply_txn(store, in_txn(request))[1]
-                    reading.append((TxnCursor(store, in_txn(request)), expected))
+                    reading.append((txn_cursor(store, in_txn(request)), expected))
                 else:
                     expected = store.cursor(request, NO_LIMIT).body
                     reading.append((store.cursor(request), expected))

@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from tests.actors.mvcc.stores import hash_of
+from tests.actors.mvcc.transactions import apply_txn, txn_cursor
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.actors.mvcc.change_feed import Event
-from trioetcd.actors.mvcc.incremental_txn import TxnCursor, apply_txn
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS, RangeCursor
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun
 from trioetcd.actors.mvcc.store import Answer, Store
@@ -122,7 +122,7 @@ def seen(store: Store, questions: list[pb.RangeRequest], txn: pb.TxnRequest) -> 
         while cursor.step():
             pass
         heard.append((cursor.current, cursor.body))
-    whole = TxnCursor(store, txn)
+    whole = txn_cursor(store, txn)
     while whole.step():
         pass
     heard.append((whole.current, whole.body))
@@ -136,7 +136,7 @@ def test_incremental_work_has_the_same_result_and_is_unpublished_until_its_end(
 ):
     monkeypatch.setattr("trioetcd.actors.mvcc.txn.SLICE_KEYS", 2)
     monkeypatch.setattr("trioetcd.actors.mvcc.store.DELETED_KEYS", 2)
-    monkeypatch.setattr("trioetcd.actors.mvcc.incremental_txn.SLICE_OPERATIONS", 2)
+    monkeypatch.setattr("trioetcd.actors.mvcc.txn.SLICE_OPERATIONS", 2)
     monkeypatch.setattr(RangeCursor.step, "__defaults__", (2,))
     rng = random.Random(seed)
     requests = Requests(rng)
@@ -182,7 +182,7 @@ def test_short_ranges_of_a_transaction_are_not_all_read_in_one_step(kind: str):
         else:
             request.success.add(request_range=pb.RangeRequest(key=b"k", range_end=b"l"))
     if kind == "reads":
-        pauses = list(iter(TxnCursor(store, request).step, False))
+        pauses = list(iter(txn_cursor(store, request).step, False))
     else:
         request.success.add(request_put=pb.PutRequest(key=b"a"))
         pauses = []

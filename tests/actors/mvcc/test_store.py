@@ -19,9 +19,9 @@ from tests.actors.mvcc.stores import (
     put,
     reopened,
 )
+from tests.actors.mvcc.transactions import apply_txn
 from trioetcd.actors.mvcc.change_feed import FEW_CHANGES
 from trioetcd.actors.mvcc.compaction import Compaction
-from trioetcd.actors.mvcc.incremental_txn import apply_txn
 from trioetcd.wire.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 

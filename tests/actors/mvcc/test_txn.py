@@ -8,10 +8,12 @@ from functools import partial
 import pytest
 
 from tests.actors.mvcc.stores import compact, get, new_store, put
-from trioetcd.actors.mvcc.incremental_txn import TxnCursor, apply_txn, run_txn_incrementally
+from tests.actors.mvcc.transactions import apply_txn, txn_cursor
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
 from trioetcd.actors.mvcc.step_limits import run_to_end
 from trioetcd.actors.mvcc.store import OperationCounts
+from trioetcd.actors.mvcc.txn import TxnRun
+from trioetcd.actors.mvcc.txn_request import txn_of
 from trioetcd.wire.errors import Compacted, EtcdError, FutureRevision, KeyNotFound, LeaseNotFound
 from trioetcd.wire.pb import etcdserverpb
 
@@ -129,7 +131,9 @@ def test_lookups_of_other_requests_count_as_ranges(request_, ranges, transaction
     if isinstance(request_, etcdserverpb.TxnRequest):
         store.apply_put(PutRequest(key=b"a", value=b"1"))
         store.counts = OperationCounts()
-        run_to_end(run_txn_incrementally(store, request_))
+        run = TxnRun(store, store)
+        run.is_long = True
+        run_to_end(run.apply(txn_of(request_)))
         assert (store.counts.ranges, store.counts.transactions) == (ranges, transactions)
 
 
@@ -154,7 +158,7 @@ def test_an_incremental_read_only_transaction_reads_its_first_revision():
     expected = apply_txn(store, request)
     run_to_end, store.counts = store.counts, before
 
-    cursor = TxnCursor(store, request)
+    cursor = txn_cursor(store, request)
     steps = 0
     while cursor.step():
         store.apply_put(PutRequest(key=b"k%06d" % steps, value=b"new"))

@@ -27,7 +27,6 @@ from tests.wire.hostile.peer import (
 )
 from trioetcd import Node, open_node
 from trioetcd.actors.apply import actor as apply_actor
-from trioetcd.actors.mvcc import incremental_txn
 from trioetcd.client.errors import MaybeApplied
 from trioetcd.client.txn import get_prefix, put
 from trioetcd.server.api.gateway.responses import TOO_SLOW
@@ -216,7 +215,7 @@ async def test_the_results_of_one_slice_are_bounded_at_every_member(monkeypatch,
 async def test_a_transaction_with_too_large_a_response_says_whether_it_was_applied(
     node, monkeypatch, autojump_clock
 ):
-    monkeypatch.setattr(incremental_txn, "MAX_RESPONSE_BYTES", 3 * VALUE)
+    monkeypatch.setattr("trioetcd.actors.mvcc.txn.MAX_RESPONSE_BYTES", 3 * VALUE)
     node.parts.store.step_keys = 2
     async with node.client() as client:
         await client.txn(then=[get_prefix("big")] * 3)

@@ -19,7 +19,7 @@ from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
 from trioetcd import open_node
 from trioetcd.actors.kernel import InlineWorker
-from trioetcd.actors.mvcc.checks import SLICE_OPERATIONS
+from trioetcd.actors.mvcc.step_limits import SLICE_OPERATIONS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.wire.errors import EtcdError, PermissionDenied
 from trioetcd.wire.grpc.server.service import Context

@@ -15,7 +15,7 @@ from dataclasses import replace
 import trio
 from google.protobuf.message import DecodeError
 
-from trioetcd.actors.mvcc.incremental_txn import Cursor
+from trioetcd.actors.mvcc.txn_cursor import Cursor
 from trioetcd.actors.raft.proposals import ProposalTiming
 from trioetcd.actors.raft.types import Entry, Result
 from trioetcd.server.api.observe.request_summary import summarize, summarize_message

@@ -27,7 +27,7 @@ import trio
 
 from trioetcd.actors.apply.actor import ApplyActor, WaitApplied
 from trioetcd.actors.kernel import ActorStopped, Call, Inbox, Notice, Reply
-from trioetcd.actors.mvcc.incremental_txn import Cursor
+from trioetcd.actors.mvcc.txn_cursor import Cursor
 from trioetcd.actors.raft.actor import RaftActor, ReadIndex
 from trioetcd.server.api.pipeline.clients import Client, Clients, FairLimiter
 from trioetcd.server.api.pipeline.sliced_work import read_through

@@ -29,12 +29,13 @@ from trioetcd.actors.mvcc.checks import (
     cost_of_put,
     has_filters,
 )
-from trioetcd.actors.mvcc.flat_txn import FlatTxn, check_flat_txn, decode_txn, run_flat_txn
-from trioetcd.actors.mvcc.incremental_txn import Cursor, TxnCursor, apply_txn
 from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN, decode_run, find_put
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS, RangePlan
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices
 from trioetcd.actors.mvcc.store import Store
+from trioetcd.actors.mvcc.txn import run_txn
+from trioetcd.actors.mvcc.txn_cursor import Cursor, TxnCursor
+from trioetcd.actors.mvcc.txn_request import Txn, decode_txn, txn_of
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.observe.request_times import RANGE, READ_ONLY_TXN
 from trioetcd.server.api.pipeline.admission import Quota
@@ -66,7 +67,7 @@ _ONE_ROW = b"\x18\x01"  # RangeRequest.limit (field 3) = 1
 R = TypeVar("R")
 _RangeRequest = etcdserverpb.RangeRequest
 _TxnRequest = etcdserverpb.TxnRequest
-_LongTxn = tuple[UnaryCall, _TxnRequest, Slices[TxnFacts]]  # with the rest of its validation
+_LongTxn = tuple[UnaryCall, Txn, TxnFacts, Slices[None]]  # with the rest of its validation
 _LongRead = tuple[Cursor, int]  # with the number of values that it may return
 
 
@@ -101,7 +102,7 @@ class KVService:
         self._auth = permissions.auth
         self._max_txn_ops = max_txn_ops
         self._known_ranges: dict[bytes, tuple[Handler, bool]] = {}  # see `_parse_range`
-        self._known_txns: dict[bytes, tuple[FlatTxn, TxnFacts]] = {}
+        self._known_txns: dict[bytes, tuple[Txn, TxnFacts]] = {}
         self._range_stream = RangeStream(store, reads, headers.write, permissions, chunk_bytes)
 
     def register(self, registry: Registry) -> None:
@@ -159,39 +160,31 @@ class KVService:
         if is_short and (known := self._known_txns.get(call.payload)):
             self._accept_txn(*known, call, batch)
             return
-        flat = decode_txn(call.payload)
-        facts = flat and check_flat_txn(flat, self._max_txn_ops)
-        if flat and facts:
-            if 0 < len(facts.intervals) <= 2:  # a lock's, which a session sends again and again
-                _remember(self._known_txns, call.payload, (flat, facts))
-            self._accept_txn(flat, facts, call, batch)
+        txn = decode_txn(call.payload) or txn_of(parse(_TxnRequest, call))
+        facts = TxnFacts()
+        work = check_txn_incrementally(txn, self._max_txn_ops, facts)
+        for _ in work:  # it has paused, so the transaction is long
+            batch.gather(self._validate_later, (call, txn, facts, work))
             return
-        request = parse(_TxnRequest, call)
-        work = check_txn_incrementally(request, self._max_txn_ops)
-        try:
-            next(work)
-        except StopIteration as end:
-            self._accept_txn(request, end.value, call, batch)
-        else:
-            batch.gather(self._validate_later, (call, request, work))
+        if 0 < len(facts.intervals) <= 2:  # a lock's, which a session sends again and again
+            _remember(self._known_txns, call.payload, (txn, facts))
+        self._accept_txn(txn, facts, call, batch)
 
     def _validate_later(self, txns: list[_LongTxn]) -> None:
         """Validate a chunk's long transactions in slices, one after the other."""
 
         async def validate() -> None:
-            for call, request, work in txns:
+            for call, txn, facts, work in txns:
                 try:
                     if not call.closed:
-                        facts = await in_turns(work, self._reads.clients.of(call.context))
-                        call.next_step = partial(self._accept_txn, request, facts)
+                        await in_turns(work, self._reads.clients.of(call.context))
+                        call.next_step = partial(self._accept_txn, txn, facts)
                 except EtcdError as refusal:
                     call.refuse(refusal)
 
-        self._dispatcher.later([call for call, _, _ in txns], validate)
+        self._dispatcher.later([call for call, *_ in txns], validate)
 
-    def _accept_txn(
-        self, txn: FlatTxn | _TxnRequest, facts: TxnFacts, call: UnaryCall, batch: Batch
-    ) -> None:
+    def _accept_txn(self, txn: Txn, facts: TxnFacts, call: UnaryCall, batch: Batch) -> None:
         if facts.is_read_only:
             answer = partial(self._timed, READ_ONLY_TXN, self._answer_txn, (txn, facts))
             self._dispatcher.read(answer, facts.is_serializable, call, batch)
@@ -202,11 +195,11 @@ class KVService:
             return
         self._dispatcher.propose(TXN, call.payload, facts.cost, call, batch)
         batch.cost += cost + KEY_BYTES * (len(facts.read_keys) + facts.deletions)
-        if self._status.leading_term and isinstance(txn, tuple):  # it will apply this very object
+        if self._status.leading_term:  # it will apply this very object
             self._checked_txns.keep(batch.entries[-1], txn)
 
     def _answer_txn(
-        self, checked: tuple[FlatTxn | _TxnRequest, TxnFacts], call: UnaryCall, batch: Batch
+        self, checked: tuple[Txn, TxnFacts], call: UnaryCall, batch: Batch
     ) -> _LongRead | None:
         """Answer a transaction that only reads, unless it is long."""
         (txn, facts), store = checked, self._store
@@ -216,17 +209,15 @@ class KVService:
                 require_read(user, key)
             for interval in facts.intervals:
                 require_read(user, interval.key, interval.range_end)
-        is_short = not (store.has_unpublished or batch.is_spent)
-        answer = run_flat_txn(store, txn) if is_short and isinstance(txn, tuple) else None
-        if answer is None:
-            request = _TxnRequest.FromString(call.payload) if isinstance(txn, tuple) else txn
-            with suppress(NeedsIncrementalRun):
-                answer = apply_txn(store, request) if is_short else None
-            if answer is None:
-                values = facts.values + estimate(store.index, facts.intervals)[1]
-                return TxnCursor(store, request), values
-        call.reply(self._header(answer[0]) + answer[1])
-        return None
+        if not (store.has_unpublished or batch.is_spent):
+            try:
+                revision, body = store.in_one_step(run_txn(store, txn))
+            except NeedsIncrementalRun:
+                pass
+            else:
+                call.reply(self._header(revision) + body)
+                return None
+        return TxnCursor(store, txn), facts.values + estimate(store.index, facts.intervals)[1]
 
     # -- Ranges
 

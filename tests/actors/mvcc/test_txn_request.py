@@ -1,4 +1,4 @@
-"""Flat transactions do what the general code does, and other bytes are not taken for them."""
+"""Decoded transactions do what parsed ones do, and other bytes are not taken for flat ones."""
 
 from __future__ import annotations
 
@@ -10,18 +10,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.actors.mvcc.stores import FakeLeases, compact, new_store, put
-from tests.actors.mvcc.transactions import operation
-from trioetcd.actors.mvcc.checks import SLICE_OPERATIONS, TxnFacts, check_txn
-from trioetcd.actors.mvcc.flat_txn import (
-    FlatTxn,
-    Operation,
-    check_flat_txn,
-    decode_txn,
-    run_flat_txn,
-)
+from tests.actors.mvcc.transactions import apply_txn, check_txn, facts_of, operation
+from trioetcd.actors.mvcc.checks import TxnFacts
+from trioetcd.actors.mvcc.step_limits import SLICE_OPERATIONS, NeedsIncrementalRun, run_to_end
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.mvcc.txn import run_txn
-from trioetcd.wire.errors import Compacted, EtcdError, FutureRevision
+from trioetcd.actors.mvcc.txn_request import Operation, decode_txn
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 
 Compare, Txn = etcdserverpb.Compare, etcdserverpb.TxnRequest
@@ -105,17 +100,12 @@ def state_after(store: Store, run: Callable[[], object]) -> tuple[object, ...]:
 
 @pytest.mark.slow
 @given(txns)
-def test_a_flat_transaction_does_what_the_general_code_does(txn: Txn):
+def test_a_decoded_transaction_does_what_the_parsed_one_does(txn: Txn):
     flat = decode_txn(txn.SerializeToString())
     assert flat is not None
     store, other = filled_store(), filled_store()
-    found = state_after(store, lambda: run_flat_txn(store, flat))
-    expected = state_after(other, lambda: run_txn(other, txn))
-    if found[0] is None:
-        assert expected[0] in (Compacted, FutureRevision)
-        assert found == state_after(filled_store(), lambda: None)
-    else:
-        assert found == expected
+    found = state_after(store, lambda: run_to_end(run_txn(store, flat)))
+    assert found == state_after(other, lambda: apply_txn(other, txn))
 
 
 def test_a_transaction_that_is_too_large_for_one_step_is_not_counted():
@@ -125,11 +115,9 @@ def test_a_transaction_that_is_too_large_for_one_step_is_not_counted():
         compare=[Compare(key=b"a", version=2)],
         success=[operation(Put(key=b"c")), operation(Range(key=b"a", range_end=b"z"))],
     )
-    flat = decode_txn(large.SerializeToString())
-    assert flat is not None
-    assert state_after(store, lambda: run_flat_txn(store, flat)) == state_after(
-        filled_store(), lambda: None
-    )
+    with pytest.raises(NeedsIncrementalRun):
+        apply_txn(store, large)
+    assert state_after(store, lambda: None) == state_after(filled_store(), lambda: None)
 
 
 def outcome(check: Callable[[], TxnFacts | None]) -> TxnFacts | type[EtcdError] | None:
@@ -141,28 +129,11 @@ def outcome(check: Callable[[], TxnFacts | None]) -> TxnFacts | type[EtcdError] 
 
 @pytest.mark.slow
 @given(txns, st.integers(0, 5))
-def test_a_flat_transaction_is_checked_as_by_the_general_code(txn: Txn, max_ops: int):
+def test_a_decoded_transaction_is_checked_like_the_parsed_one(txn: Txn, max_ops: int):
     flat = decode_txn(txn.SerializeToString())
     assert flat is not None
-    facts = outcome(lambda: check_flat_txn(flat, max_ops))
-    assert facts in (None, outcome(lambda: check_txn(txn, max_ops)))
-
-
-def test_only_writes_that_may_overlap_are_left_to_the_general_checks():
-    read, write = operation(Range(key=b"a")), operation(Put(key=b"a"))
-    other, interval = operation(Delete(key=b"b")), operation(Delete(key=b"b", range_end=b"c"))
-    for success, failure, is_checked in (
-        ([], [], True),
-        ([read], [read, read], True),
-        ([read, write, other], [write, read], True),
-        ([], [interval], True),
-        ([write, write], [], False),
-        ([read], [write, other, write], False),
-        ([write, interval], [], False),
-    ):
-        flat = decode_txn(Txn(success=success, failure=failure).SerializeToString())
-        assert flat is not None
-        assert (check_flat_txn(flat, 128) is not None) is is_checked
+    facts = outcome(lambda: facts_of(flat, max_ops))
+    assert facts == outcome(lambda: check_txn(txn, max_ops))
 
 
 def _fields_of_operation(one: etcdserverpb.RequestOp) -> Operation:
@@ -175,14 +146,14 @@ def _fields_of_operation(one: etcdserverpb.RequestOp) -> Operation:
     return kind, key, value, lease, None if request == usual else request
 
 
-def fields_of(payload: bytes) -> FlatTxn | None:
+def fields_of(payload: bytes) -> tuple[list, list, list] | None:
     """What protobuf's parser reads; None if it refuses the bytes, or finds more fields."""
     try:
         txn = Txn.FromString(payload)
     except DecodeError:
         return None
     compares = [
-        (one.result, one.target, one.key, getattr(one, GIVEN[one.target]))
+        (one.result, one.target, one.key, one.range_end, getattr(one, GIVEN[one.target]))
         for one in txn.compare
         if one.target < len(GIVEN)
     ]
