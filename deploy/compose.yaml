@@ -9,7 +9,12 @@ x-member: &member
     dockerfile: deploy/Containerfile
   restart: unless-stopped
   healthcheck:
-    test: [CMD, etcdctl, endpoint, health]
+    # Unlike `etcdctl endpoint health`, /health needs no password.  The image has no curl.
+    test:
+      - CMD
+      - python
+      - -c
+      - import urllib.request as r; r.build_opener(r.ProxyHandler({})).open("http://127.0.0.1:2379/health")
     interval: 10s
     timeout: 10s
     start_period: 30s

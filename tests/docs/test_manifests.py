@@ -9,6 +9,7 @@ import re
 import shlex
 import shutil
 import subprocess
+import sys
 from collections import defaultdict
 from contextlib import ExitStack
 from http.client import HTTPConnection
@@ -183,13 +184,30 @@ def test_replicas_of_the_statefulset_join_heal_and_are_removed(kubelet):
     wait_for(kubelet.start(container, "etcd-3", hosts), "delete its data directory")
 
 
-def test_the_compose_file_forms_a_cluster_that_passes_its_health_checks(kubelet):
+@pytest.mark.parametrize("password", ["", "s3cret"])
+def test_the_health_checks_of_the_compose_file_pass_while_there_is_a_quorum(kubelet, password):
     services = yaml.safe_load((DEPLOY / "compose.yaml").read_text())["services"]
+    (kubelet.bin / "python").symlink_to(sys.executable)
+
+    def is_healthy(name: str) -> bool:
+        address = f"127.0.0.1:{kubelet.ports[name, 2379]}"
+        _, program, *words = services[name]["healthcheck"]["test"]
+        words = [word.replace("127.0.0.1:2379", address) for word in words]
+        variables = clean_environment(ETCDCTL_ENDPOINTS=address)
+        return subprocess.run([kubelet.bin / program, *words], env=variables).returncode == 0
+
+    for service in services.values():
+        assert (DEPLOY / service["build"]["context"] / service["build"]["dockerfile"]).is_file()
+        if password:
+            service["environment"]["ETCD_ROOT_PASSWORD"] = password
     processes = [kubelet.compose_up(name, service) for name, service in services.items()]
     for process in processes:
         wait_for(process, READY)
-    for name, service in services.items():
-        assert service["healthcheck"]["test"][:2] == ["CMD", "etcdctl"]
-        kubelet.etcdctl(name, *service["healthcheck"]["test"][2:])
-        assert (DEPLOY / service["build"]["context"] / service["build"]["dockerfile"]).is_file()
-    assert kubelet.etcdctl("etcd1", "endpoint", "--cluster", "health").count("is healthy") == 3
+    assert all(map(is_healthy, services))
+    login = [f"--user=root:{password}"] if password else []
+    report = kubelet.etcdctl("etcd1", *login, "endpoint", "--cluster", "health")
+    assert report.count("is healthy") == 3
+    for process in processes[1:]:
+        process.kill()
+        process.wait()
+    assert not is_healthy("etcd1")
