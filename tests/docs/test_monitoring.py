@@ -91,6 +91,16 @@ def replicas(*values: int) -> dict[str, str]:
     return found
 
 
+def third_member(*active: int, known: int = 1) -> dict[str, str]:
+    """What each of the other members reports about a member without a target."""
+    found = {}
+    for number, value in enumerate(active, 1):
+        labels = f'Local="{number}",Remote="3"', f"m{number}"
+        found |= series("etcd_network_active_peers", f"{value}+0", *labels)
+        found |= series("etcd_network_known_peers", f"{known}+0", *labels)
+    return found
+
+
 def expiry(days: int) -> dict[str, str]:
     return series("trioetcd_tls_certificate_expiry_timestamp_seconds", f"{days * 86400}+0")
 
@@ -155,6 +165,10 @@ OUTAGES = [
     (up(1, 1, 1) | replicas(0, 0, 0), 70, {"EtcdMemberDown": "warning"}),
     (up(1, 0, 0) | replicas(1, 1, 1), 2, {"EtcdMajorityDown": "critical"}),
     (replicas(1), 2, {"EtcdMajorityDown": "critical"}),
+    (up(1, 1) | third_member(0, 0), 2, {}),
+    (up(1, 1) | third_member(0, 0), 6, {"EtcdMemberUnreachable": "warning"}),
+    (up(1, 1) | third_member(0, 1), 6, {}),
+    (up(1, 1) | third_member(0, 0, known=0), 6, {}),  # it was removed
     (HEALTHY, 70, {}),
 ]
 FREE_90_MB = series("trioetcd_disk_free_bytes", "90000000+0", 'directory="data"')

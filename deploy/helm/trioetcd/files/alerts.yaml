@@ -11,6 +11,17 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           remedy: "look at its log, and start it; if its data are lost, replace the member"
 
+      # A pod that stays Pending has no target, so only the other members can report it.
+      - alert: EtcdMemberUnreachable
+        expr: |
+          max by (Remote) (etcd_network_active_peers{job="etcd"}) == 0
+          unless on (Remote) etcd_network_known_peers{job="etcd"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "no other member is connected to the member {{ $labels.Remote }}"
+          remedy: "trioetcd ctl member list shows its name; check that its pod or process runs, and that its peer URL is reachable"
+
       # Dead members export nothing, and service discovery may drop their targets.  Replicas and
       # other learners do not vote; a dead one is recognized by the last value that it has exported.
       - alert: EtcdMajorityDown
