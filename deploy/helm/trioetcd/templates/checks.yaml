@@ -35,16 +35,20 @@
 
 {{- /* `helm template` finds no resources, and so skips most of the remaining checks. */}}
 {{- $running := dict }}
+{{- $foreign := "" }}
 {{- range (lookup "apps/v1" "StatefulSet" $namespace "").items }}
+{{- $domain := dig "annotations" "trioetcd/cluster-domain" "" .metadata }}
 {{- if deepEqual .spec.selector.matchLabels (include "trioetcd.selector" $ | fromYaml) }}
 {{- $running = . }}
-{{- $domain := dig "annotations" "trioetcd/cluster-domain" "" .metadata }}
 {{- if or (ne .metadata.name $name) (ne $domain $.Values.clusterDomain) }}
 {{- fail (printf "The members' addresses cannot change: keep fullnameOverride=%s and clusterDomain=%s, or restore a backup into a new release." .metadata.name $domain) }}
 {{- end }}
-{{- else if and (eq (dig "labels" "app.kubernetes.io/name" "" .metadata) "etcd") (eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name) }}
-{{- fail (printf "This release runs the StatefulSet %s from another chart, whose data an upgrade would leave behind. Restore a snapshot into a new release; see docs/operate/bitnami.md." .metadata.name) }}
+{{- else if and (not $domain) (eq (dig "labels" "app.kubernetes.io/name" "" .metadata) "etcd") (eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name) }}
+{{- $foreign = .metadata.name }}
 {{- end }}
+{{- end }}
+{{- if and $foreign (not $running) }}
+{{- fail (printf "This release runs the StatefulSet %s from another chart, whose data an upgrade would leave behind. Restore a snapshot into a new release; see docs/operate/bitnami.md." $foreign) }}
 {{- end }}
 
 {{- if and $running .Values.auth.enabled (not .Values.auth.alreadyEnabled) }}
