@@ -66,6 +66,16 @@ def test_with_cert_manager_and_an_existing_password_nothing_is_generated():
 
 
 @pytest.mark.slow
+def test_each_port_has_its_own_key_algorithm():
+    issuers = "tls.peer.issuerRef.name=a,tls.client.enabled=true,tls.client.issuerRef.name=b"
+    found = render(issuers, "tls.client.privateKey.algorithm=RSA")
+    peer, client = (found[f"Certificate/etcd-{port}"]["spec"] for port in ("peer", "client"))
+    assert peer["privateKey"] == {"algorithm": "ECDSA", "size": 256}
+    assert client["privateKey"] == {"algorithm": "RSA"}
+    assert set(client["usages"]) - set(peer["usages"]) == {"key encipherment"}
+
+
+@pytest.mark.slow
 def test_the_rules_select_the_job_of_the_monitor(tmp_path):
     found = render("metrics.podMonitor.enabled=true,metrics.prometheusRule.enabled=true")
     [endpoint] = found["PodMonitor/etcd"]["spec"]["podMetricsEndpoints"]
@@ -102,6 +112,8 @@ def test_a_bucket_is_the_destination_of_the_members_and_the_source_of_a_restore(
         ("auth.enabled=false,auth.existingSecret=a", "no effect"),
         ("extraEnv[0].name=ETCD_AUTO_COMPACTION_RETENTION", "into extraArgs"),
         ("tls.client.existingSecret=a", "tls.client.enabled"),
+        ("tls.peer.privateKey.algorithm=RSA", "needs tls.peer.issuerRef"),
+        ("tls.peer.privateKey.algorithm=RSA,tls.peer.privateKey.size=256", "2048"),
         ("metrics.prometheusRule.enabled=true", "podMonitor"),
         ("restore.bucket=s3://a", "need restore.enabled"),
         ("restore.enabled=true,auth.enabled=false", "needs a source"),

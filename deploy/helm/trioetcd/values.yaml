@@ -32,10 +32,12 @@ tls:
   peer:
     existingSecret: ""
     issuerRef: {}
+    privateKey: {} # For cert-manager, such as {algorithm: RSA, size: 4096}.  By default, ECDSA P-256.
   client:
     enabled: false
     existingSecret: ""
     issuerRef: {}
+    privateKey: {}
     extraDnsNames: [] # Further names under which clients reach the cluster.
     requireCertificate: false # Clients must present a certificate from the CA in ca.crt.
 

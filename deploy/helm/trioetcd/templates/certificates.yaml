@@ -28,8 +28,9 @@ spec:
   {{- with $addresses }}
   ipAddresses: {{- toYaml . | nindent 4 }}
   {{- end }}
-  usages: [digital signature, server auth, client auth]
-  privateKey: {algorithm: ECDSA, size: 256}
+  {{- $key := $tls.privateKey | default (dict "algorithm" "ECDSA" "size" 256) }}
+  usages: [digital signature, {{ if eq $key.algorithm "RSA" }}key encipherment, {{ end }}server auth, client auth]
+  privateKey: {{- toYaml $key | nindent 4 }}
 
 {{- else if not $tls.existingSecret }}
 {{- /* Only a missing Secret is generated.  The CA has its own Secret, which no pod mounts. */}}

@@ -19,6 +19,11 @@
 {{- if and (not $client.enabled) (or $client.existingSecret $client.issuerRef $client.requireCertificate) }}
 {{- fail "The values under tls.client need tls.client.enabled=true." }}
 {{- end }}
+{{- range $port, $tls := .Values.tls }}
+{{- if and $tls.privateKey (not $tls.issuerRef) }}
+{{- fail (printf "tls.%s.privateKey is a setting for cert-manager, and needs tls.%s.issuerRef." $port $port) }}
+{{- end }}
+{{- end }}
 {{- if and (not .Values.auth.enabled) (or .Values.auth.rootPassword .Values.auth.existingSecret) }}
 {{- fail "A root password has no effect without auth.enabled=true." }}
 {{- end }}
