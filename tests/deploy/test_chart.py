@@ -76,6 +76,13 @@ def test_each_port_has_its_own_key_algorithm():
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("strategy", ["RollingUpdate", "OnDelete"])
+def test_the_update_strategy_can_be_chosen(strategy):
+    found = render(f"updateStrategy={strategy}")["StatefulSet/etcd"]
+    assert found["spec"]["updateStrategy"]["type"] == strategy
+
+
+@pytest.mark.slow
 def test_the_rules_select_the_job_of_the_monitor(tmp_path):
     found = render("metrics.podMonitor.enabled=true,metrics.prometheusRule.enabled=true")
     [endpoint] = found["PodMonitor/etcd"]["spec"]["podMetricsEndpoints"]

@@ -88,6 +88,10 @@ metrics:
     enabled: false # The rules need the PodMonitor.
     labels: {}
 
+# With RollingUpdate, an upgrade restarts the pods one at a time, and is paused if a pod is down.
+# With OnDelete, a pod gets new values only when you delete it.
+updateStrategy: RollingUpdate
+
 podDisruptionBudget:
   enabled: true
 

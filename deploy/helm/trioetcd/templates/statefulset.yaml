@@ -5,6 +5,9 @@
 {{- $client := .Values.tls.client }}
 {{- $backup := .Values.backup }}
 {{- $selector := include "trioetcd.selector" . | fromYaml }}
+{{- range $strategy := include "trioetcd.updateStrategies" . | splitList "\n" }}
+{{- with $ }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "trioetcd.metadata" (list . "") | nindent 2 }}
@@ -14,6 +17,7 @@ spec:
   serviceName: {{ $name }}-headless
   replicas: {{ .Values.replicaCount }}
   podManagementPolicy: Parallel # the initial members are not ready until all of them have started
+  updateStrategy: {{ $strategy }}
   selector:
     matchLabels: {{- toYaml $selector | nindent 6 }}
   template:
@@ -163,4 +167,6 @@ spec:
         annotations:
           trioetcd/cluster-domain: {{ quote $.Values.clusterDomain }}
       spec: {{- include "trioetcd.claim" . | nindent 8 }}
+{{- end }}
+{{- end }}
 {{- end }}

@@ -1,0 +1,60 @@
+{{/*
+Decides whether Kubernetes may restart the pods after an upgrade.
+
+The StatefulSet controller replaces pods from the highest number down.  With the policy Parallel it
+waits only for the pods that it has passed, and it ignores the disruption budget.  So if etcd-0 is
+down, it still deletes etcd-2, and the quorum is gone.  OrderedReady would wait for all pods, but
+could never start a cluster, because the first pod is not ready without a second one.
+
+The rollout is therefore paused if any pod below the highest one is down.  If only the highest pod
+is down, the controller replaces that pod first and waits for it, which is safe.  The pause is the
+strategy OnDelete, under which a deleted pod returns with the new values.  Under a partition, it
+would return with the old ones.
+
+Source: Kubernetes pkg/controller/statefulset/stateful_set_control.go (updateStatefulSet).
+*/}}
+
+{{/* The names of the pods that are down, if they pause the rollout.  The result is cached, so that the notes agree with the StatefulSet. */}}
+{{- define "trioetcd.pausedFor" -}}
+{{- if not (hasKey .Values "_pausedFor") }}
+{{- $down := list }}
+{{- $isPaused := false }}
+{{- range $number := until (int .Values.replicaCount) }}
+{{- $name := printf "%s-%d" (include "trioetcd.name" $) $number }}
+{{- $pod := lookup "v1" "Pod" $.Release.Namespace $name }}
+{{- $isReady := false }}
+{{- if and $pod (not (dig "metadata" "deletionTimestamp" "" $pod)) }}
+{{- $isPaused = not (empty $down) }}
+{{- range dig "status" "conditions" list $pod }}
+{{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) }}
+{{- end }}
+{{- end }}
+{{- if not $isReady }}
+{{- $down = append $down $name }}
+{{- end }}
+{{- end }}
+{{- $_ := set .Values "_pausedFor" ($isPaused | ternary (join " " $down) "") }}
+{{- end }}
+{{- get .Values "_pausedFor" }}
+{{- end }}
+
+{{/*
+The update strategies with which the StatefulSet is applied, one on each line.
+
+OnDelete is valid only without the field rollingUpdate, and a server-side apply can remove only
+what it has set itself.  So the chart spells out the default partition.  Release 0.6 did not, and
+its StatefulSet is therefore applied twice: first with a partition that restarts no pod.
+*/}}
+{{- define "trioetcd.updateStrategies" -}}
+{{- if or (eq (toString .Values.updateStrategy) "OnDelete") (include "trioetcd.pausedFor" .) }}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "trioetcd.name" .) }}
+{{- range dig "metadata" "managedFields" list $running }}
+{{- if and (eq .manager "helm") (eq .operation "Apply") (not (dig "fieldsV1" "f:spec" "f:updateStrategy" "" .)) -}}
+{type: RollingUpdate, rollingUpdate: {partition: {{ $.Values.replicaCount }}}}
+{{ end }}
+{{- end -}}
+{type: OnDelete, rollingUpdate: null}
+{{- else -}}
+{type: RollingUpdate, rollingUpdate: {partition: 0}}
+{{- end }}
+{{- end }}

@@ -1,0 +1,168 @@
+"""Upgrades and rollbacks of the chart under the real StatefulSet controller.
+
+There are no nodes, so the tests report the state of each pod as a kubelet would.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+from itertools import count
+
+import pytest
+import yaml
+
+from tests.deploy.api_server import CHART, Release, api_server
+from tests.deploy.commands import PATIENCE, background
+from tests.interop.misfortunes import until
+from tests.prerequisites import require_program
+from tests.promises.history import unpack
+
+pytestmark = [pytest.mark.realtime, pytest.mark.timeout(900)]
+
+NAMESPACES = (f"test{number}" for number in count())
+OLD, NEW = "256Mi", "512Mi"
+MORE_MEMORY = f"resources.requests.memory={NEW}"
+READY = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+CRASHING = {"phase": "Running", "conditions": [{"type": "Ready", "status": "False"}]}
+PENDING = {"phase": "Pending", "conditions": None}
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    program = require_program("kube-controller-manager")
+    flags = ("--secure-port=0", "--leader-elect=false", "--controllers=statefulset")
+    with (
+        api_server(tmp_path_factory.mktemp("api")) as started,
+        (started.home / "controller.log").open("w") as log,
+        background(program, f"--kubeconfig={started.home}/kubeconfig", *flags, stderr=log),
+    ):
+        yield started
+
+
+class Cluster(Release):
+    """A release with three pods."""
+
+    def log(self) -> str:
+        return (self._server.home / "controller.log").read_text()
+
+    def pods(self) -> list[dict]:
+        """The pods, once the controller has acted on all changes so far."""
+        # The controller acknowledges a change of the spec after it has handled the pods.
+        limit = self.api("statefulsets/etcd")["spec"]["revisionHistoryLimit"] + 1
+        self.api("statefulsets/etcd", "PATCH", {"spec": {"revisionHistoryLimit": limit}})
+        pods = []
+
+        def is_settled() -> bool:
+            found = self.api("statefulsets/etcd")
+            pods[:], status = self.api("pods")["items"], found["status"]
+            return (
+                status.get("observedGeneration") == found["metadata"]["generation"]
+                and status.get("readyReplicas", 0) == sum(map(is_ready, pods))
+                and len(pods) == 3
+            )
+
+        until("the controller", is_settled, PATIENCE, self.log)
+        return pods
+
+    def down(self) -> list[int]:
+        return [number for number, pod in enumerate(self.pods()) if not is_ready(pod)]
+
+    def memory(self) -> list[str]:
+        containers = [pod["spec"]["containers"][0] for pod in self.pods()]
+        return [one["resources"]["requests"]["memory"] for one in containers]
+
+    def report(self, status: dict, *numbers: int) -> None:
+        for number in numbers:
+            self.pods()
+            self.api(f"pods/etcd-{number}/status", "PATCH", {"status": status})
+
+    def delete_pods_named_in(self, notes: str) -> None:
+        for name in re.search(r"delete pod (.*)", notes)[1].split():
+            self.api(f"pods/{name}", "DELETE")
+
+    def roll_to(self, memory: str) -> None:
+        """Let each replaced pod start, and check that only one is down at a time."""
+        while down := self.down():
+            assert len(down) == 1
+            self.report(READY, *down)
+        assert self.memory() == [memory] * 3
+
+
+def is_ready(pod: dict) -> bool:
+    conditions = pod["status"].get("conditions", ())
+    return any((one["type"], one["status"]) == ("Ready", "True") for one in conditions)
+
+
+@pytest.fixture
+def cluster(server) -> Cluster:
+    return Cluster(server, next(NAMESPACES))
+
+
+@pytest.mark.parametrize(("sick", "status"), [(0, CRASHING), (1, PENDING)])
+def test_new_values_reach_a_sick_pod_before_another_pod_stops(cluster, sick, status):
+    cluster.set()
+    cluster.report(READY, 0, 1, 2)
+    cluster.report(status, sick)
+    notes = cluster.set(MORE_MEMORY)
+    assert cluster.down() == [sick]
+    cluster.delete_pods_named_in(notes)
+    assert cluster.memory()[sick] == NEW
+    cluster.set()  # too early
+    assert cluster.down() == [sick]
+    cluster.report(READY, sick)
+    assert "delete pod" not in cluster.set()
+    cluster.roll_to(NEW)
+
+
+def test_a_bad_value_stops_only_the_last_pod_and_is_corrected_in_one_step(cluster):
+    cluster.set()
+    cluster.report(READY, 0, 1, 2)
+    cluster.set("resources.requests.memory=1Ti")
+    assert cluster.down() == [2]
+    cluster.set(MORE_MEMORY)
+    cluster.roll_to(NEW)
+
+
+def test_without_a_quorum_all_pods_can_restart_with_new_values(cluster):
+    cluster.set()
+    cluster.report(CRASHING, 0, 1, 2)
+    cluster.delete_pods_named_in(cluster.set(MORE_MEMORY))
+    assert cluster.memory() == [NEW] * 3
+
+
+@pytest.mark.parametrize("server_side", ["true", "false"])  # as in Helm 4, and in Helm 3
+def test_release_0_6_is_upgraded_with_a_sick_pod_and_rolled_back(cluster, server_side, tmp_path):
+    unpack("868cae57", tmp_path, "deploy/helm")
+    old_chart = tmp_path / "deploy/helm/trioetcd"
+    cluster.helm("install", "etcd", old_chart, f"--server-side={server_side}")
+    cluster.report(READY, 1, 2)
+    claims = cluster.api("persistentvolumeclaims")["items"]
+    cluster.set(MORE_MEMORY)
+    assert cluster.down() == [0]
+    cluster.helm("rollback", "etcd", 1)
+    assert cluster.down() == [0]
+    cluster.delete_pods_named_in(cluster.set(MORE_MEMORY))
+    assert cluster.memory() == [NEW, OLD, OLD]
+    cluster.report(READY, 0)
+    cluster.set()
+    cluster.roll_to(NEW)
+    cluster.helm("rollback", "etcd", 1)
+    cluster.roll_to(OLD)
+    assert cluster.api("persistentvolumeclaims")["items"] == claims
+
+
+def test_a_parent_chart_with_two_clusters_is_upgraded(cluster, tmp_path):
+    shutil.copytree(CHART, tmp_path / "charts/trioetcd")
+    aliases = ("etcd", "locks")
+    uses = [{"name": "trioetcd", "version": "*", "alias": alias} for alias in aliases]
+    parent = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": uses}
+    (tmp_path / "Chart.yaml").write_text(yaml.safe_dump(parent))
+    names = [f"--set={alias}.fullnameOverride={alias}" for alias in aliases]
+    cluster.helm("install", "shop", tmp_path, *names)
+    until("the pods", lambda: len(cluster.api("pods")["items"]) == 6, PATIENCE, cluster.log)
+    for number in range(3):
+        cluster.api(f"pods/locks-{number}/status", "PATCH", {"status": READY})
+    cluster.helm("upgrade", "shop", tmp_path, *names)
+    found = [one["spec"]["updateStrategy"]["type"] for one in cluster.api("statefulsets")["items"]]
+    assert found == ["OnDelete", "RollingUpdate"]
