@@ -169,6 +169,20 @@ class Page:
         """The first such element that has a text in it, once it is there and can be used."""
         await self.until(f"{_find(selector, text)} && ({_find(selector, text)}.click(), true)")
 
+    @asynccontextmanager
+    async def mouse_held(self, selector: str, text: str = "") -> AsyncIterator[None]:
+        """Press the mouse button on an element, and release it at that point after the block."""
+        box = await self.until(f"{_find(selector, text)}.getBoundingClientRect().toJSON()")
+        mouse = {"x": box["x"] + 5, "y": box["y"] + 5, "button": "left", "clickCount": 1}
+        await self.call("Input.dispatchMouseEvent", type="mousePressed", **mouse)
+        yield
+        await self.call("Input.dispatchMouseEvent", type="mouseReleased", **mouse)
+
+    async def select(self, selector: str, text: str = "") -> str:
+        """Select the text of an element, and return it."""
+        select = f"getSelection().selectAllChildren({_find(selector, text)})"
+        return await self.until(f"{select}, getSelection().toString()")
+
     async def write(self, selector: str, text: str) -> None:
         """In place of what is in a field."""
         await self.until(f"{_find(selector, '')} && ({_find(selector, '')}.select(), true)")

@@ -1,7 +1,7 @@
 // The frame around the views: which cluster, which view, and whether the server is there.
 
 import { Refused, clusters as askClusters, server } from "./api.js";
-import { el, fill, icon, notice } from "./dom.js";
+import { el, fill, icon, notice, pauseNote } from "./dom.js";
 import { marksPanel, watchMarks } from "./marks.js";
 import { allClusters, followHealth, health, overview, take } from "./views/overview.js";
 import { address, go, here, places } from "./places.js";
@@ -33,7 +33,7 @@ const toasts = el("div", { id: "toasts", "aria-live": "polite" });
 
 async function start() {
   setTheme(localStorage.getItem("theme") ?? THEMES[0]);
-  document.body.append(el("a", { class: "skip", href: "#main" }, "Skip to content"), header, lost, navigation, main, toasts);
+  document.body.append(el("a", { class: "skip", href: "#main" }, "Skip to content"), header, lost, navigation, main, toasts, pauseNote);
   try {
     about = await askClusters();
   } catch (error) {

@@ -17,14 +17,125 @@ export function el(tag, properties = {}, ...children) {
   return element;
 }
 
-/** Replace what is in an element, and keep the focus if what had it is still there. */
+/** Replace what is in an element, at the user's request.  For data that arrive unasked, use `patch`. */
 export function fill(element, ...children) {
+  postponed.delete(element);
+  keepingFocus(element, () => element.replaceChildren(...children.flat(9).filter(Boolean)));
+  applyPostponed();
+}
+
+function keepingFocus(element, change) {
   const focused = document.activeElement?.dataset?.focus;
-  element.replaceChildren(...children.flat(9).filter(Boolean));
+  change();
   if (focused && !element.contains(document.activeElement)) {
     element.querySelector(`[data-focus="${CSS.escape(focused)}"]`)?.focus({ preventScroll: true });
   }
 }
+
+// -- Refreshing
+//
+// A browser ties clicks, scroll positions and selections to nodes, so replacing a table loses all
+// three.  A refresh therefore edits only the nodes that differ.  It waits while a mouse button is
+// down, because a new row could move another button under the pointer, and while it would change
+// selected text.  It waits as a whole, so that an old name never stands next to another row's data.
+
+const CLICK_MS = 100; // within which a click follows the release of a button or a finger
+const postponed = new Map(); // for each element, a function that lists the edits of its latest refresh
+let isPressed = false;
+let releaseTimer;
+
+export const pauseNote = el("div", { class: "pause-note", role: "status", hidden: true }, "Updates are paused while this text is selected.");
+
+/**
+ * Like `fill`, without disturbing the user.  A node that stays keeps its listeners, so it needs a
+ * `data-key` or `data-focus` that names all that they depend on.  A `data-key` also identifies a row.
+ */
+export function patch(element, ...children) {
+  const nodes = children.flat(9).filter(Boolean).map((child) => (child instanceof Node ? child : new Text(child)));
+  postponed.set(element, () => [...childEdits(element, nodes)]);
+  applyPostponed();
+}
+
+/** Call a function that replaces all of an element, as soon as that does not disturb the user. */
+export function whenUnused(element, apply) {
+  postponed.set(element, () => [{ disturbs: isSelected(element), apply }]);
+  applyPostponed();
+}
+
+function applyPostponed() {
+  if (isPressed) return;
+  for (const [element, plan] of postponed) {
+    const edits = plan();
+    if (edits.some((edit) => edit.disturbs)) continue;
+    postponed.delete(element);
+    keepingFocus(element, () => edits.forEach((edit) => edit.apply()));
+  }
+  pauseNote.hidden = !postponed.size;
+}
+
+/** The edits that give `parent` these children.  No node is moved, since that resets its state too. */
+function* childEdits(parent, wanted) {
+  const old = [...parent.childNodes];
+  const identities = old.map(identity);
+  const removal = (node) => ({ disturbs: isSelected(node), apply: () => node.remove() });
+  let next = 0;
+  for (const node of wanted) {
+    const at = identities.indexOf(identity(node), next);
+    if (at < 0) {
+      const following = old[next] ?? null;
+      yield { disturbs: isSelected(old[next - 1]) && isSelected(following), apply: () => parent.insertBefore(node, following) };
+    } else {
+      yield* old.slice(next, at).map(removal);
+      if (old[at] !== node) yield* nodeEdits(old[at], node);
+      next = at + 1;
+    }
+  }
+  yield* old.slice(next).map(removal);
+}
+
+function* nodeEdits(old, wanted) {
+  if (old.isEqualNode(wanted)) return;
+  if (old instanceof Text) {
+    yield { disturbs: isSelected(old), apply: () => (old.data = wanted.data) };
+  } else {
+    yield { disturbs: false, apply: () => copyAttributes(old, wanted) };
+    yield* childEdits(old, [...wanted.childNodes]);
+  }
+}
+
+function copyAttributes(old, wanted) {
+  for (const name of old.getAttributeNames()) if (!wanted.hasAttribute(name)) old.removeAttribute(name);
+  for (const { name, value } of wanted.attributes) {
+    if (name === "style") old.style.cssText = value; // the content policy forbids setting the attribute
+    else old.setAttribute(name, value);
+  }
+}
+
+const identity = (node) => `${node.nodeName} ${node.dataset?.key ?? node.dataset?.focus ?? node.classList?.[0]}`;
+const selectedRange = () => (getSelection().rangeCount && !getSelection().getRangeAt(0).collapsed ? getSelection().getRangeAt(0) : null);
+const isSelected = (node) => Boolean(node && selectedRange()?.intersectsNode(node));
+
+function press() {
+  clearTimeout(releaseTimer);
+  releaseTimer = undefined;
+  isPressed = true;
+}
+
+function release() {
+  releaseTimer ??= setTimeout(() => {
+    isPressed = false;
+    applyPostponed();
+  }, CLICK_MS);
+}
+
+addEventListener("pointerdown", press);
+for (const name of ["pointerup", "pointercancel", "blur"]) addEventListener(name, release);
+addEventListener("pointermove", (event) => event.buttons || release()); // a menu swallows pointerup
+document.addEventListener("selectionchange", applyPostponed);
+// Browsers keep the selection when a button is clicked, which could hide the button's result.
+addEventListener("click", (event) => event.target.closest?.("button") && selectedRange() && getSelection().removeAllRanges(), { capture: true });
+
+// -- Common elements
 
 const ICONS = {
   overview: "M3 12h3l2-6 4 9 2-5h3",
@@ -52,14 +163,17 @@ export function icon(name) {
   return el("svg", { class: `icon icon-${name}`, viewBox: "0 0 20 20", "aria-hidden": "true" }, path);
 }
 
+let toasts = [];
+let toastCount = 0;
+
 /** Say something to those who listen to the page, and to those who look at it. */
 export function announce(...content) {
-  const note = el("div", { class: "toast" }, el("p", {}, ...content));
-  note.append(el("button", { class: "quiet", "aria-label": "Close", onclick: () => note.remove() }, icon("close")));
-  const toasts = document.getElementById("toasts");
-  toasts.append(note);
-  while (toasts.children.length > 4) toasts.firstChild.remove();
-  setTimeout(() => note.remove(), 12_000);
+  const show = (notes) => patch(document.getElementById("toasts"), (toasts = notes));
+  const close = () => show(toasts.filter((other) => other !== note));
+  const note = el("div", { class: "toast", "data-key": ++toastCount }, el("p", {}, ...content));
+  note.append(el("button", { class: "quiet", "aria-label": "Close", onclick: close }, icon("close")));
+  show([...toasts, note].slice(-4));
+  setTimeout(close, 12_000);
 }
 
 /** What stands where something is to come, could not come, or is not. */
@@ -70,7 +184,7 @@ export function notice(kind, title, detail = "", ...actions) {
 
 /** A text that can be taken along. */
 export function copyable(text) {
-  const button = el("button", { class: "quiet", "aria-label": "Copy", title: "Copy" }, icon("copy"));
+  const button = el("button", { class: "quiet", "aria-label": "Copy", title: "Copy", "data-key": text }, icon("copy"));
   button.addEventListener("click", async () => {
     await navigator.clipboard.writeText(text);
     button.classList.add("done");

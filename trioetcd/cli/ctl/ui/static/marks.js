@@ -1,6 +1,6 @@
 // Marked keys and prefixes: their changes are announced while the page is open.
 
-import { announce, el, icon } from "./dom.js";
+import { announce, el, icon, patch } from "./dom.js";
 import { address } from "./places.js";
 import { brief, plural, visible } from "./text.js";
 
@@ -73,7 +73,7 @@ function hear(cluster, mark, told) {
   news.set(place, (news.get(place) ?? 0) + events.length);
   if (events.length) tell(cluster, told);
   const panel = document.querySelector(`.marks[data-cluster="${CSS.escape(cluster)}"]`);
-  if (panel && (isFirst || events.length)) panel.replaceWith(marksPanel(cluster));
+  if (panel && (isFirst || events.length)) patch(panel, ...marksPanel(cluster).children);
 }
 
 function tell(cluster, told) {

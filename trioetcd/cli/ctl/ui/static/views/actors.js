@@ -1,7 +1,7 @@
 // The live tree of a member's actors; only trioetcd has one.
 
 import { Refused, isAbort, read } from "../api.js";
-import { el, fill, notice } from "../dom.js";
+import { el, fill, notice, patch } from "../dom.js";
 import { follow } from "./overview.js";
 import { address } from "../places.js";
 import { number, plural } from "../text.js";
@@ -17,13 +17,13 @@ export function actors({ cluster, parameters, main, signal }) {
     try {
       const [{ members }, told] = await Promise.all([read(cluster, "overview", {}, signal), read(cluster, "actors", { member }, signal)]);
       const links = members.filter((one) => one.actors).map((one) => el("a", { href: address(cluster, "actors", { member: one.endpoint }), "aria-current": one.endpoint === told.member && "page" }, one.name));
-      fill(choice, links);
-      fill(body, el("p", { class: "muted" }, "An actor owns a part of the member's state, and works through its inbox."), tree(told));
+      patch(choice, links);
+      patch(body, el("p", { class: "muted" }, "An actor owns a part of the member's state, and works through its inbox."), tree(told));
     } catch (error) {
       if (isAbort(error)) return;
       const isOther = error instanceof Refused && error.status === 404;
-      if (isOther) fill(body, notice("empty", "There are no actors to show", error.message));
-      else if (error instanceof Refused) fill(body, notice("error", "The member's actors cannot be read", error.message));
+      if (isOther) patch(body, notice("empty", "There are no actors to show", error.message));
+      else if (error instanceof Refused) patch(body, notice("error", "The member's actors cannot be read", error.message));
     }
   };
   follow(signal, LOOK_MS, look);
@@ -49,7 +49,7 @@ function row(node, depth, waits) {
   const restarts = node.restarts ?? 0;
   return el(
     "tr",
-    {},
+    { "data-key": node.name },
     name,
     el("td", {}, el("span", { class: `tag ${node.state}` }, node.state), node.last_error && el("span", { class: "muted" }, ` ${node.last_error}`)),
     right(inbox ? number(inbox.depth) : "", inbox?.depth > 10),

@@ -1,7 +1,7 @@
 // The frame that the views of queues and schedules share: what is selected, refreshing, and changes.
 
 import { change, isAbort } from "../api.js";
-import { el, fill, notice } from "../dom.js";
+import { el, fill, notice, patch } from "../dom.js";
 import { follow } from "./overview.js";
 import { address, go } from "../places.js";
 import { visible } from "../text.js";
@@ -26,7 +26,7 @@ export function jobView({ cluster, parameters, main, signal }, view, title, load
       if (isAbort(error)) return;
       content = notice("error", `The ${view} cannot be read`, error.message);
     }
-    if (number === latest) fill(body, content);
+    if (number === latest) patch(body, content);
   }
 
   function button(label, what, request, question = "") {
@@ -45,9 +45,7 @@ export function jobView({ cluster, parameters, main, signal }, view, title, load
   }
 
   fill(main, el("h1", {}, title), el("div", { class: "stack jobs" }, selection(cluster, view, parameters), failure, body));
-  // A refresh would clear the selection of someone who is copying an error.
-  const isSelecting = () => !getSelection().isCollapsed && body.contains(getSelection().anchorNode);
-  follow(signal, REFRESH_MS, () => isSelecting() || refresh());
+  follow(signal, REFRESH_MS, refresh);
 }
 
 function selection(cluster, view, parameters) {
@@ -64,8 +62,9 @@ function selection(cluster, view, parameters) {
 /** Text from an application, such as a name, a value or an error. */
 export const quoted = (text) => el("bdi", { class: "quoted" }, visible(text));
 
-export function table(columns, rows) {
+/** `keys` identify the rows from one refresh to the next. */
+export function table(columns, rows, keys) {
   const head = el("tr", {}, columns.map((name) => el("th", { scope: "col" }, name)));
-  const body = rows.map((cells) => el("tr", {}, cells.map((cell) => el("td", {}, cell))));
+  const body = rows.map((cells, at) => el("tr", { "data-key": keys[at] }, cells.map((cell) => el("td", {}, cell))));
   return el("div", { class: "scroll" }, el("table", {}, el("thead", {}, head), el("tbody", {}, body)));
 }

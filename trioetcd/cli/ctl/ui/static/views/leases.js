@@ -1,7 +1,7 @@
 // Who holds what, for how long, and who waits.
 
 import { isAbort, read } from "../api.js";
-import { el, fill, notice } from "../dom.js";
+import { el, fill, notice, patch } from "../dom.js";
 import { follow } from "./overview.js";
 import { address } from "../places.js";
 import { brief, duration, number, plural, since, visible } from "../text.js";
@@ -16,9 +16,9 @@ export function leases({ cluster, main, signal }) {
       const told = await read(cluster, "leases", {}, signal);
       const revision = told.locks.map((line) => line.places[0].since).slice(0, 20);
       const { times } = revision.length ? await read(cluster, "times", { revision }, signal) : { times: {} };
-      fill(body, locks(told, cluster, times), table(told, cluster));
+      patch(body, locks(told, cluster, times), table(told, cluster));
     } catch (error) {
-      if (!isAbort(error)) fill(body, notice("error", "The leases cannot be read", error.message));
+      if (!isAbort(error)) patch(body, notice("error", "The leases cannot be read", error.message));
     }
   });
 }
@@ -35,7 +35,7 @@ function lock({ name, places, count }, cluster, times) {
   const isElection = places.some((place) => place.text);
   return el(
     "section",
-    { class: "card lock" },
+    { class: "card lock", "data-key": name },
     el("h2", {}, el("bdi", {}, visible(name)), el("span", { class: "tag" }, isElection ? "election" : "lock")),
     el("div", { class: "holder" }, el("span", { class: "dot good" }), who(holder, cluster), el("span", { class: "muted" }, `${isElection ? "leads" : "holds it"} ${time}; ${left(holder)}`)),
     waiting.length > 0 && el("h3", {}, `${plural(count - 1, "other")} ${count === 2 ? "waits" : "wait"}`),

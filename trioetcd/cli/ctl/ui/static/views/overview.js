@@ -2,7 +2,7 @@
 
 import { Refused, isAbort, read } from "../api.js";
 import { chart } from "./charts.js";
-import { copyable, el, fill, notice } from "../dom.js";
+import { copyable, el, fill, notice, patch } from "../dom.js";
 import { address } from "../places.js";
 import { milliseconds, number, size, visible } from "../text.js";
 
@@ -88,14 +88,14 @@ export function allClusters({ main, signal, clusters }) {
 function followCluster(cluster, signal, body, draw) {
   const last = overviews[cluster];
   const isFresh = last && performance.now() - last.at < FRESH_MS;
-  if (isFresh) fill(body, draw(last.told));
+  if (isFresh) patch(body, draw(last.told));
   const look = async () => {
     try {
       const told = await read(cluster, "overview", {}, signal);
       keep(cluster, told);
-      fill(body, draw(told));
+      patch(body, draw(told));
     } catch (error) {
-      if (error instanceof Refused) fill(body, notice("error", "The cluster's status cannot be read", error.message));
+      if (error instanceof Refused) patch(body, notice("error", "The cluster's status cannot be read", error.message));
       else if (!isAbort(error) && !(error instanceof TypeError)) throw error;
     }
   };

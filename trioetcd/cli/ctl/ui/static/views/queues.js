@@ -20,7 +20,7 @@ function counts(all, { cluster, parameters: { namespace } }) {
     const age = one.oldest_age !== null ? duration(one.oldest_age) : one.waiting ? "unknown" : "–";
     return [el("a", { href }, quoted(one.name)), ...[one.waiting, one.running, one.delayed].map(number), dead, age];
   });
-  return table(["Queue", "Waiting", "Running", "Delayed", "Dead", "Oldest waiting"], rows);
+  return table(["Queue", "Waiting", "Running", "Delayed", "Dead", "Oldest waiting"], rows, all.map((one) => one.name));
 }
 
 function deadLetters({ letters, more }, { cluster, parameters, write }, button) {
@@ -34,7 +34,7 @@ function deadLetters({ letters, more }, { cluster, parameters, write }, button) 
     "section",
     { class: "card stack" },
     el("h2", {}, "Dead letters"),
-    rows.length ? table(["ID", "Attempts", "Error", "Value", ...(write ? ["Change"] : [])], rows) : el("p", { class: "muted" }, "There are none."),
+    rows.length ? table(["ID", "Attempts", "Error", "Value", ...(write ? ["Change"] : [])], rows, letters.map((one) => one.id)) : el("p", { class: "muted" }, "There are none."),
     more && el("a", { href: address(cluster, "queues", { ...parameters, after: letters.at(-1).id }) }, "Later letters"),
   );
 }

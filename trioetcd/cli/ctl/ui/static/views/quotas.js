@@ -1,7 +1,7 @@
 // Quotas per prefix: limits and use.  With --write they can be set and removed.
 
 import { change, isAbort, read } from "../api.js";
-import { el, fill, notice } from "../dom.js";
+import { el, fill, notice, patch } from "../dom.js";
 import { follow } from "./overview.js";
 import { address } from "../places.js";
 import { number, size, visible } from "../text.js";
@@ -14,9 +14,9 @@ export function quotas({ cluster, main, signal, write }) {
 
   async function refresh() {
     try {
-      fill(body, table(await read(cluster, "quotas", {}, signal), cluster, write && submit));
+      patch(body, table(await read(cluster, "quotas", {}, signal), cluster, write && submit));
     } catch (error) {
-      if (!isAbort(error)) fill(body, notice("error", "The quotas cannot be read", error.message));
+      if (!isAbort(error)) patch(body, notice("error", "The quotas cannot be read", error.message));
     }
   }
 
@@ -41,7 +41,7 @@ function table({ supported, quotas: all }, cluster, submit) {
   const rows = all.map((one) =>
     el(
       "tr",
-      {},
+      { "data-key": one.prefix },
       el("td", {}, el("a", { href: address(cluster, "keys", { prefix: one.prefix }) }, el("bdi", {}, one.prefix ? visible(one.prefix) : "all keys"))),
       use(one.used_bytes, one.max_bytes, size),
       use(one.used_keys, one.max_keys, number),

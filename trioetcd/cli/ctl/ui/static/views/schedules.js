@@ -24,10 +24,10 @@ function card(one, { cluster, parameters, write }, button) {
   const title = el("h2", {}, el("a", { href: address(cluster, "schedules", { ...parameters, name }) }, quoted(name)));
   return el(
     "section",
-    { class: "card stack" },
+    { class: "card stack", "data-key": name },
     el("div", { class: "bar-line" }, title, tags(one), write && el("span", { class: "bar-line job-changes" }, changes)),
     el("p", { class: "job-facts" }, fact("Times", one.times), fact("Next run", time(one.next_run)), fact("Last success", time(one.last_success, "none"))),
-    runs.length ? table(["Due", "Started", "Duration", "Outcome", "Worker", "Error"], runs.map(row)) : el("p", { class: "muted" }, "It has not run yet."),
+    runs.length ? table(["Due", "Started", "Duration", "Outcome", "Worker", "Error"], runs.map(row), runs.map((run) => run.started ?? run.due)) : el("p", { class: "muted" }, "It has not run yet."),
   );
 }
 

@@ -1,7 +1,7 @@
 // One key: its value in several views, what is known of it, and changes that overwrite nothing unseen.
 
 import { Refused, change, isAbort, read } from "../api.js";
-import { announce, copyable, el, fill, icon, notice } from "../dom.js";
+import { announce, copyable, el, fill, icon, notice, patch, whenUnused } from "../dom.js";
 import { showHistory } from "./history.js";
 import { follow } from "../live.js";
 import { markButton } from "../marks.js";
@@ -25,7 +25,7 @@ export async function showKey(place, isSameKey) {
     if (isAbsent && parameters.tab !== "history") {
       const past = el("a", { class: "button", href: to({ tab: "history" }) }, "Show its history");
       fill(detail, heading(place), notice("empty", error.message, "It may have been deleted, or its lease may have expired.", past));
-      if (!revision) follow(cluster, "key", key, error.told.revision + 1, (news) => news.events?.length && showKey(place, true), signal);
+      if (!revision) showOnceCreated(place, error.told.revision + 1);
       return;
     }
     if (!isAbsent) {
@@ -57,6 +57,16 @@ export async function showKey(place, isSameKey) {
   await showPieces(body, place, told, view);
 }
 
+function showOnceCreated(place, revision) {
+  const created = new AbortController();
+  const hear = (news) => {
+    if (!news.events?.length) return;
+    created.abort();
+    whenUnused(place.detail, () => showKey(place, true));
+  };
+  follow(place.cluster, "key", place.parameters.key, revision, hear, AbortSignal.any([place.signal, created.signal]));
+}
+
 function heading({ cluster, prefix, find, parameters }) {
   const { key } = parameters;
   const back = el("a", { class: "back", href: address(cluster, "keys", { prefix, find }) }, "Back");
@@ -76,7 +86,7 @@ function factsOf(told) {
 
 function tellNews(news, event, place) {
   const what = event.kind === "delete" ? "This key was deleted" : "This key has changed";
-  fill(news, el("p", {}, `${what} at revision ${number(event.revision)}. `, el("button", { class: "small", onclick: () => showKey(place, true) }, event.kind === "delete" ? "Close the old value" : "Show the new value")));
+  patch(news, el("p", {}, `${what} at revision ${number(event.revision)}. `, el("button", { class: "small", onclick: () => showKey(place, true) }, event.kind === "delete" ? "Close the old value" : "Show the new value")));
 }
 
 /** The value as far as it was asked for: each piece is text of its own. */

@@ -1,13 +1,14 @@
 // Changes under a prefix as they come: paused, filtered, saved.
 
 import { saveAddress } from "../api.js";
-import { el, fill, icon, notice } from "../dom.js";
+import { el, fill, icon, notice, patch } from "../dom.js";
 import { follow } from "../live.js";
 import { markButton } from "../marks.js";
 import { address, go } from "../places.js";
 import { brief, number, plural, size } from "../text.js";
 
 const MAX_ROWS = 1000;
+let rowCount = 0;
 
 export function watch({ cluster, parameters, main, signal }) {
   const { prefix = "" } = parameters;
@@ -34,6 +35,8 @@ export function watch({ cluster, parameters, main, signal }) {
 function showStream(list, cluster, prefix, signal) {
   const events = []; // the newest first
   let waiting = []; // while it is paused
+  let shown = []; // the rows of the events that match the filter
+  let frame = 0;
   let isPaused = false;
   const filter = el("input", { type: "search", placeholder: "Filter by key", "aria-label": "Filter by key", spellcheck: "false" });
   const pause = el("button", { class: "small", "aria-pressed": "false" }, "Pause");
@@ -46,8 +49,9 @@ function showStream(list, cluster, prefix, signal) {
   fill(list, el("div", { class: "bar-line" }, filter, pause, save, clear, markButton(cluster, "prefix", prefix), words), el("div", { class: "scroll" }, table), empty);
 
   const matches = (event) => event.gap || event.key.toLowerCase().includes(filter.value.toLowerCase());
+  const rowsOf = (some) => some.filter(matches).map((event) => row(event, cluster, prefix));
   const say = () => {
-    words.textContent = isPaused ? `Paused; ${plural(waiting.length, "new change")}` : `Live; ${plural(events.length, "change")}`;
+    patch(words, isPaused ? `Paused; ${plural(waiting.length, "new change")}` : `Live; ${plural(events.length, "change")}`);
     empty.hidden = events.length > 0;
     const changes = events.filter((event) => !event.gap);
     if (!changes.length) return;
@@ -57,10 +61,12 @@ function showStream(list, cluster, prefix, signal) {
   const take = (fresh) => {
     events.unshift(...fresh.toReversed());
     events.length = Math.min(events.length, MAX_ROWS);
-    rows.prepend(...fresh.filter(matches).toReversed().map((event) => row(event, cluster, prefix)));
-    while (rows.children.length > MAX_ROWS) rows.lastChild.remove();
+    shown = [...rowsOf(fresh).reverse(), ...shown].slice(0, MAX_ROWS);
+    // A busy prefix has many more responses than the screen has frames.
+    cancelAnimationFrame(frame);
+    frame = requestAnimationFrame(() => patch(rows, shown));
   };
-  const redraw = () => (fill(rows, events.filter(matches).map((event) => row(event, cluster, prefix))), say());
+  const redraw = () => (fill(rows, (shown = rowsOf(events))), say());
   filter.addEventListener("input", redraw);
   clear.addEventListener("click", () => ((events.length = 0), redraw()));
   pause.addEventListener("click", () => {
@@ -72,7 +78,7 @@ function showStream(list, cluster, prefix, signal) {
   });
 
   const hear = (told) => {
-    if (told.failure) return fill(list, notice("error", "These keys cannot be watched", told.failure));
+    if (told.failure) return patch(list, notice("error", "These keys cannot be watched", told.failure));
     const fresh = told.gap ? [{ gap: told.gap }] : (told.events ?? []);
     if (isPaused) waiting = [...waiting, ...fresh].slice(-MAX_ROWS);
     else take(fresh);
@@ -82,12 +88,12 @@ function showStream(list, cluster, prefix, signal) {
 }
 
 function row(event, cluster, prefix) {
-  if (event.gap) return el("tr", {}, el("td", {}, number(event.gap)), el("td", { colspan: 3, class: "muted" }, "Earlier changes were compacted, so they are not shown."));
+  if (event.gap) return el("tr", { "data-key": ++rowCount }, el("td", {}, number(event.gap)), el("td", { colspan: 3, class: "muted" }, "Earlier changes were compacted, so they are not shown."));
   const kind = event.kind === "delete" ? "deleted" : event.version === 1 ? "created" : "changed";
   const to = event.kind === "delete" ? { prefix, key: event.key, tab: "history" } : { prefix, key: event.key, revision: event.revision };
   return el(
     "tr",
-    { class: kind },
+    { class: kind, "data-key": ++rowCount },
     el("td", {}, number(event.revision)),
     el("td", {}, el("span", { class: `tag ${kind}` }, kind)),
     el("td", { class: "key" }, el("a", { href: address(cluster, "keys", to) }, el("bdi", {}, brief(event.key)))),

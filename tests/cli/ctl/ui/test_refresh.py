@@ -1,0 +1,131 @@
+"""New data reach every view without disturbing a click, a scroll position or selected text."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.cli.ctl.jobs.samples import make_dead, run_job
+from tests.cli.ctl.ui import test_page
+from tests.cli.ctl.ui.browser import BrowserProcess, Page
+from tests.cli.ctl.ui.test_page import Scene, go
+from tests.interop.processes import clean_environment, running
+
+pytestmark = [pytest.mark.realtime, pytest.mark.timeout(600)]
+
+SELECTED = "getSelection().toString()"
+page = test_page.page  # the fixture
+
+
+@pytest.fixture(scope="module")
+def scene(tmp_path_factory):
+    home = tmp_path_factory.mktemp("refresh")
+    with running("trioetcd", home / "member") as member:
+        url = f"http://{member.address}"
+        ctl = [sys.executable, "-m", "trioetcd", "ctl", f"--endpoints={url}"]
+        environment = clean_environment(XDG_CONFIG_HOME=str(home))
+        subprocess.run([*ctl, "quota", "set", "all/", "--keys=999"], env=environment, check=True)
+        browser, ui = BrowserProcess(home), [*ctl, "ui", "--write", "--port=0", "--browser=false"]
+        with subprocess.Popen(ui, env=environment, stdout=subprocess.PIPE, text=True) as server:
+            try:
+                yield Scene(browser, server.stdout.readline().strip(), {"default": [url]}, [member])
+            finally:
+                browser.close()
+                server.terminate()
+
+
+@pytest.fixture
+async def client(scene):
+    async with scene.client("default") as opened:
+        yield opened
+
+
+async def show(page: Page, view: str, width: int = 1280, height: int = 800) -> None:
+    await page.until("document.querySelector('main h1')")
+    await page.resize(width, height)
+    await go(page, f"/c/default/{view}")
+
+
+async def refreshed(page: Page, view: str) -> None:
+    """Wait for a whole refresh.  A change of the visibility starts the next one at once."""
+    await page.run("performance.clearResourceTimings()")
+    reads = f"performance.getEntriesByType('resource').filter((one) => /{view}/.test(one.name))"
+    await page.until(f"document.dispatchEvent(new Event('visibilitychange')), {reads}.length > 2")
+
+
+@pytest.mark.parametrize("view", ["overview", "leases", "queues", "schedules", "quotas", "actors"])
+async def test_scroll_positions_and_selected_text_stay(page, client, view):
+    async def add(name: str) -> None:
+        await client.namespace(f"all/{view}/").queue(name).put("item")
+        await run_job(client.namespace(f"all/{view}/"), name)
+
+    await add("b")
+    async with client.lock("lock"):
+        await show(page, f"{view}?namespace=all/{view}/", 200, 400)
+        await page.until("(window.box = document.querySelector('.scroll')).scrollLeft = 9")
+        await add("a")
+        await refreshed(page, view)
+        assert await page.run("box.scrollLeft") == 9
+        selected = await page.select("tbody")
+        await add("c")
+        await refreshed(page, view)
+        assert await page.run(SELECTED) == selected
+
+
+async def test_a_held_click_hits_its_row_although_the_rows_have_changed(page, client):
+    queue = client.queue("held", max_attempts=1)
+    await make_dead(queue, "first", "second", "third")
+    await show(page, "queues?name=held")
+    async with page.mouse_held("tr:nth-child(2) button", "Requeue"):
+        await queue.discard((await queue.dead_letters())[0])
+        await refreshed(page, "dead-letters")
+    await page.until("document.querySelectorAll('.card tbody tr').length == 1")
+    assert await queue.get() == b"second"
+
+
+async def test_only_a_change_of_the_selected_text_pauses_a_view(page, client):
+    queue = client.queue("selected", max_attempts=1)
+    await make_dead(queue, "first", "second")
+    first, second = await queue.dead_letters()
+    await show(page, "queues?name=selected")
+    selected = await page.select("td bdi", "second")
+    await queue.discard(first)
+    await page.until("document.querySelectorAll('.card tbody tr').length == 1")
+    await queue.discard(second)
+    await page.shows("Updates are paused")
+    assert await page.run(SELECTED) == selected
+    await page.run("getSelection().removeAllRanges()")
+    await page.shows("There are none")
+    assert "Updates are paused" not in await page.run("document.body.innerText")
+
+
+async def test_new_events_move_neither_a_scrolled_list_nor_a_pressed_link(page, client):
+    await show(page, "watch?prefix=events/", height=400)
+    await page.shows("Live; 0 changes")
+    for number in range(30):
+        await client.put(f"events/{number}", "")
+    await page.shows("events/29")
+    await page.run("main.scrollTop = 400; void (window.row = main.querySelectorAll('tr')[12])")
+    top = await page.run("row.getBoundingClientRect().top")
+    await client.put("events/30", "")
+    await page.shows("events/30")
+    assert await page.run("row.getBoundingClientRect().top") == pytest.approx(top, abs=1)
+    await page.run("main.scrollTop = 0")
+    async with page.mouse_held("td a", "events/30"):
+        put = await client.put("events/31", "")
+        await page.until(f"main.querySelector('[download]').href.includes('to={put.revision}')")
+        await page.run("new Promise(requestAnimationFrame)")
+    await page.until("location.search.includes('key=events/30')")
+
+
+async def test_a_key_that_was_absent_is_not_redrawn_at_each_change(page, client):
+    await show(page, "keys?key=late")
+    await page.shows("There is no such key")
+    await client.put("late", "first")
+    selected = await page.select("pre", "first")
+    for value in ("second", "third"):
+        put = await client.put("late", value)
+        await page.shows(f"has changed at revision {put.revision}")
+    assert await page.run(SELECTED) == selected
