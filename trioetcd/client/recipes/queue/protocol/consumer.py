@@ -467,7 +467,11 @@ class Consumer:
 
     def _settle(self, claim: Claim, ended: Attempt, *, is_own: bool = False) -> None:
         is_ordered, unrecorded = self._policy.is_ordered, self.memory.experience.unrecorded
-        self._outbox.add(Settlement(self.keys, claim, ended, is_ordered, unrecorded, is_own=is_own))
+        self._outbox.add(
+            Settlement(
+                self.keys, claim, ended, self._now.wall, is_ordered, unrecorded, is_own=is_own
+            )
+        )
 
     def _bury(self, item: Item) -> Action:
         """Try again to write a dead letter that the server has refused."""

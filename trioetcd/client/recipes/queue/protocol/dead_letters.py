@@ -6,7 +6,13 @@ import json
 from dataclasses import dataclass
 
 from trioetcd.client.errors import shown
-from trioetcd.client.recipes.queue.protocol.keys import LOWEST, MALFORMED, Attempt, QueueKeys
+from trioetcd.client.recipes.queue.protocol.keys import (
+    LOWEST,
+    MALFORMED,
+    MAX_FIELD,
+    Attempt,
+    QueueKeys,
+)
 from trioetcd.client.values import KeyValue
 
 FOREIGN = "this key was not written by a worker"
@@ -21,6 +27,9 @@ class DeadLetter:
     attempts: int  # The number of failed attempts.
     error: str  # Why the last attempt failed, such as "ValueError: no such image".
     priority: int  # The item's priority.  It is 0 unless the queue is a priority queue.
+    # When the item became a dead letter, in seconds since 1970 by the worker's clock.  It is None
+    # if the worker ran a release before 0.7.
+    time: float | None = None
 
     @property
     def text(self) -> str:
@@ -28,9 +37,9 @@ class DeadLetter:
         return self.value.decode()
 
 
-def encode_letter(value: bytes, priority: int, last: Attempt) -> bytes:
+def encode_letter(value: bytes, priority: int, last: Attempt, time: float) -> bytes:
     header = {"attempts": last.number, "error": last.fatal_error, "priority": priority}
-    return json.dumps(header).encode() + b"\n" + value
+    return json.dumps({**header, "time": round(time, 3)}).encode() + b"\n" + value
 
 
 def decode_letter(keys: QueueKeys, kv: KeyValue) -> DeadLetter:
@@ -40,6 +49,9 @@ def decode_letter(keys: QueueKeys, kv: KeyValue) -> DeadLetter:
     try:
         fields = json.loads(header)
         priority = min(max(int(fields["priority"]), 0), LOWEST)
-        return DeadLetter(letter_id, value, int(fields["attempts"]), str(fields["error"]), priority)
+        attempts, error = int(fields["attempts"]), str(fields["error"])
+        time = fields.get("time")
+        is_valid = isinstance(time, int | float) and 0 <= time < MAX_FIELD
+        return DeadLetter(letter_id, value, attempts, error, priority, time if is_valid else None)
     except MALFORMED:
         return DeadLetter(letter_id, kv.value, 0, FOREIGN, 0)

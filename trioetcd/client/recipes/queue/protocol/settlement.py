@@ -59,6 +59,7 @@ class Settlement(Outcome):
     """
 
     ended: Attempt
+    time: float  # for a dead letter, in seconds since 1970
     is_ordered: bool
     unrecorded: dict[bytes, Failure]  # for `Place.MEMORY`
 
@@ -147,8 +148,8 @@ class Placement(Outcome):
         item, record, ids = keys.parse(kv), attempt_key(kv.key), keys.id_keys(kv.key)
         match self._place:
             case Place.DEAD_LETTER:
-                letter = put(self._letter_key, encode_letter(kv.value, item.priority, attempt))
-                return [letter, *map(delete, (kv.key, record, *ids))]
+                letter = encode_letter(kv.value, item.priority, attempt, self.settlement.time)
+                return [put(self._letter_key, letter), *map(delete, (kv.key, record, *ids))]
             case Place.RETRY_KEY | Place.RETRY_KEY_ONLY:
                 new = keys.retry_key(item.original_key, item.priority, attempt.number, attempt.due)
                 move = [put(new, kv.value, lease_id=kv.lease_id), delete(kv.key), delete(record)]
