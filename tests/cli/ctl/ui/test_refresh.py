@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+import time
 
 import pytest
 
@@ -129,3 +130,29 @@ async def test_a_key_that_was_absent_is_not_redrawn_at_each_change(page, client)
         put = await client.put("late", value)
         await page.shows(f"has changed at revision {put.revision}")
     assert await page.run(SELECTED) == selected
+
+
+async def test_a_dead_letter_has_its_time_and_the_lines_of_its_error(page, client):
+    queue = client.queue("lines", max_attempts=1)
+    await make_dead(queue, "item", error="one\r\n  two\nthree\x1b")
+    await client.put("__lines/dead/old", '{"attempts": 1, "error": "e", "priority": 0}\nitem')
+    await show(page, "queues?name=lines")
+    await page.shows("one\n  two\nthree\\x1b")
+    new, old = await queue.dead_letters()
+    assert (new.time, old.time) == (pytest.approx(time.time(), abs=600), None)
+    await page.shows(await page.run(f"new Date({new.time} * 1000).toLocaleDateString()"))
+    await page.shows("unknown")
+
+
+async def test_a_failing_schedule_differs_from_one_without_workers(page, client):
+    jobs = client.namespace("tags/")
+    await run_job(jobs, "a", "one\ntwo")
+    await run_job(jobs, "b", every=1)
+    await run_job(jobs, "c", "error", every=1)
+    await run_job(jobs, "d")
+    await show(page, "schedules?namespace=tags/")
+    await page.shows("one\ntwo")
+    tags = "[...main.querySelectorAll('.card > .bar-line')].map((one) => one.innerText)"
+    await page.until(f"{tags}[2].includes('no worker')")
+    found = [("failing" in text, "no worker" in text) for text in await page.run(tags)]
+    assert found == [(True, False), (False, True), (True, True), (False, False)]

@@ -51,7 +51,7 @@ function row(node, depth, waits) {
     "tr",
     { "data-key": node.name },
     name,
-    el("td", {}, el("span", { class: `tag ${node.state}` }, node.state), node.last_error && el("span", { class: "muted" }, ` ${node.last_error}`)),
+    el("td", {}, el("span", { class: `tag ${node.state}` }, node.state), node.last_error && el("span", { class: "muted multiline" }, ` ${node.last_error}`)),
     right(inbox ? number(inbox.depth) : "", inbox?.depth > 10),
     right(inbox ? number(inbox.peak) : ""),
     right(restarts ? plural(restarts, "restart") : "", restarts > 0),

@@ -59,8 +59,14 @@ function selection(cluster, view, parameters) {
   return el("form", { class: "bar-line", onsubmit }, namespace, name, el("button", { type: "submit" }, "Show"));
 }
 
-/** Text from an application, such as a name, a value or an error. */
+/** Text from an application, such as a name or a value. */
 export const quoted = (text) => el("bdi", { class: "quoted" }, visible(text));
+
+/** Like `quoted`, with line breaks and indentation. */
+export const errorText = (text) => el("bdi", { class: "quoted multiline" }, text.replaceAll("\r\n", "\n").replace(/[^\n\t]+/g, visible));
+
+// With the browser's zone, which may differ from a schedule's.
+export const time = (seconds, otherwise = "–") => (seconds === null ? otherwise : new Date(seconds * 1000).toLocaleString([], { timeZoneName: "short" }));
 
 /** `keys` identify the rows from one refresh to the next. */
 export function table(columns, rows, keys) {

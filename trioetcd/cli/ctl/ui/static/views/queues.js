@@ -2,7 +2,7 @@
 
 import { read } from "../api.js";
 import { el, notice } from "../dom.js";
-import { jobView, quoted, table } from "./jobs.js";
+import { errorText, jobView, quoted, table, time } from "./jobs.js";
 import { address } from "../places.js";
 import { duration, number, size } from "../text.js";
 
@@ -28,13 +28,13 @@ function deadLetters({ letters, more }, { cluster, parameters, write }, button) 
     const request = { name: parameters.name, id: one.id };
     const value = [quoted(one.value), one.is_cut && el("span", { class: "muted" }, `… (${size(one.size)})`)];
     const changes = [button("Requeue", "requeue", request), " ", button("Discard", "discard", request, "Delete this dead letter?")];
-    return [el("span", { class: "mono" }, one.id), number(one.attempts), quoted(one.error), value, ...(write ? [changes] : [])];
+    return [el("span", { class: "mono" }, one.id), time(one.time, "unknown"), number(one.attempts), errorText(one.error), value, ...(write ? [changes] : [])];
   });
   return el(
     "section",
     { class: "card stack" },
     el("h2", {}, "Dead letters"),
-    rows.length ? table(["ID", "Attempts", "Error", "Value", ...(write ? ["Change"] : [])], rows, letters.map((one) => one.id)) : el("p", { class: "muted" }, "There are none."),
+    rows.length ? table(["ID", "Time", "Attempts", "Error", "Value", ...(write ? ["Change"] : [])], rows, letters.map((one) => one.id)) : el("p", { class: "muted" }, "There are none."),
     more && el("a", { href: address(cluster, "queues", { ...parameters, after: letters.at(-1).id }) }, "Later letters"),
   );
 }

@@ -2,11 +2,12 @@
 
 import { read } from "../api.js";
 import { el, notice } from "../dom.js";
-import { jobView, quoted, table } from "./jobs.js";
+import { errorText, jobView, quoted, table, time } from "./jobs.js";
 import { address } from "../places.js";
 import { duration, milliseconds } from "../text.js";
 
 const LISTED_RUNS = 3; // of each schedule, unless it is selected
+const START_SECONDS = 2; // that a worker may take to start a run that is due
 const TAGS = { succeeded: "created", failed: "critical", interrupted: "warning", running: "advice" };
 
 export function schedules(place) {
@@ -33,15 +34,16 @@ function card(one, { cluster, parameters, write }, button) {
 
 function tags(one) {
   const isOverdue = one.overdue >= 1 && !one.is_paused && one.runs[0]?.outcome !== "running";
+  const lastResult = one.runs.find((run) => !["running", "skipped"].includes(run.outcome))?.outcome;
   return [
+    ["failed", "interrupted"].includes(lastResult) && el("span", { class: "tag critical" }, "failing"),
+    one.unattended >= START_SECONDS && el("span", { class: "tag critical" }, `no worker for ${duration(one.unattended)}`),
     one.is_paused && el("span", { class: "tag warning" }, "paused"),
     one.is_requested && el("span", { class: "tag advice" }, "run requested"),
     isOverdue && el("span", { class: "tag critical" }, `overdue for ${duration(one.overdue)}`),
   ];
 }
 
-// With the browser's zone, which may differ from the schedule's.
-const time = (seconds, otherwise = "–") => (seconds === null ? otherwise : new Date(seconds * 1000).toLocaleString([], { timeZoneName: "short" }));
 const fact = (label, text) => el("span", {}, el("span", { class: "muted" }, `${label}: `), text);
 
 const row = (run) => [
@@ -50,5 +52,5 @@ const row = (run) => [
   run.duration === null ? "–" : run.duration < 10 ? milliseconds(run.duration * 1000) : duration(run.duration),
   el("span", { class: `tag ${TAGS[run.outcome] ?? ""}` }, run.outcome),
   quoted(run.worker || "–"),
-  quoted(run.error),
+  errorText(run.error),
 ];
