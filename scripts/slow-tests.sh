@@ -14,7 +14,7 @@ PROGRAMS=(etcd:etcd-server etcdctl:etcd-client h2load:nghttp2-client chromium:ch
     haproxy:haproxy make:build-essential) # the last one compiles LMDB for PyPy
 # The same for programs that Debian lacks, with their packages in conda-forge.
 FROM_CONDA_FORGE=(minio:minio-server helm:kubernetes-helm=4 kube-apiserver:kubernetes-server=1.34
-    actionlint:actionlint traefik:traefik)
+    kube-controller-manager:kubernetes-server=1.34 actionlint:actionlint traefik:traefik)
 ON_PYPY=(tests/cli/serve/test_whole_life.py tests/testing/test_nodes.py tests/client/test_kv.py
     tests/server/{test_collector,node/test_embedded_node}.py tests/server/api/pipeline/test_gogo_decoding.py
     tests/actors/backend/test_{actor,cursors,slow_snapshots}.py tests/actors/mvcc/test_store.py
