@@ -20,7 +20,9 @@ OURS = {"trioetcd", "actors", "wire"}
 OF_PYPY = {"pypyjit"}  # in PyPy's standard library
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 NEEDS = [need for need in PROJECT["dependencies"] if ";" not in need]
-LIMITS = [Requirement(need) for need in PROJECT["dependencies"] if ";" in need]
+LIMITS = [
+    Requirement(need) for need in PROJECT["dependencies"] if ";" in need and "win32" not in need
+]
 EXTRAS = PROJECT["optional-dependencies"]
 DEV_NEEDS = [*EXTRAS["dev"], *EXTRAS["docs"], *EXTRAS["tracing"], *EXTRAS["s3"]]
 
