@@ -1,4 +1,4 @@
-# This workflow is checked with actionlint, but has never run; see docs/internals/releasing.md.
+# This workflow is checked with actionlint, but has never run on GitHub; see docs/internals/releasing.md.
 name: CI
 
 on:
@@ -24,11 +24,11 @@ jobs:
           apt-get update
           apt-get install -y ca-certificates curl git python3 python3-dev python3-venv
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the tests take earlier releases from the history
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: .ci/run

@@ -1,4 +1,4 @@
-# This workflow is checked with actionlint, but has never run; see docs/internals/releasing.md.
+# This workflow is checked with actionlint, but has never run on GitHub; see docs/internals/releasing.md.
 name: Clients on macOS and Windows
 
 on:
@@ -22,13 +22,13 @@ jobs:
       run:
         shell: bash
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v7
         with:
           python-version: ${{ matrix.python }}
-      - run: python -m pip install . pytest pytest-trio
+      - run: python -m pip install ".[s3,tracing]" pytest pytest-trio
       # The checkout's links and its conftest.py do not work on Windows, so the tests run outside.
       - run: cp tests/platforms/portable_tests.py "$RUNNER_TEMP"
       - run: python -m pytest -o trio_mode=true portable_tests.py

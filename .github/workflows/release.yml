@@ -1,4 +1,4 @@
-# This workflow is checked with actionlint, but has never run; see docs/internals/releasing.md.
+# This workflow is checked with actionlint, but has never run on GitHub; see docs/internals/releasing.md.
 name: Release
 
 on:
@@ -19,21 +19,23 @@ jobs:
         env:
           REGISTRY: ${{ vars.REGISTRY }}
         run: ': "${REGISTRY:?is not set; see docs/internals/releasing.md}"'
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v7
         with:
           python-version: "3.11"
       - run: python scripts/release.py --repository "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" --tag "$GITHUB_REF_NAME"
       - run: python -m pip install -c scripts/requirements.txt mkdocs pygments && mkdocs build
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages
           path: dist
-      - uses: actions/upload-pages-artifact@v3
+          retention-days: 35 # as long as a run can last, including the waits for approval
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: build/site
+          retention-days: 35
 
   image-and-chart:
     needs: [tests, build]
@@ -42,10 +44,10 @@ jobs:
     env:
       REGISTRY: ${{ vars.REGISTRY }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
       - name: Build the image, and a chart that uses it
         run: |
           image="$REGISTRY/trioetcd:${GITHUB_REF_NAME#v}"
@@ -71,7 +73,7 @@ jobs:
     permissions:
       id-token: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: packages
           path: dist
@@ -85,4 +87,4 @@ jobs:
       id-token: write
       pages: write
     steps:
-      - uses: actions/deploy-pages@v4
+      - uses: actions/deploy-pages@v5

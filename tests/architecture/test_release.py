@@ -2,16 +2,28 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
+import tomllib
+from pathlib import Path
 
 import pytest
+import yaml
+from packaging.requirements import Requirement
 
 from scripts.release import check_version, for_index
 from tests.architecture.source import ROOT
 from tests.prerequisites import require_program
 
 REPOSITORY = "https://example.com/project"
+PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
+UV = Path(sys.executable).with_name("uv")
+LONGEST_RUN_DAYS = 35  # GitHub's limit for a workflow, including the waits for approval
+
+
+def steps(workflow: str, job: str) -> list[dict]:
+    return yaml.safe_load((ROOT / ".github/workflows" / workflow).read_text())["jobs"][job]["steps"]
 
 
 @pytest.mark.realtime
@@ -27,6 +39,38 @@ def test_actionlint_accepts_the_workflows():
     workflows = list(ROOT.glob(".github/workflows/*.yml"))
     assert workflows
     subprocess.run([require_program("actionlint"), *workflows], cwd=ROOT, check=True)
+
+
+@pytest.mark.realtime
+def test_the_steps_for_other_platforms_pass_in_a_new_environment(tmp_path):
+    subprocess.run([UV, "venv", "--seed", "-p", sys.executable, tmp_path / "venv"], check=True)
+    path = f"{tmp_path}/venv/bin:{os.defpath}"
+    variables = os.environ | {"PATH": path, "RUNNER_TEMP": str(tmp_path), "PYTHONPATH": ""}
+    variables["PIP_COMPILE"] = "false"  # most modules are never imported
+    folders = {None: ROOT, "${{ runner.temp }}": tmp_path}
+    for step in steps("platforms.yml", "clients"):
+        if "run" in step:
+            folder = folders[step.get("working-directory")]
+            subprocess.run(["bash", "-ec", step["run"]], cwd=folder, env=variables, check=True)
+
+
+def test_the_artifacts_outlast_the_approvals():
+    uploads = [one for one in steps("release.yml", "build") if "/upload-" in one.get("uses", "")]
+    assert {one["with"].get("retention-days") for one in uploads} == {LONGEST_RUN_DAYS}
+
+
+@pytest.mark.slow
+def test_the_oldest_allowed_backend_builds_the_package(tmp_path):
+    oldest = tmp_path / "oldest.txt"
+    oldest.write_text("\n".join(PYPROJECT["build-system"]["requires"]).replace(">=", "=="))
+    build = [UV, "build", "--wheel", "-p", sys.executable, "--build-constraints", oldest]
+    subprocess.run([*build, "-o", tmp_path, ROOT], check=True)
+
+
+def test_windows_gets_time_zones():
+    needs = map(Requirement, PYPROJECT["project"]["dependencies"])
+    [marker] = [need.marker for need in needs if need.name == "tzdata"]
+    assert marker.evaluate({"sys_platform": "win32"})
 
 
 def test_the_readme_for_an_index_has_no_relative_links(tmp_path):

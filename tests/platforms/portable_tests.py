@@ -9,6 +9,7 @@ import asyncio
 import importlib
 import pkgutil
 import urllib.request
+import zoneinfo
 
 import pytest
 
@@ -18,7 +19,6 @@ from trioetcd.wire.support import portability
 
 
 def test_every_module_can_be_imported():
-    assert portability.NAME != "linux"
     need_torch = [f"trioetcd.compat.torchrun.{name}" for name in ("backend", "handler", "store")]
     for module in pkgutil.walk_packages(trioetcd.__path__, "trioetcd."):
         if module.name not in ("trioetcd.__main__", *need_torch):
@@ -29,6 +29,10 @@ async def test_the_trio_client_and_a_node_in_memory(etcd_client):
     async with etcd_client.lock("l"):
         await etcd_client.put("a", 1)
     assert await etcd_client.text("a") == "1"
+
+
+def test_time_zones_are_installed():
+    assert "Europe/Berlin" in zoneinfo.available_timezones()
 
 
 def test_the_blocking_and_asyncio_clients_over_tcp(etcd, tmp_path):

@@ -31,7 +31,7 @@ def run(command: list[str]) -> subprocess.CompletedProcess[str]:
 def test_the_library(name):
     tests = "tests/platforms/portable_tests.py", "tests/platforms/disguised_tests.py"
     done = run(disguised(name, "pytest", "-q", "-p", "no:cacheprovider", *tests))
-    assert "5 passed, 1 skipped" in done.stdout, done.stdout + done.stderr
+    assert "6 passed, 1 skipped" in done.stdout, done.stdout + done.stderr
 
 
 @pytest.mark.slow
