@@ -46,8 +46,8 @@ from trioetcd.client.transport.urls import User, addresses_and_user
 from trioetcd.client.values import Data, Value, to_bytes
 from trioetcd.client.watch import Batch
 from trioetcd.process.statements import Statement, tracked_exit
+from trioetcd.wire.http1.proxy import check_proxy, with_proxy
 from trioetcd.wire.net.network import RealNetwork
-from trioetcd.wire.net.proxy import check_proxy, with_proxy
 from trioetcd.wire.support import portability
 
 READS = {"Cache.get", "Cache.text"}  # thread-safe: called without the loop

@@ -36,8 +36,8 @@ from trioetcd.process.signals import SignalReceiver
 from trioetcd.process.trio_internals import keep_clock_running
 from trioetcd.wire.grpc.client.channel import Backoff, Channel, ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
+from trioetcd.wire.http1.proxy import check_proxy, with_proxy
 from trioetcd.wire.net.network import Network, RealNetwork
-from trioetcd.wire.net.proxy import check_proxy, with_proxy
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
 from trioetcd.wire.tls.factory import ClientTLS, TLSSettings

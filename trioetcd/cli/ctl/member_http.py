@@ -13,21 +13,18 @@ import trio
 
 from trioetcd.cli.ctl.session import TIMED_OUT, Access, Session
 from trioetcd.cli.errors import CommandFailed
+from trioetcd.wire.http1.client import Headers, Response, open_exchange
+from trioetcd.wire.http1.proxy import with_proxy_note
 from trioetcd.wire.net.network import Address, BadURL, Network, look_up, parse_url, reason
-from trioetcd.wire.net.proxy import with_proxy_note
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.errors import handshake_words
 from trioetcd.wire.tls.factory import ClientTLS, TLSError
-from trioetcd.wire.tls.stream import TLSStream
 
 NEEDS_ROOT = 403
 STARTING = "it does not serve yet: "  # begins the result of `unreachable_reason` for such a member
-READ_BYTES = 65_536
 MAX_BYTES = 64 << 20  # of a response body
-
-Headers = list[tuple[str, str]]
 
 
 @dataclass(frozen=True)
@@ -60,7 +57,9 @@ async def fetch_page(
     try:
         await session.wait_for_dns(access or session.access, [endpoint])
         with session.limit(seconds, endpoint):
-            headers = [("Accept", accept), *([("Authorization", token)] if token else [])]
+            headers = [(b"Accept", accept.encode())]
+            if token:
+                headers.append((b"Authorization", token.encode()))
             return await _get(network, access or session.access, endpoint, target, headers)
     except (BadURL, TLSError) as error:
         raise CommandFailed(str(error)) from error
@@ -98,7 +97,7 @@ async def unreachable_reason(session: Session, endpoint: str, access: Access | N
     try:
         await look_up(network, parse_url(access.url(endpoint)), session.lookup_seconds)
         with trio.fail_after(limit):
-            page = await _get(network, access, endpoint, "/version", [("Accept", "*/*")])
+            page = await _get(network, access, endpoint, "/version", [(b"Accept", b"*/*")])
     except trio.TooSlowError:
         return with_proxy_note(TIMED_OUT, network, parse_url(access.url(endpoint)))
     except (BadURL, TLSError, CommandFailed) as error:
@@ -151,47 +150,14 @@ async def get_page(
     network: Network, address: Address, tls: ClientTLS | None, target: str, headers: Headers
 ) -> Page:
     """GET a path on a new connection, without a time limit."""
-    stream = await network.connect(address)
-    if tls is not None:
-        name = tls.settings.server_name or address.host or "localhost"
-        engine = tls.engine(name, alpn="http/1.1")
-        secure = TLSStream(stream, engine)
-        async with secure:
-            await secure.do_handshake()
-            certificates = tuple(engine.peer_chain())
-            return await _exchange(secure, address.authority, target, headers, certificates)
-    async with stream:
-        return await _exchange(stream, address.authority, target, headers, ())
+    async with open_exchange(await network.connect(address), address, tls) as exchange:
+        headers = [*headers, (b"Connection", b"close")]
+        response = await exchange.request("GET", target, headers, b"", MAX_BYTES)
+    return Page(response.status, response.body, exchange.certificates, _clock(response))
 
 
-async def _exchange(
-    stream: trio.abc.Stream,
-    host: str,
-    target: str,
-    headers: Headers,
-    certificates: tuple[bytes, ...],
-) -> Page:
-    connection = h11.Connection(h11.CLIENT)
-    headers = [("Host", host), *headers, ("Connection", "close")]
-    request = connection.send(h11.Request(method="GET", target=target, headers=headers))
-    await stream.send_all((request or b"") + (connection.send(h11.EndOfMessage()) or b""))
-    status, body, clock = 0, bytearray(), None
-    while True:
-        event = connection.next_event()
-        if event is h11.NEED_DATA:
-            connection.receive_data(bytes(await stream.receive_some(READ_BYTES)))
-        elif isinstance(event, h11.Response):
-            status, clock = event.status_code, _clock(event)
-        elif isinstance(event, h11.Data):
-            body += event.data
-            if len(body) > MAX_BYTES:
-                raise CommandFailed(f"{host}{target} is larger than {MAX_BYTES >> 20} MiB")
-        elif isinstance(event, h11.EndOfMessage | h11.ConnectionClosed):
-            return Page(status, bytes(body), certificates, clock)
-
-
-def _clock(response: h11.Response) -> float | None:
-    date = dict(response.headers).get(b"date", b"")
+def _clock(response: Response) -> float | None:
+    date = response.headers.get(b"date", b"")
     try:
         return parsedate_to_datetime(date.decode("latin-1")).timestamp() - trio.current_time()
     except ValueError:  # the header is missing or malformed

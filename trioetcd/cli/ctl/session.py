@@ -34,6 +34,7 @@ from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.client.channel import ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.grpc.metadata import MONITOR_AGENT
+from trioetcd.wire.http1.proxy import with_proxy
 from trioetcd.wire.net.network import (
     LOOKUP_SECONDS,
     BadURL,
@@ -43,7 +44,6 @@ from trioetcd.wire.net.network import (
     look_up,
     parse_url,
 )
-from trioetcd.wire.net.proxy import with_proxy
 from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS, TLSError, TLSSettings

@@ -31,9 +31,9 @@ from trioetcd.server.memory import spare_collector
 from trioetcd.server.metrics.families import CONTENT_TYPE
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.http import HTTPResponse
+from trioetcd.wire.http1.proxy import with_proxy
 from trioetcd.wire.http2.limits import MAX_STREAMS, KeepAlive
 from trioetcd.wire.net.network import Address, Network, RealNetwork
-from trioetcd.wire.net.proxy import with_proxy
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.portability import raise_descriptor_limit
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
@@ -162,8 +162,8 @@ async def _member_metrics(network: Network, tls: ClientTLS, address: Address) ->
     failures = OSError, h11.ProtocolError, trio.BrokenResourceError, trio.TooSlowError
     try:
         with trio.fail_after(METRICS_SECONDS):
-            page = await get_page(network, address, tls if address.secure else None, "/metrics", [])
-    except (*failures, CommandFailed) as error:
+            page = await get_page(network, address, tls, "/metrics", [])
+    except failures as error:
         text = f"cannot get the metrics of {address}: {str(error) or 'timed out'}\n"
         return HTTPResponse(500, text.encode())
     return HTTPResponse(page.status, page.body, [(b"content-type", CONTENT_TYPE)])

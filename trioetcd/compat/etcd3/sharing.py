@@ -27,8 +27,8 @@ from trioetcd.client.transport.supervisor import Supervisor, logging_failures
 from trioetcd.compat.etcd3.grpc_options import ConnectionOptions
 from trioetcd.process.trio_internals import bypass_gevent
 from trioetcd.wire.grpc.client.channel import Channel
+from trioetcd.wire.http1.proxy import check_proxy, with_proxy
 from trioetcd.wire.net.network import Address, Network, RealNetwork
-from trioetcd.wire.net.proxy import check_proxy, with_proxy
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.support.tasks import outer_nursery
 from trioetcd.wire.tls.factory import ClientTLS, TLSSettings

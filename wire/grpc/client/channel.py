@@ -33,9 +33,9 @@ from trioetcd.wire.grpc.client.errors import (
     Unseen,
 )
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
+from trioetcd.wire.http1.proxy import proxy_note, with_proxy_note
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import Address, DialStep, Network, look_up, peer_address
-from trioetcd.wire.net.proxy import proxy_note, with_proxy_note
 from trioetcd.wire.support.tasks import checkpoint_if_late
 from trioetcd.wire.tls.errors import handshake_words
 from trioetcd.wire.tls.factory import ClientTLS

@@ -24,7 +24,7 @@ from trioetcd.actors.cluster.membership import CLUSTER, DOWNGRADE_KEY, downgrade
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.raft.types import Entry, Message, MessageType
 from trioetcd.server.node.ports import PEER_KEEP_ALIVE, PEER_LIMITS, Answers, make_port
-from trioetcd.server.peer.rafthttp.client import Dialer, Response
+from trioetcd.server.peer.rafthttp.client import Dialer
 from trioetcd.server.peer.rafthttp.messages import snapshot_to_etcd, to_etcd, without_v2_requests
 from trioetcd.server.peer.rafthttp.snapshots import SnapshotFiles, v2_store_of
 from trioetcd.server.peer.rafthttp.streams import framed
@@ -32,6 +32,7 @@ from trioetcd.server.storage.snapshots import BackendSource
 from trioetcd.wire.errors import LearnerNotReady
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
+from trioetcd.wire.http1.client import Response
 from trioetcd.wire.net.network import parse_url
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb import raftpb

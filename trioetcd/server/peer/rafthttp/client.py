@@ -1,4 +1,4 @@
-"""HTTP/1.1 client for etcd members, with one connection per request.
+"""Requests to etcd members: the headers that identify this member, and connections to peer URLs.
 
 Source: etcd server/etcdserver/api/rafthttp/util.go, http.go.
 """
@@ -13,25 +13,15 @@ import h11
 import trio
 
 from trioetcd.actors.raft.types import NodeID
+from trioetcd.wire.http1.client import Exchange, Response, open_exchange
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.net.network import Address, DialStep, Network, look_up, parse_url
+from trioetcd.wire.net.network import DialStep, Network, look_up, parse_url
 from trioetcd.wire.tls.factory import ClientTLS
-from trioetcd.wire.tls.stream import TLSStream
 
-READ_BYTES = 256 * 1024
 MAX_RESPONSE_BYTES = 100 << 20  # of a buffered response; etcd's limit for a lease's keys
 MIN_CLUSTER_VERSION = "3.0.0"  # etcd's value
 FORMAT_HEADER = b"x-trioetcd-format"  # sent only by trioetcd members, in requests and responses
 BROKEN = (OSError, trio.BrokenResourceError, trio.ClosedResourceError, h11.ProtocolError)
-
-
-@dataclass(frozen=True)
-class Response:
-    """An HTTP response.  Header names are lower case."""
-
-    status: int
-    headers: dict[bytes, bytes]
-    body: bytes = b""
 
 
 @dataclass(frozen=True)
@@ -61,10 +51,7 @@ class Caller:
 
 
 class Dialer:
-    """Connects to peer URLs.
-
-    Over TLS it offers only HTTP/1.1, which etcd accepts although it advertises only h2.
-    """
+    """Connects to peer URLs."""
 
     def __init__(self, network: Network, tls: ClientTLS | None) -> None:
         self._network = network
@@ -80,19 +67,13 @@ class Dialer:
         on_step(DialStep.CONNECTION)
         stream = await self._network.connect(address)
         on_step(DialStep.RESPONSE)
-        if address.secure and self._tls is not None:
-            name = self._tls.settings.server_name or address.host or "localhost"
-            stream = TLSStream(stream, self._tls.engine(name, alpn="http/1.1"))
         try:
-            if isinstance(stream, TLSStream):
-                await stream.do_handshake()
-            yield Exchange(stream, address)
+            async with open_exchange(stream, address, self._tls) as exchange:
+                yield exchange
         except trio.BrokenResourceError:
             if address.secure:  # servers reject a certificate after the handshake
                 on_step(DialStep.TLS)
             raise
-        finally:
-            await trio.aclose_forcefully(stream)
 
     async def request(
         self, url: str, method: str, path: str, body: bytes = b"", headers: Headers = ()
@@ -100,64 +81,9 @@ class Dialer:
         """Make one request, and read the whole response.  Raises BadURL, or one of BROKEN."""
         async with self.connection(url) as exchange:
             length = (b"content-length", b"%d" % len(body))
-            await exchange.begin(method, path, (*headers, length))
-            await exchange.end(body)
-            response = await exchange.response()
-            parts, size = [], 0
-            async for part in exchange.body():
-                parts.append(part)
-                size += len(part)
-                if size > MAX_RESPONSE_BYTES:
-                    raise h11.RemoteProtocolError("the response is too long")
-            return Response(response.status, response.headers, b"".join(parts))
-
-
-class Exchange:
-    """One request and its response."""
-
-    def __init__(self, stream: trio.abc.Stream, address: Address) -> None:
-        self._stream = stream
-        self._address = address
-        self._h11 = h11.Connection(h11.CLIENT)
-
-    async def begin(self, method: str, path: str, headers: Headers) -> None:
-        host = (b"host", self._address.authority.encode())
-        request = h11.Request(method=method, target=path, headers=[host, *headers])
-        await self._stream.send_all(self._h11.send(request) or b"")
-
-    async def send(self, piece: bytes) -> None:
-        await self._stream.send_all(self._h11.send(h11.Data(data=piece)) or b"")
-
-    async def end(self, last: bytes = b"") -> None:
-        """Send the last piece of the body, and finish the request."""
-        data = (self._h11.send(h11.Data(data=last)) or b"") if last else b""
-        data += self._h11.send(h11.EndOfMessage()) or b""
-        if data:
-            await self._stream.send_all(data)
-
-    async def response(self) -> Response:
-        """Receive the response's status and headers."""
-        while True:
-            event = await self._next()
-            if isinstance(event, h11.Response):
-                return Response(event.status_code, dict(event.headers))
-            if not isinstance(event, h11.InformationalResponse):
-                raise h11.RemoteProtocolError("the connection closed before a response")
-
-    async def body(self) -> AsyncIterator[bytes]:
-        """Yield the pieces of the response's body."""
-        while True:
-            event = await self._next()
-            if not isinstance(event, h11.Data):
-                return
-            yield bytes(event.data)
-
-    async def _next(self) -> object:
-        while True:
-            event = self._h11.next_event()
-            if event is not h11.NEED_DATA:
-                return event
-            self._h11.receive_data(bytes(await self._stream.receive_some(READ_BYTES)))
+            return await exchange.request(
+                method, path, (*headers, length), body, MAX_RESPONSE_BYTES
+            )
 
 
 def pieces_of(pages: Iterator[bytes], size: int) -> Iterator[bytes]:

@@ -21,7 +21,7 @@ from trioetcd.server.peer.protocol import (
     TOKEN,
     VERSION,
 )
-from trioetcd.server.peer.rafthttp.client import BROKEN, FORMAT_HEADER, Caller, Dialer, Response
+from trioetcd.server.peer.rafthttp.client import BROKEN, FORMAT_HEADER, Caller, Dialer
 from trioetcd.wire.errors import (
     EtcdError,
     LearnerNotReady,
@@ -34,6 +34,7 @@ from trioetcd.wire.errors import (
     Status,
 )
 from trioetcd.wire.grpc.client.errors import TimedOut, Unavailable
+from trioetcd.wire.http1.client import Response
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import BadURL
 from trioetcd.wire.pb import etcdserverpb

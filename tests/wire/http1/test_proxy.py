@@ -11,9 +11,10 @@ import trio
 
 from tests.cli.ctl.terminal import Terminal
 from trioetcd import NoAnswer, blocking, open_client, open_node
+from trioetcd.wire.http1.client import MAX_HEAD_BYTES
+from trioetcd.wire.http1.proxy import VARIABLES, with_proxy
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.net.network import Address, BadURL, NetworkError, parse_url
-from trioetcd.wire.net.proxy import MAX_HEAD_BYTES, VARIABLES, with_proxy
 
 ENDPOINT = "http://etcd.invalid:2379"  # only the test's proxy knows this name
 SERVER, PROXY = Address("etcd.example.org", 2379), Address("proxy", 3128)
@@ -119,8 +120,18 @@ async def tunnel(response: bytes):
         yield with_proxy(network, {"HTTPS_PROXY": "http://ann:p%40ss@proxy:3128"}), requests
 
 
-async def test_the_proxy_gets_credentials_and_the_servers_first_bytes_are_kept():
-    async with tunnel(OK + b"early") as (network, requests):
+@pytest.mark.parametrize(
+    "head",
+    [
+        OK,
+        b"HTTP/1.0 200\n\n",
+        b"HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\n",
+        b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n",
+        b"HTTP/1.1 100 Continue\r\n\r\n" + OK,
+    ],
+)
+async def test_the_proxy_gets_credentials_and_the_servers_first_bytes_are_kept(head: bytes):
+    async with tunnel(head + b"early") as (network, requests):
         stream = await network.connect(SERVER)
         assert await stream.receive_some() == b"early"
     assert requests[0].startswith(b"CONNECT etcd.example.org:2379 HTTP/1.1\r\n")

@@ -22,11 +22,9 @@ from trioetcd.wire.net.network import Address, BadURL, LookupFailed, Network, Ne
 PROXY_VARIABLES = ("grpc_proxy", "HTTPS_PROXY", "https_proxy")  # the first that is not empty counts
 NO_PROXY_VARIABLES = ("no_grpc_proxy", "NO_PROXY", "no_proxy")
 VARIABLES = PROXY_VARIABLES + NO_PROXY_VARIABLES
-MAX_HEAD_BYTES = 16 * 1024  # of the proxy's response
-SHOWN_BYTES = 100  # of its status line, in an error
+SHOWN_BYTES = 100  # of the proxy's response, in an error
 _PORTS = {"http": 80, "https": 443}
 _HOST_AND_PORT = re.compile(r"(\[.*\]|[^:]*):(\d+)")
-_SUCCESS = re.compile(rb"HTTP/1\.[01] 2\d\d\b")
 
 
 def with_proxy(network: Network, environ: Mapping[str, str]) -> Network:
@@ -185,19 +183,22 @@ def _parse_proxy(url: str) -> tuple[Address, bytes]:
 
 async def _open_tunnel(stream: trio.abc.Stream, address: Address, credentials: bytes) -> None:
     """Raises NetworkError or trio.BrokenResourceError."""
-    target = quote(str(address), safe=":[]", errors="replace").encode()
-    lines = [b"CONNECT %b HTTP/1.1" % target, b"Host: " + target, b"User-Agent: trioetcd"]
+    # Most clients have no proxy, and should not pay for importing h11.
+    import h11
+
+    from trioetcd.wire.http1.client import Exchange
+
+    target = quote(str(address), safe=":[]", errors="replace")
+    headers = [(b"User-Agent", b"trioetcd")]
     if credentials:
-        lines.append(b"Proxy-Authorization: Basic " + b64encode(credentials))
-    await stream.send_all(b"\r\n".join(lines) + b"\r\n\r\n")
-    head = bytearray()
-    while not head.endswith((b"\n\r\n", b"\n\n")):
-        if len(head) >= MAX_HEAD_BYTES:
-            raise NetworkError(None, "its response is too long")
+        headers.append((b"Proxy-Authorization", b"Basic " + b64encode(credentials)))
+    exchange = Exchange(stream, target)
+    try:
+        await exchange.begin("CONNECT", target, headers)
         # Byte by byte: the server may speak first, and what follows the head is the caller's.
-        if not (byte := await stream.receive_some(1)):
-            raise NetworkError(None, "it closed the connection")
-        head += byte
-    if not _SUCCESS.match(head):
-        status = head.splitlines()[0][:SHOWN_BYTES].decode("latin-1")
+        response = await exchange.response(read_bytes=1)
+    except h11.ProtocolError as error:
+        raise NetworkError(None, str(error)[:SHOWN_BYTES]) from error
+    if response.status >= 300:
+        status = f"{response.status} {response.reason[:SHOWN_BYTES].decode('latin-1')}"
         raise NetworkError(None, f"CONNECT {address} was refused: {status!a}")
