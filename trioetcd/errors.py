@@ -33,7 +33,6 @@ from trioetcd.wire.grpc.client.errors import Unavailable as Unavailable
 from trioetcd.wire.grpc.client.errors import Unreachable as Unreachable
 from trioetcd.wire.grpc.client.errors import Unseen as Unseen
 from trioetcd.wire.grpc.client.failures import from_status as from_status
-from trioetcd.wire.net.network import BadURL as BadURL
 from trioetcd.wire.tls.factory import TLSError as TLSError
 
 __all__ = [  # noqa: F405, RUF022

@@ -482,3 +482,10 @@ BY_TEXT: dict[str, type[EtcdError]] = {
     if error.text
 }
 BY_TEXT["auth: revision in header is old"] = AuthOldRevision  # the text in 3.5.0 and 3.5.1
+
+
+# -- Invalid settings, which no server sends.
+
+
+class BadURL(ValueError):
+    """A URL is malformed, or cannot be used for connecting, listening or advertising."""

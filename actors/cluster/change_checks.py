@@ -17,10 +17,11 @@ from itertools import islice
 
 from trioetcd.actors.cluster.member import Member, auto_promoted_id, member_id
 from trioetcd.actors.cluster.membership import ERA_SERIALS, MANY_LEARNERS, Membership
-from trioetcd.actors.cluster.urls import BadURL, check_urls
+from trioetcd.actors.cluster.urls import check_urls
 from trioetcd.actors.cluster.versions import REPLICAS, Formats, is_below, parse_version
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType
 from trioetcd.wire.errors import (
+    BadURL,
     InvalidMemberURLs,
     LearnerNotReady,
     MemberNotFound,

@@ -10,10 +10,7 @@ import ipaddress
 import re
 from collections.abc import Callable, Iterable
 
-
-class BadURL(ValueError):
-    """The URL is not valid for a member; the message is etcd's."""
-
+from trioetcd.wire.errors import BadURL
 
 _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*):(.*)", re.DOTALL)
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")

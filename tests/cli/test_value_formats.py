@@ -8,8 +8,8 @@ from trioetcd.cli.main import main
 from trioetcd.cli.pflag import Flag
 from trioetcd.client.transport.urls import address_of, split_user
 from trioetcd.server.config.server import load
+from trioetcd.wire.errors import BadURL
 from trioetcd.wire.go import BadValue, read_duration
-from trioetcd.wire.net.network import BadURL
 
 
 @pytest.mark.parametrize(

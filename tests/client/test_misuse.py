@@ -11,7 +11,7 @@ from tests.client.conftest import CHANNELS
 from tests.wire.ca_files import Authority
 from trioetcd import StartError, TLSSettings, open_client, open_node
 from trioetcd.client import key, put
-from trioetcd.wire.net.network import BadURL
+from trioetcd.wire.errors import BadURL
 
 
 @pytest.fixture(params=CHANNELS)

@@ -23,6 +23,7 @@ import logging
 
 from trioetcd.wire import errors as wire_errors
 from trioetcd.wire.errors import (
+    BadURL,
     Compacted,
     EtcdError,
     NoAnswer,
@@ -34,7 +35,6 @@ from trioetcd.wire.errors import (
 )
 from trioetcd.wire.grpc.client import errors as client_errors
 from trioetcd.wire.grpc.client.failures import Fate, classify
-from trioetcd.wire.net.network import BadURL
 from trioetcd.wire.tls.factory import TLSError
 
 log = logging.getLogger("trioetcd.client")  # for errors that have no caller to be raised to

@@ -16,9 +16,9 @@ from trioetcd.client.values import prefix_end
 from trioetcd.grpc_proxy import renewals
 from trioetcd.grpc_proxy.metadata import forwarded
 from trioetcd.grpc_proxy.upstream import Upstream, send
-from trioetcd.wire.errors import EtcdError, PermissionDenied, UserEmpty
+from trioetcd.wire.errors import BadURL, EtcdError, PermissionDenied, UserEmpty
 from trioetcd.wire.grpc.server.service import UnaryCall
-from trioetcd.wire.net.network import Address, BadURL, parse_url
+from trioetcd.wire.net.network import Address, parse_url
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.support.log import Log
 

@@ -17,11 +17,11 @@ from urllib.parse import quote, unquote_to_bytes, urlsplit
 
 import trio
 
-from trioetcd.wire.net.network import Address, BadURL, LookupFailed, Network, NetworkError, look_up
+from trioetcd.wire.errors import BadURL
+from trioetcd.wire.net.network import Address, LookupFailed, Network, NetworkError, look_up
 
 PROXY_VARIABLES = ("grpc_proxy", "HTTPS_PROXY", "https_proxy")  # the first that is not empty counts
 NO_PROXY_VARIABLES = ("no_grpc_proxy", "NO_PROXY", "no_proxy")
-VARIABLES = PROXY_VARIABLES + NO_PROXY_VARIABLES
 SHOWN_BYTES = 100  # of the proxy's response, in an error
 _PORTS = {"http": 80, "https": 443}
 _HOST_AND_PORT = re.compile(r"(\[.*\]|[^:]*):(\d+)")

@@ -22,6 +22,7 @@ from urllib.parse import urlsplit
 
 import trio
 
+from trioetcd.wire.errors import BadURL
 from trioetcd.wire.net.lookups import shared_in_run
 from trioetcd.wire.support import portability
 
@@ -67,10 +68,6 @@ class Peer:
     address: str = ""  # "127.0.0.1:54321", or empty for a memory stream
     common_name: str = ""  # of the verified client certificate
     secure: bool = False
-
-
-class BadURL(ValueError):
-    """A URL is malformed, or cannot be used for connecting, listening or advertising."""
 
 
 class Address(NamedTuple):

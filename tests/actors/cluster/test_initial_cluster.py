@@ -11,7 +11,7 @@ from trioetcd.actors.cluster.initial_cluster import (
     format_initial_cluster,
     parse_initial_cluster,
 )
-from trioetcd.actors.cluster.urls import BadURL
+from trioetcd.wire.errors import BadURL
 
 
 def test_a_name_may_come_several_times():

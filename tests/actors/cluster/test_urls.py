@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from trioetcd.actors.cluster.urls import BadURL, check_urls
+from trioetcd.actors.cluster.urls import check_urls
+from trioetcd.wire.errors import BadURL
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from trioetcd.actors.cluster.initial_cluster import parse_initial_cluster
-from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.server.config.flags import BY_NAME, FLAGS, full_help
 from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import (
@@ -19,6 +18,7 @@ from trioetcd.server.config.sources import (
     read_command_line,
     read_environment,
 )
+from trioetcd.wire.errors import BadURL
 
 
 def no_file(path: str) -> str:

@@ -11,6 +11,7 @@ import pytest
 import trio
 import trio.testing
 
+from trioetcd.wire.errors import BadURL
 from trioetcd.wire.net.memory_network import (
     BACKLOG,
     MemoryNetwork,
@@ -19,7 +20,6 @@ from trioetcd.wire.net.memory_network import (
 )
 from trioetcd.wire.net.network import (
     Address,
-    BadURL,
     Network,
     NetworkError,
     RealNetwork,

@@ -13,9 +13,10 @@ import trio
 
 from trioetcd.cli.ctl.session import TIMED_OUT, Access, Session
 from trioetcd.cli.errors import CommandFailed
+from trioetcd.wire.errors import BadURL
 from trioetcd.wire.http1.client import Headers, Response, open_exchange
 from trioetcd.wire.http1.proxy import with_proxy_note
-from trioetcd.wire.net.network import Address, BadURL, Network, look_up, parse_url, reason
+from trioetcd.wire.net.network import Address, Network, look_up, parse_url, reason
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.log import NullLog

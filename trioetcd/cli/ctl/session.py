@@ -30,14 +30,13 @@ from trioetcd.client import Client, Retry, open_client
 from trioetcd.client.errors import MaybeApplied, NotApplied
 from trioetcd.client.transport.endpoints import Kind
 from trioetcd.client.transport.urls import is_list, url_of, without_password
-from trioetcd.wire.errors import EtcdError, Refused, Status
+from trioetcd.wire.errors import BadURL, EtcdError, Refused, Status
 from trioetcd.wire.grpc.client.channel import ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.grpc.metadata import MONITOR_AGENT
 from trioetcd.wire.http1.proxy import with_proxy
 from trioetcd.wire.net.network import (
     LOOKUP_SECONDS,
-    BadURL,
     LookupFailed,
     Network,
     RealNetwork,

@@ -17,10 +17,10 @@ from trioetcd.cli.pflag import BadFlags, Flags, HelpAsked, Parsed, parse_flags, 
 from trioetcd.cli.proxies.tcp_proxy import CONNECT_SECONDS, Remote
 from trioetcd.cli.serve.process import ProcessClock
 from trioetcd.cli.standard_streams import say
+from trioetcd.wire.errors import BadURL
 from trioetcd.wire.net.network import (
     WILDCARDS,
     Address,
-    BadURL,
     Network,
     NetworkError,
     look_up,

@@ -10,7 +10,8 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 from urllib.parse import unquote
 
-from trioetcd.wire.net.network import Address, BadURL, parse_url
+from trioetcd.wire.errors import BadURL
+from trioetcd.wire.net.network import Address, parse_url
 
 _OF_A_LIST = re.compile(r"://.*://|@[^@,]*:\d+,")  # a list in one string, whose last URL has a user
 Password = str | Callable[[], str]

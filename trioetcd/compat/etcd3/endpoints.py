@@ -26,10 +26,10 @@ from trioetcd.compat.etcd3.exceptions import (
 )
 from trioetcd.compat.etcd3.grpc_options import GrpcOptions, parse_options
 from trioetcd.compat.etcd3.sharing import ClientSettings, open_sharing_client
-from trioetcd.wire.errors import EtcdError, Status
+from trioetcd.wire.errors import BadURL, EtcdError, Status
 from trioetcd.wire.grpc.client.errors import Unreachable
 from trioetcd.wire.grpc.client.failures import classify
-from trioetcd.wire.net.network import BadURL, parse_url
+from trioetcd.wire.net.network import parse_url
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message

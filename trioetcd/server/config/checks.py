@@ -13,8 +13,9 @@ from trioetcd.server.config import feature_gates
 from trioetcd.server.config.flag import show_value
 from trioetcd.server.config.flags import BY_NAME
 from trioetcd.server.config.sources import ConfigError, Given, Remark, UsageError
+from trioetcd.wire.errors import BadURL
 from trioetcd.wire.go import BadValue, read_duration
-from trioetcd.wire.net.network import Address, BadURL, parse_url
+from trioetcd.wire.net.network import Address, parse_url
 from trioetcd.wire.tls.settings import openssl_suites
 
 MAX_ELECTION_MS = 50_000

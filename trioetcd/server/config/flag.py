@@ -10,7 +10,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from trioetcd.actors.cluster.urls import BadURL, check_urls
+from trioetcd.actors.cluster.urls import check_urls
+from trioetcd.wire.errors import BadURL
 from trioetcd.wire.go import (
     BadValue,
     parse_bool,

@@ -14,7 +14,6 @@ from typing import Any
 
 from trioetcd.actors.auth.store import ROOT
 from trioetcd.actors.cluster.initial_cluster import parse_initial_cluster
-from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.api.pipeline.proposals import REQUEST_OVERHEAD_BYTES
 from trioetcd.server.config import checks, feature_gates
@@ -37,6 +36,7 @@ from trioetcd.server.config.sources import (
     read_command_line,
     read_environment,
 )
+from trioetcd.wire.errors import BadURL
 from trioetcd.wire.http2.limits import MAX_STREAMS, KeepAlive, Limits
 from trioetcd.wire.tls.factory import TLSSettings
 

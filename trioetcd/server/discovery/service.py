@@ -19,12 +19,11 @@ import trio
 
 from trioetcd.actors.cluster import member as ids
 from trioetcd.actors.cluster.initial_cluster import format_initial_cluster, parse_initial_cluster
-from trioetcd.actors.cluster.urls import BadURL as BadPeerURL
 from trioetcd.server.discovery.errors import DiscoveryError
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import BadURL, EtcdError
 from trioetcd.wire.grpc.client.channel import Channel, ChannelOptions, open_channel
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.net.network import BadURL, Network, parse_url
+from trioetcd.wire.net.network import Network, parse_url
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ClientTLS
@@ -96,7 +95,7 @@ class Registrations:
 def _parsed(text: str) -> dict[str, tuple[str, ...]]:
     try:
         members = parse_initial_cluster(text)
-    except BadPeerURL as error:
+    except BadURL as error:
         raise DiscoveryError(
             "failed to join discovery cluster (discovery: invalid peer URL)"
         ) from error

@@ -9,7 +9,8 @@ from dataclasses import dataclass
 import trio
 
 from trioetcd.server.errors import StartError
-from trioetcd.wire.net.network import Address, BadURL, Network, parse_url
+from trioetcd.wire.errors import BadURL
+from trioetcd.wire.net.network import Address, Network, parse_url
 
 
 @dataclass(frozen=True)

@@ -26,10 +26,10 @@ from trioetcd.server.peer.protocol import (
     is_removal,
     process_in,
 )
-from trioetcd.wire.errors import EtcdError, Status
+from trioetcd.wire.errors import BadURL, EtcdError, Status
 from trioetcd.wire.grpc.client.errors import CallReset, NotGRPC, TimedOut, Unavailable, Unreachable
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.net.network import BadURL, LookupFailed, Network, look_up, parse_url
+from trioetcd.wire.net.network import LookupFailed, Network, look_up, parse_url
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.tls.factory import ClientTLS

@@ -27,9 +27,8 @@ from trioetcd.server.peer.direct_calls import ONLY_HTTP1, DirectCalls, NoRespons
 from trioetcd.server.peer.link import CatchUp, PeerLink
 from trioetcd.server.peer.protocol import MemberRPCs
 from trioetcd.server.peer.traffic import Traffic, TrafficBook
-from trioetcd.wire.errors import Refused, Status
+from trioetcd.wire.errors import BadURL, Refused, Status
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.net.network import BadURL
 from trioetcd.wire.replica_ids import has_replica_mark
 from trioetcd.wire.support.tasks import background_tasks
 

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from trioetcd.actors.cluster.member import Member
-from trioetcd.actors.cluster.urls import BadURL, check_urls
+from trioetcd.actors.cluster.urls import check_urls
 from trioetcd.cli.ctl.arguments import BY_NAME, BadNumber, find_member
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.doctor.mixed_cluster import remark
@@ -22,7 +22,7 @@ from trioetcd.cli.formatting import Table
 from trioetcd.cli.pflag import Flag
 from trioetcd.client.cluster import ADD_AUTO_PROMOTED
 from trioetcd.client.transport.endpoints import Kind
-from trioetcd.wire.errors import EtcdError, Status
+from trioetcd.wire.errors import BadURL, EtcdError, Status
 from trioetcd.wire.pb import etcdserverpb
 
 if TYPE_CHECKING:

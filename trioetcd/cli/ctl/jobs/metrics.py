@@ -23,9 +23,9 @@ from trioetcd.cli.formatting import one_line
 from trioetcd.cli.pflag import Flag
 from trioetcd.client import QueueStatus, ScheduleStatus
 from trioetcd.server.metrics.families import CONTENT_TYPE, gauge, render
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import BadURL, EtcdError
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
-from trioetcd.wire.net.network import BadURL, NetworkError, RealNetwork, parse_url
+from trioetcd.wire.net.network import NetworkError, RealNetwork, parse_url
 
 MEANINGS = {
     "queue_waiting_items": "Items that wait for a worker.",

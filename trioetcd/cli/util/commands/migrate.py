@@ -18,7 +18,6 @@ from trioetcd.actors.backend.lmdb_engine import LMDBEngine, NewDatabase
 from trioetcd.actors.bolt.reader import BoltCorrupt
 from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, open_database
 from trioetcd.actors.cluster.initial_cluster import BadInitialCluster
-from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.actors.wal.disk import write_file
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
@@ -32,6 +31,7 @@ from trioetcd.cli.util.in_place_move import Move, move
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
 from trioetcd.server.offline.restore import RestoreTask, restore
+from trioetcd.wire.errors import BadURL
 from trioetcd.wire.go import go_quote
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.support.durable_files import copy_owner

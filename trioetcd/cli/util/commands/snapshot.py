@@ -16,7 +16,6 @@ from trioetcd.actors.backend.lmdb_engine import NewDatabase
 from trioetcd.actors.bolt.reader import BoltCorrupt
 from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, Status, status_of
 from trioetcd.actors.cluster.initial_cluster import BadInitialCluster
-from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import Table
 from trioetcd.cli.log_output import LineLog
@@ -26,6 +25,7 @@ from trioetcd.cli.util.data_dir import as_snapshot
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
 from trioetcd.server.offline.restore import RestoreTask, check_task, restore
+from trioetcd.wire.errors import BadURL
 from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
 

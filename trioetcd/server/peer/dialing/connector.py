@@ -25,17 +25,9 @@ from trioetcd.server.peer.protocol import (
     UnlistedURL,
     process_in,
 )
-from trioetcd.wire.errors import EtcdError, NoAnswer, Status, Unanswered
+from trioetcd.wire.errors import BadURL, EtcdError, NoAnswer, Status, Unanswered
 from trioetcd.wire.grpc.client.errors import NotGRPC, TimedOut, Unreachable
-from trioetcd.wire.net.network import (
-    Address,
-    BadURL,
-    DialStep,
-    LookupFailed,
-    Network,
-    look_up,
-    parse_url,
-)
+from trioetcd.wire.net.network import Address, DialStep, LookupFailed, Network, look_up, parse_url
 from trioetcd.wire.support.tasks import background_tasks
 
 if TYPE_CHECKING:  # a member without others needs no client: imported where it is used

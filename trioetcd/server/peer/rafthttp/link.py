@@ -40,9 +40,9 @@ from trioetcd.server.peer.rafthttp.streams import (
     MessageWriter,
 )
 from trioetcd.server.peer.traffic import Traffic
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import BadURL, EtcdError
 from trioetcd.wire.http import BodySender
-from trioetcd.wire.net.network import BadURL, DialStep
+from trioetcd.wire.net.network import DialStep
 from trioetcd.wire.tls.errors import handshake_words
 
 RETRY_SECONDS = 0.1  # between attempts to open a stream; etcd's value

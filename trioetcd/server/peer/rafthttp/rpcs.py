@@ -23,6 +23,7 @@ from trioetcd.server.peer.protocol import (
 )
 from trioetcd.server.peer.rafthttp.client import BROKEN, FORMAT_HEADER, Caller, Dialer
 from trioetcd.wire.errors import (
+    BadURL,
     EtcdError,
     LearnerNotReady,
     LeaseNotFound,
@@ -36,7 +37,6 @@ from trioetcd.wire.errors import (
 from trioetcd.wire.grpc.client.errors import TimedOut, Unavailable
 from trioetcd.wire.http1.client import Response
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.net.network import BadURL
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import decode, encode
 

@@ -21,7 +21,6 @@ from trioetcd.actors.cluster.initial_cluster import (
 )
 from trioetcd.actors.cluster.join_checks import awaited_voter, differences
 from trioetcd.actors.cluster.member import Member, cluster_id
-from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.healing.decision.histories import already_bootstrapped
@@ -31,6 +30,7 @@ from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.startup.disk_state import DiskState
 from trioetcd.server.startup.plan import Action, Plan
 from trioetcd.server.startup.survey import JOIN_URLS, Response, Survey
+from trioetcd.wire.errors import BadURL
 from trioetcd.wire.replica_ids import has_replica_mark
 
 _ASKING = Plan(Action.WAIT, "asking", "it has no data, and asks the other members for its cluster")
