@@ -66,7 +66,7 @@ def encode_signed(n: int) -> bytes:
     return encode(n if n >= 0 else n + (1 << 64))
 
 
-def decode(data: bytes, at: int) -> tuple[int, int]:
+def decode(data: bytes | bytearray, at: int) -> tuple[int, int]:
     """Decode the number at `at`; return it and its end.
 
     Raises:

@@ -11,10 +11,11 @@ import trio
 
 from tests.cli.ctl.terminal import Terminal
 from trioetcd import NoAnswer, blocking, open_client, open_node
+from trioetcd.wire.errors import BadURL
 from trioetcd.wire.http1.client import MAX_HEAD_BYTES
-from trioetcd.wire.http1.proxy import VARIABLES, with_proxy
+from trioetcd.wire.http1.proxy import NO_PROXY_VARIABLES, PROXY_VARIABLES, with_proxy
 from trioetcd.wire.net.memory_network import MemoryNetwork
-from trioetcd.wire.net.network import Address, BadURL, NetworkError, parse_url
+from trioetcd.wire.net.network import Address, NetworkError, parse_url
 
 ENDPOINT = "http://etcd.invalid:2379"  # only the test's proxy knows this name
 SERVER, PROXY = Address("etcd.example.org", 2379), Address("proxy", 3128)
@@ -216,7 +217,7 @@ async def test_ctl_names_a_proxy_that_hangs(autojump_clock, response, command: s
 
 
 async def test_an_unusable_proxy_is_reported_at_once(autojump_clock, monkeypatch):
-    for name in VARIABLES:
+    for name in PROXY_VARIABLES + NO_PROXY_VARIABLES:
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("HTTPS_PROXY", "socks5://proxy:1")
     with pytest.raises(BadURL, match="HTTPS_PROXY cannot be used"):
@@ -252,7 +253,7 @@ async def test_the_client_and_ctl_use_the_proxy(monkeypatch: pytest.MonkeyPatch)
     async with open_node(listen=["http://127.0.0.1:0"]) as node, trio.open_nursery() as nursery:
         listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
         await nursery.start(trio.serve_listeners, forward, listeners)
-        for name in VARIABLES:
+        for name in PROXY_VARIABLES + NO_PROXY_VARIABLES:
             monkeypatch.delenv(name, raising=False)
         monkeypatch.setenv("HTTPS_PROXY", f"127.0.0.1:{listeners[0].socket.getsockname()[1]}")
         async with open_client(ENDPOINT) as client:

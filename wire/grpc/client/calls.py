@@ -466,11 +466,14 @@ def elements_end(data: bytes | bytearray, element: int) -> int:
 
     `data` begins at a field and may end anywhere.
     """
+    # Imported on demand: its tables take 2 MB, and most clients never get so long a response.
+    from trioetcd.wire.pb.varint import decode
+
     at = end = 0
     try:
         while at < len(data):
             tag = data[at]
-            value, at = _varint(data, at + 1)
+            value, at = decode(data, at + 1)
             if tag & 0x87 == _BYTES:  # a tag of one byte: field numbers up to 15
                 at += value
             elif tag & 0x87 != _VARINT:
@@ -479,18 +482,6 @@ def elements_end(data: bytes | bytearray, element: int) -> int:
                 break
             if tag == element:
                 end = at
-    except IndexError:  # `data` ends inside a number
+    except ValueError:  # `data` ends inside a number, or the number is malformed
         pass
     return end
-
-
-def _varint(data: bytes | bytearray, at: int) -> tuple[int, int]:
-    """Decode the varint at `at`; return it and its end."""
-    value = shift = 0
-    while True:
-        byte = data[at]
-        at += 1
-        value |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            return value, at
-        shift += 7

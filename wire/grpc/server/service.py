@@ -26,7 +26,6 @@ from trioetcd.wire.net.network import Peer
 GRPC = b"application/grpc"
 CLIENT_VERSION, UNKNOWN_VERSION = "client-api-version", "unknown"  # metadata of etcd's clients
 KNOWN_VERSIONS, VERSION_LENGTH = 32, 32  # limits of the counters below; others count as unknown
-DEFAULT_MESSAGE_BYTES = 1_572_864 + 524_288  # etcd's request limit, and half a MiB
 
 
 @dataclass(slots=True)

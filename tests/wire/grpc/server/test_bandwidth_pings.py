@@ -7,8 +7,10 @@ import trio
 from hyperframe.frame import PingFrame
 
 from tests.wire.hostile.peer import attacked, call, data, headers, message, ping, window_update
-from trioetcd.wire.http2.limits import BANDWIDTH_PING, IDLE_SECONDS, PAUSE_SECONDS
+from trioetcd.wire.http2.frames import Type, frame
+from trioetcd.wire.http2.limits import BANDWIDTH_PAYLOAD, IDLE_SECONDS, PAUSE_SECONDS
 
+BANDWIDTH_PING = frame(Type.PING, 0, 0, BANDWIDTH_PAYLOAD)
 INITIAL_WINDOW = 4
 
 

@@ -28,7 +28,6 @@ from trioetcd.wire.pb.varint import decode
 
 MAGIC = b"k8s\0"
 _META = ".k8s.io.apimachinery.pkg.apis.meta.v1"
-_CORE = ".k8s.io.api.core.v1"
 _OBJECT = {"1": ["metadata", f"{_META}.ObjectMeta", "always"]}  # fields that all kinds have
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _SIZES = {1: 8, 5: 4}  # bytes of fixed-size values, by protobuf wire type
