@@ -10,21 +10,21 @@ Handlers that are coroutines run in the server's tasks, so a cancelled call retu
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import lru_cache
 from math import inf
 
 import trio
-from trio.lowlevel import Abort, cancel_shielded_checkpoint, current_task, wait_task_rescheduled
+from trio.lowlevel import cancel_shielded_checkpoint
 
-from trioetcd.wire.back_pressure.backlog import Backlog
-from trioetcd.wire.errors import EtcdError, Status
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall, not_one_message
 from trioetcd.wire.grpc.client.connection import RequestHeaders
 from trioetcd.wire.grpc.client.errors import Unseen, lost_error
 from trioetcd.wire.grpc.client.failures import from_status, reset_error
 from trioetcd.wire.grpc.framing import too_large
-from trioetcd.wire.grpc.local.stream import StreamPipe
+from trioetcd.wire.grpc.local.pipe import StreamPipe
+from trioetcd.wire.grpc.local.unary import LocalCall, LocalResponder
 from trioetcd.wire.grpc.server.handlers import UnaryTasks
 from trioetcd.wire.grpc.server.request_headers import (
     KNOWN_HEADS,
@@ -45,19 +45,7 @@ PEER_ADDRESS = "memory"  # stands for the client's address in logs and in the li
 STOPPED = "the server has stopped"
 
 
-class _Call(UnaryCall):
-    """A unary call as its client holds it."""
-
-    result: bytes | EtcdError | None = None
-    task: trio.lowlevel.Task | None = None  # while it waits for the result
-    deliver: Callable[[bytes | EtcdError], object] | None = None  # for a caller without a task
-
-    def abort(self, _: object) -> Abort:
-        self.task = None
-        return Abort.SUCCEEDED
-
-
-class LocalConnection:
+class LocalConnection(LocalResponder):
     """The connection of one client, and the `Responder` of its unary calls.
 
     The server runs it like a port.  The client uses it through a `LocalChannel`.
@@ -66,7 +54,7 @@ class LocalConnection:
     tls = None
 
     def __init__(self, registry: Registry, limits: Limits, user_agent: str, log: Log) -> None:
-        self.backlog = Backlog()  # holds only reservations: a response is never unsent
+        super().__init__()  # its backlog holds only reservations: a response is never unsent
         self.is_accepting = False
         self.settled = trio.Event()  # set when it accepts calls, or never will
         self._registry = registry
@@ -75,7 +63,7 @@ class LocalConnection:
         self._headers = RequestHeaders("http", PEER_ADDRESS, user_agent)
         self._head = lru_cache(KNOWN_HEADS)(self._classify)
         self._now = trio.lowlevel.current_clock().current_time
-        self._calls: dict[UnaryCall, _Call] = {}  # open ones, each under itself
+        self._calls: dict[UnaryCall, None] = {}  # open ones
         self._streams: dict[StreamPipe, None] = {}
         self._ready: list[CallBatch] = []  # have calls that are not submitted yet
         self._drained = trio.lowlevel.ParkingLot()  # unparked when a call ends
@@ -115,9 +103,9 @@ class LocalConnection:
         self.is_accepting = False
         self.settled.set()
         self._ready.clear()
-        for call in list(self._calls.values()):
+        for call in list(self._calls):
             if call in self._calls:  # closing one call may answer another
-                self._deliver(call, lost_error(why, maybe_sent=True))
+                super()._deliver(call, lost_error(why, maybe_sent=True))  # not the server's error
                 call.close()
         for stream in list(self._streams):
             stream.lose(why)
@@ -139,19 +127,11 @@ class LocalConnection:
             if self._ready:
                 self.submit()
             if call.result is None:
-                call.task = current_task()
-                await wait_task_rescheduled(call.abort)
+                await call.wait()
         except BaseException:
             call.close()
             raise
-        result, call.result = call.result, None  # an idle actor may still refer to the call
-        if isinstance(result, bytes):
-            return result
-        assert result is not None
-        try:
-            raise result
-        finally:
-            del result  # its traceback refers to this frame
+        return call.take_response()
 
     def add(
         self,
@@ -170,9 +150,11 @@ class LocalConnection:
     def stream(self, path: str, metadata: Headers) -> ClientStreamingCall:
         """Begin a streaming call; the connection must be accepting."""
         head = self._head(path, metadata)
-        stream = StreamPipe(head, self._registry, self._limits, self.backlog, self._stream_ended)
+        stream = StreamPipe(
+            head, self._registry, self._limits, self.backlog, self._tasks, self._stream_ended
+        )
         self._streams[stream] = None
-        self._nursery.start_soon(stream.serve, self._tasks)
+        self._nursery.start_soon(stream.serve, head.method)
         return stream.client_call
 
     async def _call_stream(self, path: str, request: bytes, metadata: Headers) -> bytes:
@@ -193,10 +175,10 @@ class LocalConnection:
             raise reset_error(Code.PROTOCOL_ERROR)
         return head
 
-    def _open(self, head: CallHeaders, request: bytes, deadline: float | None) -> _Call:
+    def _open(self, head: CallHeaders, request: bytes, deadline: float | None) -> LocalCall:
         """Add a call to the next batch, or refuse it."""
-        call = _Call(self, 0, head.method, head.context, request, deadline)
-        self._calls[call] = call
+        call = LocalCall(self, 0, head.method, head.context, request, deadline)
+        self._calls[call] = None
         head.counts.started += 1
         if head.fault is not None:
             call.refuse(head.fault)
@@ -233,38 +215,17 @@ class LocalConnection:
 
     # -- For handlers; see `Responder`
 
-    def answer(self, call: UnaryCall, message: bytes) -> None:
-        call.method.counts.ok += 1
-        self._registry.sent_bytes += len(message)
-        self._deliver(call, message)
-
-    def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None:
-        self.answer(call, b"".join(pieces))
-
-    def refuse(self, call: UnaryCall, error: EtcdError) -> None:
-        call.method.counts.end(error.status)
-        # The client gets what a socket would carry: one error object may answer many calls.
-        self._deliver(call, from_status(error.status, str(error)))
-
     def cancelled(self, call: UnaryCall) -> None:
-        call.method.counts.end(Status.CANCELLED)
+        super().cancelled(call)
         self._calls.pop(call, None)
         self._drained.unpark()
 
     def _deliver(self, call: UnaryCall, result: bytes | EtcdError) -> None:
-        own = self._calls.pop(call)
-        if own.deliver is None:
-            own.result = result
-        else:
-            own.deliver(result)
-            own.deliver = None  # an idle actor may still refer to the call
-        if own.task is not None:
-            trio.lowlevel.reschedule(own.task)
+        del self._calls[call]
+        if isinstance(result, bytes):
+            self._registry.sent_bytes += len(result)
+        else:  # the client gets what a socket would carry: one error object may answer many calls
+            result = from_status(result.status, str(result))
+        super()._deliver(call, result)
         if not self.is_accepting:
             self._drained.unpark()
-
-    def cork(self) -> None:
-        pass  # the clients' tasks run after the current step
-
-    def uncork(self) -> None:
-        pass

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import traceback
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 
 import trio
 from google.protobuf.message import DecodeError
 
-from trioetcd.wire.back_pressure.backlog import Backlog
 from trioetcd.wire.errors import ClientStalled, EtcdError, Refused, Status
-from trioetcd.wire.grpc.server.service import Context, Method, ServerStream, UnaryCall, bad_request
-from trioetcd.wire.http import ResponseHolder
+from trioetcd.wire.grpc.server.service import ServerStream, UnaryCall, bad_request
 from trioetcd.wire.support.invariant import InvariantBroken
 from trioetcd.wire.support.log import Log
 
@@ -24,7 +22,7 @@ async def wait_for_admission(admit: Callable[[Callable[[object], None]], bool]) 
         await admitted.wait()
 
 
-async def _run_coroutine(call: UnaryCall) -> bytes:
+async def run_coroutine(call: UnaryCall) -> bytes:
     """Return the response to a call of a *unary* method.  Raises what its handler raises."""
     method = call.method
     assert method.unary is not None
@@ -42,7 +40,7 @@ class UnaryTasks:
 
     def submit(self, calls: list[UnaryCall]) -> None:
         for call in calls:
-            self._nursery.start_soon(self.run, call, _run_coroutine)
+            self._nursery.start_soon(self.run, call, run_coroutine)
 
     def flush(self) -> None:
         pass
@@ -72,75 +70,6 @@ class UnaryTasks:
         trace = "".join(traceback.format_exception(error))
         self._log.error("handler failed", method=path, error=repr(error), stacktrace=trace)
         return INTERNAL
-
-
-# -- Single calls whose caller waits for the response, which this process makes itself.
-# Connections submit their unary calls in batches.
-
-
-class ResponseSlot:
-    """The `Responder` of one call: keeps its response."""
-
-    def __init__(self, holder: ResponseHolder | None = None) -> None:
-        """`holder` stands for the connection on which the caller will send the response."""
-        self.backlog = Backlog() if holder is None else holder.backlog
-        self.answered = trio.Event()
-        self.message = b""
-        self.error: EtcdError | None = None
-        self._holder = holder
-
-    def answer(self, call: UnaryCall, message: bytes) -> None:
-        self.message = message
-        self.answered.set()
-        if self._holder is not None:
-            self._holder.hold(call.account or self.backlog.short, len(message))
-
-    def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None:
-        self.answer(call, b"".join(pieces))
-
-    def refuse(self, call: UnaryCall, error: EtcdError) -> None:
-        self.error = error
-        self.answered.set()
-
-    def cancelled(self, call: UnaryCall) -> None:
-        pass  # `run_unary` has ended
-
-    def cork(self) -> None:
-        pass  # there is only one response
-
-    def uncork(self) -> None:
-        pass
-
-
-async def run_unary(
-    method: Method, context: Context, request: bytes, holder: ResponseHolder | None = None
-) -> bytes:
-    """Run a unary method, or one message of `each_message`, and return its response.
-
-    Raises the refusal, or the handler's error.
-    """
-    slot = ResponseSlot(holder)
-    deadline = None if context.timeout is None else trio.current_time() + context.timeout
-    call = UnaryCall(slot, 0, method, context, request, deadline)
-    try:
-        if (handler := method.batch or method.each_message) is None:
-            call.reply(await _run_coroutine(call))
-        else:
-            handler.submit([call])
-            # So the writes that tasks make in one pass of the loop share a proposal.  Reads gain a
-            # tenth, too: all requests of a pass are parsed before the first response is written.
-            await trio.lowlevel.cancel_shielded_checkpoint()
-            handler.flush()
-            if call.closed:  # waiting would cost another pass of the loop
-                await trio.lowlevel.checkpoint_if_cancelled()
-            else:
-                await slot.answered.wait()
-    finally:
-        call.close()
-        message, slot.message = slot.message, b""  # an idle actor may still refer to the call
-    if slot.error is not None:
-        raise slot.error.with_traceback(None)  # one error may answer many calls
-    return message
 
 
 # -- Errors.  A handler with a nursery raises exception groups, so all their members are examined.

@@ -11,7 +11,8 @@ import trio.testing
 
 from tests.server.api.gateway.gateways import gateway_of
 from trioetcd.server.memory import without_collections
-from trioetcd.wire.grpc.server.handlers import run_unary
+from trioetcd.wire.errors import Status
+from trioetcd.wire.grpc.local.unary import call_unary
 from trioetcd.wire.grpc.server.service import Context, Method, Registry, ServerStream, UnaryCall
 from trioetcd.wire.http1.server import serve_http1
 from trioetcd.wire.net.network import Peer
@@ -54,6 +55,8 @@ async def test_an_aborted_stream_keeps_no_line(autojump_clock):
         nursery.start_soon(client)
         await serve_http1(theirs, gateway_of(registry).handle, log=NullLog())
     assert not large_objects()
+    counts = registry.methods[b"/etcdserverpb.Maintenance/Snapshot"].counts
+    assert (counts.started, counts.messages_sent, counts.handled[Status.CANCELLED]) == (1, 1, 1)
 
 
 async def test_a_call_that_is_still_referred_to_keeps_no_response():
@@ -64,6 +67,6 @@ async def test_a_call_that_is_still_referred_to_keeps_no_response():
         return bytes(SIZE)
 
     method = Method("/test.Echo/List", unary=answer)
-    assert len(await run_unary(method, Context(method.path, {}, Peer()), b"")) == SIZE
+    assert len(await call_unary(method, Context(method.path, {}, Peer()), b"")) == SIZE
     assert calls
     assert not large_objects()

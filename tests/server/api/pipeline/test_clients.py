@@ -20,7 +20,6 @@ from trioetcd.actors.mvcc.store import Store
 from trioetcd.server.api.gateway import handler, responses
 from trioetcd.server.api.pipeline import clients as module
 from trioetcd.server.api.pipeline.clients import Clients, FairLimiter
-from trioetcd.server.api.pipeline.local_calls import call_unary
 from trioetcd.server.api.pipeline.reads import LONG_READS
 from trioetcd.server.api.pipeline.write_queues import MEMBER_WINDOW, RECHECK_SECONDS, WRITE_WINDOW
 from trioetcd.server.api.services import lease
@@ -28,6 +27,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.back_pressure import request_limits
 from trioetcd.wire.errors import InvalidAuthToken, Stopped, TooManyRequests
+from trioetcd.wire.grpc.local.unary import call_unary
 from trioetcd.wire.grpc.server.service import Context, UnaryCall
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.net.network import Peer

@@ -27,8 +27,8 @@ from trioetcd.wire.errors import (
     RequestTooLarge,
     UnknownHealthService,
 )
-from trioetcd.wire.grpc.server.handlers import ResponseSlot
-from trioetcd.wire.grpc.server.service import Context, UnaryCall
+from trioetcd.wire.grpc.local.unary import LocalCall, LocalResponder
+from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb, healthpb
@@ -364,15 +364,16 @@ async def test_writes_of_several_connections_in_one_step_are_one_proposal(
     monkeypatch.setattr(core, "propose", count)
     method = node.registry.methods[b"/etcdserverpb.KV/Put"]
     context, request = Context(method.path, {}, Peer()), b"\x0a\x01k"
-    slots = [ResponseSlot() for _ in range(3)]
-    for slot in slots:
-        method.batch.submit([UnaryCall(slot, 1, method, context, request, None)])
+    calls = [LocalCall(LocalResponder(), 1, method, context, request) for _ in range(3)]
+    for call in calls:
+        method.batch.submit([call])
     assert proposed == []
     method.batch.flush()
-    for slot in slots:
-        await slot.answered.wait()
+    for call in calls:
+        if not call.closed:
+            await call.wait()
     assert proposed == [3]
-    responses = [etcdserverpb.PutResponse.FromString(slot.message) for slot in slots]
+    responses = [etcdserverpb.PutResponse.FromString(call.take_response()) for call in calls]
     assert [response.header.revision for response in responses] == [2, 3, 4]
 
 

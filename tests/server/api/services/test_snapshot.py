@@ -18,13 +18,13 @@ from trioetcd import Node, open_node
 from trioetcd.actors.backend.buckets import ALL
 from trioetcd.actors.backend.engine import MemorySnapshot
 from trioetcd.actors.wal.disk import Space
-from trioetcd.server.api.pipeline.local_calls import call_unary
 from trioetcd.server.api.services.snapshot import BLOB_BYTES, PATH, STALL_SECONDS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.storage.disk_policy import Usage
 from trioetcd.wire.back_pressure.backlog import RATE_SECONDS
 from trioetcd.wire.back_pressure.snapshot_limits import PARALLEL, PARALLEL_WITHOUT_SPACE
 from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.grpc.local.unary import call_unary
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb

@@ -35,12 +35,12 @@ from trioetcd.server.api.gateway.routes import ROUTES, Route
 from trioetcd.server.api.pipeline import sliced_work
 from trioetcd.server.api.pipeline.admission import wants_leader
 from trioetcd.server.api.pipeline.clients import Clients, FairLimiter
-from trioetcd.server.api.pipeline.local_calls import call_unary
 from trioetcd.server.api.pipeline.reads import LISTS_AT_ONCE
 from trioetcd.wire.back_pressure.backlog import LONG_BYTES, Account, Backlog
 from trioetcd.wire.back_pressure.request_limits import LARGE_BYTES
 from trioetcd.wire.errors import EtcdError, Refused, Status, TooManyOperations
 from trioetcd.wire.grpc.framing import too_large
+from trioetcd.wire.grpc.local.unary import call_unary
 from trioetcd.wire.grpc.server.service import Context, Method, Registry
 from trioetcd.wire.http import HTTPRequest, HTTPResponse, ResponseHolder
 from trioetcd.wire.pb.etcdserverpb import TxnRequest
@@ -146,7 +146,8 @@ class Gateway:
         request: HTTPRequest,
         messages: list[bytes],
     ) -> HTTPResponse:
-        stream = GatewayStream(context, messages, self._registry.backlogs, request.holder)
+        stream = GatewayStream(context, self._registry.backlogs, request.holder)
+        stream.add_requests(messages, are_last=True)
         return _streamed_response(method, StreamedCall(method, convert, stream))
 
     async def _unary(

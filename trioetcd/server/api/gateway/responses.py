@@ -19,9 +19,10 @@ from trioetcd.server.api.gateway.json_messages import (
     to_line,
 )
 from trioetcd.server.api.gateway.routes import Route
-from trioetcd.server.api.pipeline.local_calls import LocalStream, call_unary
 from trioetcd.wire.back_pressure.backlog import Backlog, Backlogs
 from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
+from trioetcd.wire.grpc.local.stream import BufferedStream
+from trioetcd.wire.grpc.local.unary import call_unary
 from trioetcd.wire.grpc.server.service import Context, Method
 from trioetcd.wire.http import BodySender, HTTPResponse, StreamHolder
 
@@ -60,7 +61,7 @@ ToJSON = Callable[[bytes], Awaitable[bytes]]
 """Converts a response of one call.  Raises EtcdError if it has a damaged row."""
 
 
-class GatewayStream(LocalStream):
+class GatewayStream(BufferedStream):
     """A call's stream that the server can close from outside the handler.
 
     Its messages count in a backlog until the connection has their lines: over HTTP/2 in that of
@@ -68,13 +69,9 @@ class GatewayStream(LocalStream):
     """
 
     def __init__(
-        self,
-        context: Context,
-        requests: Sequence[bytes],
-        total: Backlogs,
-        holder: StreamHolder | None = None,
+        self, context: Context, total: Backlogs, holder: StreamHolder | None = None
     ) -> None:
-        super().__init__(context, requests)
+        super().__init__(context)
         self._holder = holder
         self._backlog = Backlog(total, self._drop_messages) if holder is None else holder.backlog
         self._in_progress = 0  # bytes of the piece whose JSON is being made or sent
@@ -88,17 +85,16 @@ class GatewayStream(LocalStream):
         if self._holder is not None:
             await self._holder.wait_for_room()
 
-    def _put(self, *pieces: bytes) -> None:
-        super()._put(*pieces)
-        if not self._is_closed:
-            self._backlog.share(pieces[1:])
+    def _put(self, data: bytes, rest: Sequence[bytes]) -> None:
+        super()._put(data, rest)
+        self._backlog.share(rest)
         self._count()
 
     def _count(self) -> None:
         if self._is_closed:
             return
         account = self._backlog.streams
-        held = self._unsent + self._in_progress + sum(map(len, self._rest))
+        held = self.unsent + self._in_progress + sum(map(len, self._rest))
         if self._holder is not None:
             self._holder.hold(account, held)
         else:
@@ -148,12 +144,6 @@ class GatewayStream(LocalStream):
         self._converting.cancel()
         self.end(TOO_SLOW)
 
-    def end(self, error: EtcdError) -> None:
-        """Close the stream with `error` once the client has read the messages sent so far."""
-        self.error = error
-        self._ended = True
-        self._changed.unpark_all()
-
 
 async def encode_response(route: Route, data: bytes, in_turns: InTurns) -> bytes:
     """A response as JSON; a long one is encoded in its client's turns."""
@@ -199,8 +189,6 @@ class StreamedCall:
 
     async def respond(self, sender: BodySender) -> None:
         """Run the handler and write its messages, until it returns; a watch never does."""
-        counts = self._method.counts
-        counts.of(self._stream.context.metadata).started += 1
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._stream.serve, self._method)
             try:
@@ -210,7 +198,6 @@ class StreamedCall:
                 # Also after an error: if Trio cancels, a cycle keeps the traceback, and the line.
                 nursery.cancel_scope.cancel()
         error = self._stream.error
-        counts.end(Status.OK if error is None else error.status)
         if not begun:
             await sender.begin(200 if error is None else HTTP_STATUS[error.status], [JSON])
         if error is not None:
@@ -224,8 +211,6 @@ class StreamedCall:
                 await sender.begin(200, [JSON, GRPC])
                 begun = True
             is_within_line = text.endswith(b",")
-            if not is_within_line:
-                self._method.counts.sent += 1
             await sender.send(text)
             del text  # the next one may be long in coming
         if is_within_line:

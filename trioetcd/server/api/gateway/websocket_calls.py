@@ -122,25 +122,21 @@ class LiveStream(GatewayStream):
     """
 
     def __init__(self, context: Context, total: Backlogs) -> None:
-        super().__init__(context, (), total)
+        super().__init__(context, total)
         self.begun = trio.Event()  # the first request has arrived, or the client is done
-        self._said, self._heard = trio.open_memory_channel[bytes](MAX_UNREAD)
 
     async def feed(self, requests: list[bytes]) -> None:
         for request in requests:
             self.begun.set()
-            with suppress(trio.ClosedResourceError):  # the server stops
-                await self._said.send(request)
+            await trio.lowlevel.checkpoint()
+            while self.unread >= MAX_UNREAD and not self._has_all_requests:
+                await self._requests_changed.park()
+            if not self._has_all_requests:  # otherwise the server is stopping
+                self.add_requests([request])
 
     def feed_eof(self) -> None:
         self.begun.set()
-        self._said.close()
-
-    async def receive(self) -> bytes | None:
-        try:
-            return await self._heard.receive()
-        except trio.EndOfChannel:
-            return None
+        self.add_requests([], are_last=True)
 
 
 class LineSender:

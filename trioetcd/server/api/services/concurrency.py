@@ -14,10 +14,11 @@ from functools import partial
 import trio
 
 from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher
-from trioetcd.server.api.pipeline.local_calls import Caller, LocalStream, Relay
+from trioetcd.server.api.pipeline.local_calls import Caller, Relay
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.request_parser import parse, parse_flat, parse_streamed
 from trioetcd.wire.errors import Compacted, EtcdError, Refused, Status
+from trioetcd.wire.grpc.local.stream import BufferedStream
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
 from trioetcd.wire.pb import etcdserverpb, mvccpb, v3electionpb, v3lockpb
 from trioetcd.wire.pb.varint import encode_field, encode_signed
@@ -108,7 +109,7 @@ async def watch(
 
 
 class WatchResponses:
-    def __init__(self, caller: Caller, stream: LocalStream) -> None:
+    def __init__(self, caller: Caller, stream: BufferedStream) -> None:
         self._caller = caller
         self._stream = stream
 
