@@ -141,11 +141,11 @@ class Applier:
                 return self._apply_for[number](data[start:end], Principal(*user_of(data)))
             if number == PUT:  # the hot path, which is not counted
                 return self._put(data, start, end)
-            payload = data[start:end]
             if number == TXN:
-                answer = self._txn(payload, data)
+                answer = self._txn(data, start, end)
                 self.times.count(TXN)
                 return answer
+            payload = data[start:end]
             step = self._apply.get(number)
             if step is None:
                 return self._apply_rare(number, payload, data, index)
@@ -249,13 +249,13 @@ class Applier:
         self._refuse_write()
         return self._do_delete_range(etcdserverpb.DeleteRangeRequest.FromString(payload))
 
-    def _txn(self, payload: bytes, data: bytes) -> tuple[int, bytes]:
-        """Apply the TxnRequest `payload` of the entry `data`."""
+    def _txn(self, data: bytes, start: int, end: int) -> tuple[int, bytes]:
+        """Apply the TxnRequest data[start:end]."""
         user = Principal(*user_of(data)) if self.auth.enabled else None
         txn = (
             self.checked_txns.take(data)
-            or decode_txn(payload)
-            or txn_of(parse(etcdserverpb.TxnRequest, payload))
+            or decode_txn(data[start:end])
+            or txn_of(parse(etcdserverpb.TxnRequest, data[start:end]))
         )
         if self.alarms.active:
             self._refuse_write(grows=has_put(txn, nested=not self._has_rules_of_3_5()))

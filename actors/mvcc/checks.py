@@ -115,7 +115,8 @@ def check_txn_incrementally(txn: Txn, max_ops: int, facts: TxnFacts) -> Slices[N
     facts.cost, branches, _ = yield from _check_operations(txn, max_ops, facts, 0)
     for writes in branches:
         facts.is_read_only = False
-        if _may_overlap(writes):
+        is_single = len(writes) == 1 and writes[0][0] != "request_txn"
+        if not is_single and _may_overlap(writes):
             yield from _check_overlaps(writes, count(1))
 
 
@@ -183,9 +184,7 @@ def _check_operations(
 
 
 def _may_overlap(writes: _Writes) -> bool:
-    """Return False in the usual cases: one write, or writes of different keys without options."""
-    if len(writes) == 1:
-        return writes[0][0] == "request_txn"
+    """Return False in the usual case: the writes have different keys, and no options."""
     return len({key for _, key, _, _, request in writes if request is None}) < len(writes)
 
 

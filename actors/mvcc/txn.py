@@ -355,6 +355,8 @@ _frame_range, _frame_put, _frame_deletion, _frame_txn = map(
 
 _Compare = etcdserverpb.Compare
 _PLACES: dict[int, int] = {MOD: 0, CREATE: 2, VERSION: 3}  # positions in a Record
+# An absent key compares as zero, except for its value: None is never true, while b"" may be.
+_ABSENT: dict[int, Any] = {VALUE: None}
 _RELATIONS: dict[int, Callable[[Any, Any], bool]] = {
     _Compare.EQUAL: operator.eq,
     _Compare.NOT_EQUAL: operator.ne,
@@ -368,7 +370,7 @@ def _holds_for_key(source: ReadableStore, comparison: Comparison) -> bool:
     result, target, key, _, given = comparison
     record = source.index.get(key)
     if record is None or not record[3]:
-        stored = _absent(target)
+        stored = _ABSENT.get(target, 0)
     elif target in _PLACES:
         stored = record[_PLACES[target]]
     else:
@@ -393,7 +395,7 @@ def _holds_incrementally(source: ReadableStore, comparison: Comparison) -> Slice
         yield
     # A range without keys compares like one absent key. Its start key is not compared, because it
     # may be alive if the range ends before it.
-    absent = _absent(target)
+    absent = _ABSENT.get(target, 0)
     return is_anything or (absent is not None and relation(absent, given))
 
 
@@ -419,14 +421,6 @@ def _slice(
 
 def _always(stored: object, given: object) -> bool:
     return True
-
-
-def _absent(target: int) -> int | None:
-    """Return what an absent key compares as: zero, or None for the value.
-
-    None never compares as true, while an empty value may.
-    """
-    return None if target == VALUE else 0
 
 
 def _stored(source: ReadableStore, record: Record, target: int) -> Any:
