@@ -236,8 +236,8 @@ class Follower:
         raft = self._raft
         if message.snapshot is None:
             return
-        taken = raft.restore_snapshot(message.snapshot)
-        index = raft.log.last_index if taken else raft.log.committed
+        raft.restore_snapshot(message.snapshot)
+        index = raft.log.committed  # any later entries may be another leader's
         raft.send_after_write(
             Message(MessageType.APPEND_REPLY, message.sender, term=raft.term, index=index)
         )

@@ -226,17 +226,16 @@ class Log:
 
     # Committing and applying
 
-    def commit_to(self, index: int) -> bool:
-        """Raise the commit index; returns False if it is that high already."""
+    def commit_to(self, index: int) -> None:
+        """Raise the commit index, unless it is that high already."""
         if index <= self.committed:
-            return False
+            return
         if index > self.last_index:
             why = "what is committed is in this log: was it cut short, or lost?"
             raise InvariantBroken(why, {"index": index, "log": self})
         self.committed = self.safe_commit = index
         if self._conf_changes and self._conf_changes[-1] > self._stable_commit:
             self._follow_changes()
-        return True
 
     def _follow_changes(self) -> None:
         """Set `committed_change` and `safe_commit` where changes of configuration are recent.

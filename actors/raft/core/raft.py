@@ -434,7 +434,7 @@ class Raft:
 
     def send_after_write(self, message: Message) -> None:
         """Send a message once all decided so far is on disk; etcd-io/raft msgsAfterAppend."""
-        message.sender = message.sender or self.id
+        message.sender = self.id
         self.writes.send_after_write(message)
 
     def decline(self, message: Message, why: DeclineReason = DeclineReason.NOT_LEADING) -> None:
@@ -457,21 +457,18 @@ class Raft:
     def answer_read(self, token: int, index: int) -> None:
         self._read_states.append(ReadState(token, index))
 
-    def restore_snapshot(self, snapshot: Snapshot) -> bool:
-        """Restart the log from a leader's snapshot; returns False if the snapshot has nothing new.
+    def restore_snapshot(self, snapshot: Snapshot) -> None:
+        """Restart the log from a leader's snapshot, unless the snapshot has nothing new.
 
         Source: etcd-io/raft `restore`.
         """
         index, term, conf_state = snapshot.metadata
         if index <= self.log.committed:
-            return False
+            return
         if self.log.term(index) == term:
             self.log.commit_to(index)  # the log has all of it already
-            return False
-        if self.id not in Configuration.of(conf_state).members:
-            return False
-        self.restart_log(snapshot)
-        return True
+        elif self.id in Configuration.of(conf_state).members:
+            self.restart_log(snapshot)
 
     def restart_log(self, snapshot: Snapshot) -> None:
         """Drop all entries, and continue after a snapshot beyond the commit index."""
