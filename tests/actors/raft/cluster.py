@@ -261,7 +261,8 @@ class Cluster:
         self.safety.check_ready(member, ready)
         for message in ready.messages:
             if message.type is MessageType.SNAPSHOT:
-                message.snapshot = self._snapshot_of(member)
+                requested, message.snapshot = message.snapshot, self._snapshot_of(member)
+                assert requested.metadata == message.snapshot.metadata
             self.safety.check_sent(member, message)
             self._send(message)
         if ready.write is not None:

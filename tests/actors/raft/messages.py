@@ -54,6 +54,20 @@ def led_by_1(voters: int = 3, **settings) -> Cluster:
     return cluster
 
 
+def led_in_term_8(voters: int = 3, **settings) -> Cluster:
+    """Like `led_by_1`, but the term differs from all ids and from the first indexes."""
+    cluster = Cluster(voters, **settings)
+    give_log(cluster, 1, "")
+    cluster.elect(1)
+    return cluster
+
+
+def wake(cluster: Cluster, node: int, at: float) -> None:
+    """Wake only this member."""
+    cluster.now = at
+    cluster.act(node, lambda raft: raft.wake(at))
+
+
 def commit(cluster: Cluster, *datas: bytes) -> int:
     """Propose entries at the leader, deliver all messages, and return the last entry's index."""
     first = cluster.propose(cluster.leader, *datas)

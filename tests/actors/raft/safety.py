@@ -9,7 +9,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from trioetcd.actors.raft.core.ready import Ready
-from trioetcd.actors.raft.types import Entry, Message, MessageType, NodeID, Role
+from trioetcd.actors.raft.types import (
+    LEADER_MESSAGES,
+    NO_NODE,
+    Entry,
+    Message,
+    MessageType,
+    NodeID,
+    Role,
+)
 
 if TYPE_CHECKING:
     from tests.actors.raft.cluster import Member
@@ -27,6 +35,7 @@ class Safety:
         self.digests: dict[int, int] = {}
         self._leading: dict[NodeID, tuple[int, int, int]] = {}  # term, last index, last term
         self._hard_states: dict[NodeID, tuple[int, int]] = {}  # term, commit
+        self._leader_logs: dict[int, dict[int, int | None]] = {}  # by term: index -> term
         self._members: dict[NodeID, Member] = {}
 
     def forget(self, node: NodeID) -> None:
@@ -45,12 +54,22 @@ class Safety:
         self._hard_states[member.id] = raft.term, log.committed
         assert log.offset <= log.committed <= log.last_index
         assert log.applying <= min(log.safe_commit, log.stable) <= log.last_index
+        self._check_known_leader(member)
         if log.committed > commit:
             self._check_commit(member, commit)
         if raft.role is Role.LEADER:
             self._check_leader(member)
         else:
             self._leading.pop(member.id, None)
+
+    def _check_known_leader(self, member: Member) -> None:
+        """A member knows no leader, or that of its term.  Tests also invent leaders' messages."""
+        raft = member.raft
+        if raft.leader != NO_NODE:
+            assert raft.role in (Role.FOLLOWER, Role.LEADER), (
+                f"{member.id} campaigns under a leader"
+            )
+            assert 0 < raft.leader == self.leaders.get(raft.term, raft.leader)
 
     def _check_leader(self, member: Member) -> None:
         raft, log = member.raft, member.raft.log
@@ -63,6 +82,11 @@ class Safety:
         else:
             self._check_complete(member)
         self._leading[member.id] = raft.term, log.last_index, log.last_term
+        terms = self._leader_logs.setdefault(raft.term, {})
+        for index in range(log.last_index, log.offset - 1, -1):
+            if index in terms:
+                break
+            terms[index] = log.term(index)
 
     def _check_complete(self, member: Member) -> None:
         """A new leader has everything that earlier terms committed."""
@@ -109,6 +133,9 @@ class Safety:
     def check_sent(self, member: Member, message: Message) -> None:
         """What is said about the log, and every vote, is on disk."""
         disk, raft = member.disk, member.raft
+        is_read_index = message.type is MessageType.READ_INDEX_REPLY and not message.hint
+        if message.type in LEADER_MESSAGES or is_read_index:
+            assert self.leaders[message.term] == member.id, f"{member.id} speaks as a leader"
         if message.sender != member.id or message.term != raft.term or message.reject:
             return
         if message.type in (MessageType.VOTE, MessageType.VOTE_REPLY):
@@ -120,6 +147,13 @@ class Safety:
         if message.type is MessageType.APPEND_REPLY:
             assert disk.last_index >= message.index, f"{member.id}: {message.index} not on disk"
             assert disk.hard_state.term >= message.term or not message.index
+            self._check_acknowledgement(member, message.term, message.index)
+
+    def _check_acknowledgement(self, member: Member, term: int, index: int) -> None:
+        """The follower's disk has the leader's entry, and thus all of its entries before that."""
+        if term in self._leader_logs and index > member.disk.start.index:
+            expected = self._leader_logs[term].get(index, self.committed.get(index))
+            assert member.disk.term(index) == expected, f"{member.id} acknowledges another {index}"
 
     def check_applied(self, member: Member, entry: Entry) -> None:
         """State machine safety: the same entry at an index everywhere, in order."""

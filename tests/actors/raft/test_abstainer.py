@@ -7,8 +7,17 @@ from dataclasses import replace
 import pytest
 
 from tests.actors.raft.cluster import Cluster
-from tests.actors.raft.messages import add, step
-from trioetcd.actors.raft.types import HEALING, NO_NODE, Message, MessageType, Role
+from tests.actors.raft.messages import add, led_in_term_8, step
+from trioetcd.actors.raft.types import (
+    HEALING,
+    NO_NODE,
+    REPAIR,
+    Message,
+    MessageType,
+    Role,
+    Snapshot,
+    SnapshotMetadata,
+)
 
 
 @pytest.fixture
@@ -95,3 +104,31 @@ def test_an_abstainer_knows_no_leader_and_refuses_requests(cluster):
     assert cluster.refused(lambda: cluster.propose_conf_change(3, add(4)))
     assert cluster.refused(lambda: cluster.read(3))
     assert cluster.refused(lambda: cluster.transfer(3, 2))
+
+
+@pytest.mark.parametrize("context", [HEALING, REPAIR])
+@pytest.mark.parametrize(("of_sender", "of_snapshot"), [(6, 5), (11, 9), (0, 9)])
+def test_a_requested_snapshot_brings_the_latest_term_but_no_leader(context, of_sender, of_snapshot):
+    cluster, token = led_in_term_8(), 0
+    raft, term = cluster[3], max(8, of_sender, of_snapshot)
+    if context == HEALING:
+        raft.abstain("its log is cut", cluster.now)
+        token = raft.abstainer.token
+        assert token > 0
+    else:
+        raft.lose_state(cluster.now)
+    snapshot = Snapshot(SnapshotMetadata(20, of_snapshot, cluster.conf_state))
+    step(
+        cluster,
+        Message(MessageType.SNAPSHOT, 3, 2, of_sender, token, context=context, snapshot=snapshot),
+    )
+    vote = 1 if term == 8 else 2 if context == HEALING else NO_NODE
+    assert cluster.members[3].disk.hard_state == (term, vote, 20)
+
+
+def test_a_leader_that_gets_a_repair_steps_down_in_its_own_term():
+    cluster = led_in_term_8()
+    cluster[1].lose_state(cluster.now)
+    snapshot = Snapshot(SnapshotMetadata(0, 0, cluster.conf_state))
+    cluster[1].step(Message(MessageType.SNAPSHOT, 1, 2, 7, context=REPAIR, snapshot=snapshot), 0)
+    assert cluster[1].soft_state == (8, NO_NODE, Role.FOLLOWER)

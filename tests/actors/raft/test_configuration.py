@@ -154,3 +154,11 @@ def test_members_are_all_that_receive_entries_in_order():
     config = configuration(3, 1, learners=(2,))
     joint = config.after(ConfChangeV2((ConfChangeSingle(REMOVE, 3),), EXPLICIT))
     assert joint.members == [1, 2, 3]
+
+
+def test_the_last_change_for_a_member_counts_and_a_refused_one_is_skipped():
+    demote, promote = ConfChangeType.ADD_LEARNER, ConfChangeType.ADD_NODE
+    steps = (promote, 0), (demote, 7), (demote, 8), (promote, 7)
+    change = ConfChangeV2(tuple(ConfChangeSingle(*step) for step in steps))
+    after = Configuration(frozenset({7, 8})).after(change)
+    assert (after.voters, after.learners, after.learners_next) == ({7}, set(), {8})

@@ -5,8 +5,19 @@ from __future__ import annotations
 import pytest
 
 from tests.actors.raft.cluster import as_long_as
-from tests.actors.raft.messages import T, add, commit, led_by_1, remove, sent, step
-from trioetcd.actors.raft.core.errors import ConfChangeRefused, ProposalDropped
+from tests.actors.raft.messages import (
+    T,
+    add,
+    commit,
+    led_by_1,
+    led_in_term_8,
+    remove,
+    sent,
+    step,
+    wake,
+)
+from trioetcd.actors.raft.core.errors import ConfChangeRefused, ProposalDropped, TooManyUncommitted
+from trioetcd.actors.raft.core.log import ENTRY_BYTES
 from trioetcd.actors.raft.types import (
     NO_NODE,
     ConfChange,
@@ -101,6 +112,77 @@ def test_a_change_of_the_membership_ends_a_transfer_only_if_it_removes_the_targe
     assert cluster[1].status().transferring_to == target
 
 
+def test_each_suspension_postpones_the_quorum_check_by_one_heartbeat():
+    cluster = led_by_1(heartbeat_interval=0.25)
+    start = cluster.now
+    wake(cluster, 1, start + 1.5)  # late
+    wake(cluster, 1, start + 1.75)  # counts the responses to its election
+    wake(cluster, 1, start + 2.5)
+    wake(cluster, 1, start + 3.25)  # late again
+    assert cluster[1].leading_term == 1
+    wake(cluster, 1, start + 3.5)
+    assert cluster[1].leading_term == 0
+
+
+@pytest.mark.parametrize("check_quorum", [True, False])
+def test_the_deadlines_of_a_leader_do_not_wait_for_its_next_heartbeat(check_quorum):
+    cluster = led_in_term_8(heartbeat_interval=0.875, check_quorum=check_quorum)
+    cluster.partition()
+    cluster.run(0.5)
+    cluster.transfer(1, 2)
+    for seconds, target in ((0.75, 2), (0.25, NO_NODE)):
+        cluster.run(seconds)
+        assert cluster[1].status().transferring_to == target
+    cluster.run(0.5)
+    assert cluster[1].leading_term == (0 if check_quorum else 8)
+
+
+def test_a_leader_that_no_member_has_answered_steps_down_at_its_first_check():
+    cluster = led_by_1()
+    cluster.lose = lambda message: message.type in (MessageType.APPEND, MessageType.HEARTBEAT)
+    cluster.transfer(1, 2)
+    cluster.settle()
+    assert cluster.leader == 2
+    cluster.run(T)
+    assert cluster[2].role is Role.FOLLOWER
+
+
+@pytest.mark.parametrize("has_room", [True, False])
+def test_a_sole_leader_resigns_in_its_term_exactly_if_its_disk_is_full(has_room):
+    cluster = led_in_term_8(1)
+    cluster.act(1, lambda raft: raft.set_room(has_room, 0, cluster.now))
+    assert (cluster[1].term, cluster.leader) == (8, 1 if has_room else NO_NODE)
+
+
+@pytest.mark.parametrize("is_target_removed", [False, True])
+def test_a_leader_that_may_not_lead_stays_only_while_its_transfer_lasts(is_target_removed):
+    cluster = led_in_term_8(heartbeat_interval=0.25)
+    cluster.crash(3)
+    if is_target_removed:
+        cluster.propose_conf_change(1, remove(3))
+    cluster.act(1, lambda raft: raft.set_room(False, 0, cluster.now))
+    cluster.run(0 if is_target_removed else 0.75)
+    assert cluster.leader == 1
+    wake(cluster, 1, cluster.now + 0.25)
+    assert [message.type for message in cluster.network] == [MessageType.TIMEOUT_NOW]
+
+
+def test_a_transfer_continues_as_soon_as_the_target_has_caught_up():
+    cluster = led_in_term_8()
+    cluster.propose(1, b"a", b"b", b"c")
+    cluster.transfer(1, 2)
+    cluster.settle()
+    status = cluster[2].status()
+    assert (status.node_id, status.role, status.leader) == (2, Role.LEADER, 2)
+
+
+def test_a_leader_whose_removal_was_refused_when_applied_accepts_proposals_again():
+    raft = led_in_term_8()[1]
+    index = raft.propose_conf_change(remove(1), 0)
+    raft.apply_conf_change(remove(NO_NODE), index, 0)
+    assert raft.accepts_proposals
+
+
 # -- Quorums while the membership changes
 
 
@@ -112,7 +194,7 @@ def test_a_new_voter_has_until_the_second_quorum_check_to_respond():
 
 
 def test_a_removal_commits_the_entries_that_the_smaller_quorum_has():
-    cluster = led_by_1(2)
+    cluster = led_in_term_8(2, commit_delay=0.01)
     cluster.propose_conf_change(1, remove(2))
     cluster.deliver_all()
     cluster.crash(2)
@@ -182,3 +264,51 @@ def test_a_forwarded_proposal_is_either_deferred_or_declined(sizes: tuple[int, .
     assert (reply.context, reply.hint) == (kept + 1, DeclineReason.TOO_MUCH)
     cluster.apply(1)
     assert cluster[1].log.last_index == index + kept
+
+
+def test_a_proposal_that_a_transfer_defers_is_appended_and_never_declined():
+    cluster = led_in_term_8(max_uncommitted_bytes=10)
+    cluster.crash(3)
+    for _ in range(2):
+        last = cluster[1].log.last_index
+        cluster.transfer(1, 3)
+        for size in (5, 5):
+            step(
+                cluster,
+                Message(
+                    MessageType.PROPOSE, 1, 2, entries=[Entry(0, 0, 0, bytes(size))], context=9
+                ),
+            )
+        assert not sent(cluster, MessageType.PROPOSE_REPLY)
+        cluster.run(1.1 * T)
+        assert cluster[1].log.last_index == last + 2
+
+
+def test_one_unapplied_byte_counts_towards_the_limit_for_all_proposers():
+    cluster = led_by_1(
+        1,
+        learners=[2],
+        max_uncommitted_bytes=10,
+        max_unapplied_bytes=ENTRY_BYTES + 1,
+        commit_delay=0.01,
+    )
+    cluster.auto = False
+    cluster.propose(1, b"a")
+    cluster.write(1)
+    with pytest.raises(TooManyUncommitted):
+        cluster.propose(1, bytes(10))
+    step(
+        cluster, Message(MessageType.PROPOSE, 1, 2, entries=[Entry(0, 0, 0, bytes(10))], context=9)
+    )
+    assert [reply.hint for reply in sent(cluster, MessageType.PROPOSE_REPLY)] == [
+        DeclineReason.TOO_MUCH
+    ]
+
+
+def test_reads_beyond_the_limit_are_dropped_and_a_late_reply_undoes_no_round():
+    cluster = led_in_term_8(5, max_waiting_reads=2)
+    for token in (11, 12, 13):
+        step(cluster, Message(MessageType.READ_INDEX, 1, 5, context=token))
+    for sender, number in ((2, 2), (2, 1), (3, 2)):
+        step(cluster, Message(MessageType.HEARTBEAT_REPLY, 1, sender, term=8, context=number))
+    assert [reply.context for reply in sent(cluster, MessageType.READ_INDEX_REPLY)] == [11, 12]

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from trioetcd.actors.raft.core.log import Log
+from trioetcd.actors.raft.core.log import ENTRY_BYTES, Log
 from trioetcd.actors.raft.types import Entry, SnapshotMetadata
 from trioetcd.wire.support.invariant import InvariantBroken
 
@@ -204,6 +204,7 @@ def test_what_is_handed_out_and_not_applied_is_limited():
     assert [e.index for e in log.begin_apply(7)] == [1, 2]
     assert [e.index for e in log.begin_apply(7)] == [3], "one byte of room is room"
     assert log.begin_apply(7) == []
+    assert log.begin_apply(9) == []
     log.applied_to(2)
     assert [e.index for e in log.begin_apply(7)] == [4]
 
@@ -289,6 +290,58 @@ def test_any_sequence_of_changes_agrees_with_the_model(seed: int):
         assert everything(log) == model.entries[log.offset :]
         stable = model.entries[: log.stable]
         assert stable == model.disk[: log.stable], "what is called stable is on the disk"
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_all_that_the_log_caches_follows_from_its_entries_and_its_writes(seed: int):
+    rng, term, durable_commit = random.Random(seed), 50 * (seed % 2) + 1, 3
+    log, writes, stable = Log(SnapshotMetadata(3, term)), {}, 3
+    for receipt in range(1, 100):
+        match rng.choice(["merge", "merge", "write", "sync", "commit", "compact", "restore"]):
+            case "merge":
+                index, term = rng.randint(log.committed, log.last_index), term + 1
+                new = [
+                    Entry(rng.random() < 0.3, term, index + n, bytes(rng.randrange(9)))
+                    for n in range(1, rng.randint(2, 6))
+                ]
+                log.merge(index, log.term(index), new)
+                stable = min(stable, index)
+                writes = {one: (min(last, index), at) for one, (last, at) in writes.items()}
+            case "write":
+                first = max([stable, *(last for last, _ in writes.values())]) + 1
+                assert [one.index for one in log.begin_write(receipt)] == [
+                    *range(first, log.last_index + 1)
+                ]
+                writes[receipt] = log.last_index, log.committed
+            case "sync" if writes:
+                log.end_writes(min(writes))
+                stable, durable_commit = map(max, (stable, durable_commit), writes.pop(min(writes)))
+            case "commit":
+                log.commit_to(rng.randint(log.offset, log.last_index))
+            case "compact":
+                log.begin_apply(NO_LIMIT)
+                log.applied_to(log.applying)
+                log.compact(rng.randint(log.offset, log.applied))
+            case "restore" if rng.random() < 0.3:
+                stable = durable_commit = log.committed + 2
+                log.restore(SnapshotMetadata(stable, term))
+                log.applied_to(stable)
+                writes = dict.fromkeys(writes, (0, 0))
+        kept = list(log.entries())
+        waiting = [one.index - 1 for one in kept if one.type and one.index > durable_commit]
+        assert log.safe_commit == min([log.committed, *waiting])
+        assert (log.stable, log.oldest_write) == (stable, min(writes, default=0))
+        assert log._conf_changes == [one.index for one in kept if one.type]
+        for one in kept:
+            assert log.memory_bytes(one.index - 1, one.index) == len(one.data) + ENTRY_BYTES
+        for index in range(log.offset, log.applied + 1):
+            assert log.start_of_recent(log.memory_bytes(index, log.applied)) == index
+
+
+def test_a_search_for_a_conflict_ends_at_the_compaction_point():
+    log = log_of("3 4", start=(7, 2))
+    found = [log.find_conflict_by_term(*at) for at in ((5, 9), (9, 2), (9, 1))]
+    assert found == [(5, 0), (7, 2), (6, 0)]
 
 
 def test_unwritten_entries_before_a_conflict_are_still_written():

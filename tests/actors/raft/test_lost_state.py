@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.actors.raft.cluster import Cluster
-from tests.actors.raft.messages import T, add, commit, led_by_1, step
+from tests.actors.raft.messages import T, add, commit, led_by_1, led_in_term_8, step
 from trioetcd.actors.raft.types import (
     REPAIR,
     Message,
@@ -61,7 +61,7 @@ def test_a_sole_leader_or_a_candidate_that_loses_its_state_gives_up_at_once(vote
 
 
 def test_the_entries_after_an_older_snapshot_are_kept_and_applied_again():
-    cluster = led_by_1(spares=[4])
+    cluster = led_in_term_8(spares=[4])
     index = commit(cluster, b"a")
     older, raft = offer(cluster), cluster[3]
     cluster.propose_conf_change(1, add(4))
@@ -97,7 +97,8 @@ def test_a_snapshot_beyond_the_log_replaces_it_and_brings_its_term():
     assert cluster.members[3].machine == cluster.members[2].machine
 
 
-def test_a_snapshot_waits_until_its_last_entry_is_on_disk():
+@pytest.mark.parametrize("abstains", [False, True])
+def test_a_snapshot_waits_until_its_last_entry_is_on_disk(abstains):
     cluster = led_by_1()
     lose_state(cluster, 3)
     cluster.partition([1, 2])
@@ -110,8 +111,13 @@ def test_a_snapshot_waits_until_its_last_entry_is_on_disk():
     raft.step(offer(cluster), cluster.now)
     assert raft.ready() is None
     assert not raft.needs_state
+    if abstains:
+        raft.abstain("its log is cut short", cluster.now)
     raft.persisted(receipt, cluster.now)
-    assert raft.ready().write.snapshot.metadata.index == raft.log.committed == index
+    if abstains:
+        assert raft.ready().write is None
+    else:
+        assert raft.ready().write.snapshot.metadata.index == raft.log.committed == index
 
 
 def test_a_member_that_has_its_state_ignores_a_repair():

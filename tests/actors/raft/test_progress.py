@@ -128,3 +128,46 @@ def test_the_commit_index_sent_is_no_further_than_the_entries_sent():
     assert follower.sent_commit == 7
     follower.become_probe()
     assert follower.sent_commit == 5, "what was under way may be lost"
+
+
+@pytest.mark.parametrize(("commit", "kept"), [(2, 2), (5, 3)])
+def test_after_a_loss_only_the_commit_index_that_may_have_arrived_counts_as_sent(commit, kept):
+    rejected, unreachable = progress(6), replicating(3)
+    for follower in (rejected, unreachable):
+        follower.sent(2, 20, commit)
+    rejected.rejected(5, 3)
+    unreachable.become_probe()
+    assert (rejected.sent_commit, unreachable.sent_commit) == (kept, kept)
+
+
+def test_a_commit_index_is_sent_alone_only_if_it_is_new_to_the_follower_and_wanted():
+    follower = replicating(5)
+    assert not follower.lacks(5, 4, is_due=False)
+    follower.awaited_commit = 4
+    assert follower.lacks(5, 4, is_due=False)
+    follower.sent(0, 0, 4)
+    assert [follower.lacks(5, 5, is_due) for is_due in (False, True)] == [False, True]
+    follower.sent(0, 0, 5)
+    assert not follower.lacks(5, 6)
+    follower.become_probe()
+    assert follower.lacks(5, 5)
+
+
+def test_a_new_state_forgets_the_waits_of_the_old_one():
+    follower = progress()
+    follower.sent(1, 1 << 20, 0)
+    follower.become_snapshot(9)
+    assert (follower.next, follower.probed_next) == (10, 0)
+    follower.become_replicate()
+    assert (follower.next, follower.may_send, follower.pending_snapshot) == (1, True, 0)
+    follower.become_snapshot(9)
+    follower.acknowledged(12)
+    follower.become_probe()
+    assert follower.next == 13
+
+
+def test_a_message_without_bytes_leaves_the_window_like_any_other():
+    window = Inflights(1, 1)
+    window.add(5, 0)
+    window.free_through(5)
+    assert not window.full

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.actors.raft.cluster import Cluster
-from tests.actors.raft.messages import T, led_by_1
+from tests.actors.raft.messages import T, led_by_1, led_in_term_8
 from tests.actors.raft.simulation import Schedule
 from trioetcd.actors.raft.core.errors import NoLeader
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType
@@ -16,8 +16,7 @@ REPLICA = replica_id(1)
 
 def warmed_up(**more) -> Cluster:
     """Member 1 leads, and the followers have won the first race against it."""
-    cluster = Cluster(3, learners=[REPLICA], **more)
-    cluster.elect(1)
+    cluster = led_in_term_8(learners=[REPLICA], **more)
     cluster.run(0.2)
     assert is_answered(cluster)
     return cluster
@@ -154,8 +153,42 @@ def test_former_voters_give_no_read_index():
     assert cluster.members[REPLICA].answered[token] == index > known
 
 
-@pytest.mark.slow
+def test_a_read_is_answered_once_and_the_leader_is_asked_once():
+    cluster = warmed_up()
+    raft = cluster[REPLICA]
+    raft.applied(raft.log.applied)
+    assert raft.ready() is None
+    for expected in ([2, 3], [2, 3, 1]):
+        raft.read_index(cluster.now)
+        assert [(m.to, m.term) for m in raft.ready().messages] == [(to, 8) for to in expected]
+    raft.report_unreachable(3)
+    assert raft.ready() is None
+
+
+def test_followers_that_respond_after_the_leader_do_not_replace_it():
+    cluster = led_in_term_8(learners=[REPLICA])
+    cluster.run(0.2)
+    cluster.read(REPLICA)
+    late = [message for message in cluster.network if message.to != 1]
+    cluster.network = [message for message in cluster.network if message.to == 1]
+    cluster.settle()
+    cluster.network = late
+    cluster.settle()
+    cluster.read(REPLICA)
+    assert {message.to for message in cluster.network} == {1, 2, 3}
+
+
+def test_a_replica_that_has_forgotten_the_leader_cannot_ask_it():
+    cluster = warmed_up()
+    cluster.partition([1, 2, 3])
+    cluster.read(REPLICA)
+    cluster.run(2 * T)
+    cluster[REPLICA].report_unreachable(3)
+    assert cluster[REPLICA].ready() is None
+
+
+@pytest.mark.parametrize("seeds", [range(3), pytest.param(range(3, 25), marks=pytest.mark.slow)])
 @pytest.mark.parametrize("voters", [1, 3, 5])
-def test_every_promise_holds_in_random_schedules_with_replicas(voters: int):
-    for seed in range(25):
+def test_every_promise_holds_in_random_schedules_with_replicas(voters: int, seeds: range):
+    for seed in seeds:
         Schedule(seed, voters, replicas=[REPLICA, replica_id(2)]).run()

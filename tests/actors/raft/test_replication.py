@@ -5,9 +5,12 @@ from __future__ import annotations
 import pytest
 
 from tests.actors.raft.cluster import Cluster
-from tests.actors.raft.messages import add, commit, led_by_1, sent, step
-from trioetcd.actors.raft.core.progress import REPEATED_PROBE_BYTES
+from tests.actors.raft.messages import add, commit, give_log, led_by_1, led_in_term_8, sent, step
+from trioetcd.actors.raft.core.log import ENTRY_BYTES
+from trioetcd.actors.raft.core.progress import PROBE, REPEATED_PROBE_BYTES, REPLICATE, SNAPSHOT
+from trioetcd.actors.raft.core.replication import BATCH_ENTRIES
 from trioetcd.actors.raft.types import (
+    NO_REPLY,
     ConfChange,
     ConfChangeType,
     Message,
@@ -105,3 +108,192 @@ def test_a_new_member_that_skips_history_begins_with_a_snapshot():
     index = cluster.propose_conf_change(1, add(4))
     cluster.run(0.3)
     assert cluster[4].log.offset == index
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_applied"),
+    [
+        (ConfChangeType.ADD_LEARNER, False),
+        (ConfChangeType.REMOVE_NODE, True),
+        (ConfChangeType.ADD_LEARNER, True),
+    ],
+)
+@pytest.mark.parametrize("before", [0, 1])
+def test_only_an_addition_that_the_snapshot_includes_is_skipped(kind, is_applied, before):
+    cluster = led_in_term_8(skips_history=(skipping := set()).__contains__)
+    skipping.add(3)
+    cluster.crash(3)
+    commit(cluster, *[b"a"] * before)
+    cluster.auto = is_applied
+    cluster.propose_conf_change(1, ConfChange(kind, REPLICA))
+    for node in (1, 2, 1):
+        cluster.write(node)
+        cluster.settle()
+    cluster[1].report_unreachable(3)
+    reply(cluster, MessageType.HEARTBEAT_REPLY)
+    assert (peer_3(cluster).state is SNAPSHOT) == (
+        is_applied and kind is ConfChangeType.ADD_LEARNER
+    )
+
+
+def reply(cluster: Cluster, kind=MessageType.APPEND_REPLY, **fields) -> None:
+    """Lose all messages, and give the leader one from member 3."""
+    cluster.network = []
+    step(cluster, Message(kind, 1, 3, term=8, **fields))
+
+
+def peer_3(cluster: Cluster):
+    return cluster[1].status().peers[3]
+
+
+def test_one_ready_fills_the_window_and_a_commit_index_passes_a_full_window():
+    cluster = led_in_term_8(max_message_entries=2, max_inflight_messages=3)
+    cluster[1].propose([b"a"] * 9, cluster.now)
+    cluster[1].persisted((ready := cluster[1].ready()).write.receipt, cluster.now)
+    assert [len(one.entries) for one in ready.messages if one.to == 3] == [2, 2, 2]
+    assert peer_3(cluster).paused
+    cluster[1].step(Message(MessageType.APPEND_REPLY, 1, 2, term=8, index=3), cluster.now)
+    assert [(one.commit, one.entries) for one in cluster[1].ready().messages if one.to == 3] == [
+        (3, [])
+    ]
+
+
+def test_a_change_of_the_members_keeps_what_is_known_of_the_others():
+    cluster = led_in_term_8()
+    cluster.crash(3)
+    cluster.propose_conf_change(1, ConfChange(ConfChangeType.ADD_LEARNER, REPLICA))
+    cluster.settle()
+    assert peer_3(cluster).match == 1
+    cluster.propose(1, b"a")
+    for _ in range(2):
+        cluster.deliver_all()
+    assert {one.to: one.context for one in cluster.network} == {2: NO_REPLY, 3: 0}
+
+
+def test_a_replica_gets_one_heartbeat_from_which_it_knows_its_lag():
+    cluster = led_in_term_8(learners=[REPLICA])
+    cluster.crash(REPLICA)
+    index = commit(cluster, b"a", b"b")
+    cluster.act(1, lambda raft: raft.wake(raft.deadline))
+    assert [(one.index, one.commit) for one in cluster.network if one.to == REPLICA] == [(index, 1)]
+
+
+@pytest.mark.parametrize(("hint", "log_term", "probed"), [(3, 5, 2), (3, 0, 3), (1, 5, 1)])
+def test_a_rejection_skips_the_entries_that_cannot_match(hint, log_term, probed):
+    cluster = Cluster(3)
+    give_log(cluster, 1, "5 5 6 6 7")
+    cluster.crash(3)
+    cluster.elect(1)
+    reply(cluster, reject=True, index=5, hint=hint, log_term=log_term)
+    assert [one.index for one in cluster.network] == [probed]
+
+
+def test_a_late_acknowledgement_or_report_changes_no_state():
+    cluster = led_in_term_8()
+    index = commit(cluster, b"a")
+    cluster[1].report_snapshot(3, cluster.now, arrived=True)
+    assert peer_3(cluster).state is REPLICATE
+    cluster[1].report_unreachable(3)
+    for acknowledged, state in ((index - 1, PROBE), (index, REPLICATE)):
+        reply(cluster, index=acknowledged)
+        assert (peer_3(cluster).state, peer_3(cluster).has_room) == (state, True)
+    cluster.crash(3)
+    cluster.compact(1, commit(cluster, b"b"))
+    assert cluster[1].log.offset == index + 1
+
+
+def test_a_member_that_does_not_respond_gets_no_snapshot():
+    cluster = led_in_term_8(max_inflight_messages=1)
+    cluster.crash(3)
+    for data in (b"a", b"b"):
+        commit(cluster, data)
+    cluster.run(1.5)
+    cluster.compact(1)
+    cluster.settle()
+    assert (peer_3(cluster).state, peer_3(cluster).active) == (REPLICATE, False)
+
+
+def test_a_member_with_a_full_disk_gets_no_entries_and_a_snapshot_only_if_it_is_behind():
+    cluster = led_in_term_8()
+    cluster.crash(3)
+    for expected in ([], [MessageType.SNAPSHOT], []):
+        reply(cluster, MessageType.HEARTBEAT_REPLY, reject=True, hint=1)
+        cluster.propose(1, b"a")
+        assert [one.type for one in cluster.network if one.to == 3] == expected
+        assert peer_3(cluster).has_room is False
+        cluster.settle()
+
+
+def with_snapshot_under_way(**settings) -> Cluster:
+    """The snapshot for member 3 ends with entry 2."""
+    cluster = led_in_term_8(**settings)
+    cluster.crash(3)
+    cluster.compact(1, commit(cluster, b"a"))
+    cluster[1].report_unreachable(3)
+    reply(cluster, MessageType.HEARTBEAT_REPLY)
+    assert peer_3(cluster).state is SNAPSHOT
+    return cluster
+
+
+@pytest.mark.parametrize(
+    ("arrived", "seconds", "size", "is_kept"),
+    [
+        (None, 99, 10, True),
+        (None, 0, 11, False),
+        (True, 29, 1, True),
+        (True, 30, 1, False),
+        (False, 0, 1, False),
+    ],
+)
+def test_the_log_after_a_snapshot_is_kept_within_limits(arrived, seconds, size, is_kept):
+    cluster = with_snapshot_under_way(max_kept_bytes=10)
+    index, raft = commit(cluster, bytes(size)), cluster[1]
+    if arrived is not None:
+        raft.report_snapshot(3, 0, arrived=arrived)
+    raft.compact(index, seconds)
+    assert raft.log.offset == (2 if is_kept else index)
+    raft.compact(index := commit(cluster, b""), seconds)
+    assert raft.log.offset == (2 if is_kept else index)
+
+
+@pytest.mark.parametrize("limit", ["min_kept_bytes", "max_kept_bytes", "snapshot_bytes"])
+def test_entries_that_a_follower_lacks_stay_in_memory_up_to_each_limit(limit):
+    size = 2 * ENTRY_BYTES
+    limits = (
+        {"min_kept_bytes": 0, limit: lambda: size} if limit == "snapshot_bytes" else {limit: size}
+    )
+    cluster = with_snapshot_under_way(max_applied_bytes=ENTRY_BYTES + 1, **limits)
+    commit(cluster, b"", b"")
+    assert cluster[1].log.offset == 2
+    reply(cluster, index=3)
+    assert peer_3(cluster).state is REPLICATE
+    for offset in (3, 6):
+        commit(cluster, b"")
+        assert cluster[1].log.offset == offset
+
+
+def test_beyond_the_limit_for_applied_entries_the_older_half_is_dropped():
+    cluster = led_in_term_8(1, max_sole_bytes=6 * ENTRY_BYTES)
+    assert [commit(cluster, b"") - cluster[1].log.offset for _ in range(6)] == [2, 3, 4, 5, 6, 3]
+
+
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_only_busy_cpus_hold_entries_back_and_only_until_a_batch_is_full(is_busy):
+    cluster = led_in_term_8(**{"cpus_are_busy": lambda: True} if is_busy else {})
+    cluster.run(0.2)
+    for _ in range(1 + BATCH_ENTRIES):
+        cluster.propose(1, b"a")
+    assert appended_to(cluster, 2) == [1] + ([BATCH_ENTRIES] if is_busy else [1] * BATCH_ENTRIES)
+
+
+@pytest.mark.parametrize("is_written", [True, False])
+def test_the_commit_index_of_a_rare_write_goes_out_with_the_last_acknowledgement(is_written):
+    cluster = led_in_term_8(5, commit_delay=0.01)
+    cluster.run(0.25)
+    cluster.auto = False
+    index = commit(cluster, b"a")
+    for node in range(1 if is_written else 2, 6):
+        assert cluster[2].log.committed < index
+        cluster.write(node)
+        cluster.settle()
+    assert (cluster[2].log.committed == index) == is_written

@@ -12,8 +12,9 @@ SEEDS = 60  # per number of voters; about 10 ms each
 
 
 @pytest.mark.parametrize("voters", [1, 2, 3, 5, 7])
-def test_every_promise_holds_in_random_schedules(voters: int):
-    for seed in range(SEEDS):
+@pytest.mark.parametrize("first", range(0, SEEDS, 5))
+def test_every_promise_holds_in_random_schedules(voters: int, first: int):
+    for seed in range(first, first + 5):
         run_schedule(seed, voters)
 
 
