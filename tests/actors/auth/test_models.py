@@ -1,0 +1,170 @@
+"""Every request needs exactly its permissions, and every change takes effect and is stored."""
+
+from __future__ import annotations
+
+import base64
+from functools import partial
+
+import pytest
+
+from tests.actors.auth.world import HASH, Rows, add, auth_store, enabled, grant, now, simple_tokens
+from trioetcd.actors.auth.access_checks import AccessChecks
+from trioetcd.actors.auth.store import READ, ROOT, WRITE, AuthStore
+from trioetcd.actors.cluster.versions import FIRST_FORMAT, LONG_NAMES
+from trioetcd.actors.lease.table import LeaseTable
+from trioetcd.actors.mvcc.flat_txn import decode_txn
+from trioetcd.wire.errors import AuthFailed, AuthOldRevision, PermissionDenied, UserNotFound
+from trioetcd.wire.pb import etcdserverpb
+
+KEY, RANGE, LEASE = {"key": b"k"}, {"key": b"k", "range_end": b"m"}, 7
+RIGHTS = {
+    "read-key": (READ, b"k"),
+    "read-rest": (READ, b"k\0", b"m"),
+    "write-key": (WRITE, b"k"),
+    "write-rest": (WRITE, b"k\0", b"m"),
+    "write-x": (WRITE, b"x"),  # the lease has the keys x and z
+    "write-z": (WRITE, b"z"),
+}
+
+
+def raises(error: type[Exception], function, *arguments) -> bool:
+    try:
+        function(*arguments)
+    except error:
+        return True
+    return False
+
+
+def needed_rights(method: str, request, **options) -> set[str]:
+    """The rights without which a user is refused, although it has all others."""
+    needed, leases = set(), LeaseTable(Rows(), min_ttl=1)
+    leases.grant(LEASE, 60)
+    for key in (b"x", b"z"):
+        leases.attach(LEASE, key)
+    for missing in RIGHTS:
+        store = enabled()
+        for name in RIGHTS.keys() - {missing}:
+            store.add_role(name)
+            grant(store, name, *RIGHTS[name])
+            store.grant_role("alice", name)
+        check = partial(getattr(AccessChecks(store, leases), method), **options)
+        check(now(store, ROOT), request)
+        if raises(PermissionDenied, check, now(store, "alice"), request):
+            needed.add(missing)
+    return needed
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "rights"),
+    [
+        ("compare", KEY, "read-key"),
+        ("compare", RANGE, "read-key read-rest"),
+        ("range", KEY, "read-key"),
+        ("range", RANGE, "read-key read-rest"),
+        ("put", KEY, "write-key"),
+        ("put", KEY | {"lease": LEASE + 1}, "write-key"),
+        ("put", KEY | {"lease": LEASE}, "write-key write-x write-z"),
+        ("put", KEY | {"lease": LEASE, "prev_kv": True}, "write-key read-key write-x write-z"),
+        ("delete_range", KEY, "write-key"),
+        ("delete_range", RANGE, "write-key write-rest"),
+        ("delete_range", RANGE | {"prev_kv": True}, "write-key write-rest read-key read-rest"),
+    ],
+)
+def test_an_operation_needs_the_same_rights_wherever_it_stands(kind, fields, rights):
+    expected, field = set(rights.split()), f"request_{kind}"
+    if kind == "compare":
+        txns = [{"compare": [fields | {"version": 1}]}]
+    else:
+        request = getattr(etcdserverpb.RequestOp(**{field: fields}), field)
+        assert needed_rights(kind, request) == expected
+        txns = [{branch: [{field: fields}]} for branch in ("success", "failure")]
+    for parts in (*txns, {"failure": [{}, {"request_txn": txns[0]}]}):
+        txn = etcdserverpb.TxnRequest(**parts)
+        for method, form in (("txn", txn), ("flat_txn", decode_txn(txn.SerializeToString()))):
+            if form is not None:
+                assert needed_rights(method, form) == expected
+                assert needed_rights(method, form, leases=False) == expected - {
+                    "write-x",
+                    "write-z",
+                }
+
+
+def change_password(store: AuthStore, name: str) -> None:
+    hashed = base64.b64encode(b"new").decode()
+    store.change_password(
+        etcdserverpb.AuthUserChangePasswordRequest(name=name, hashedPassword=hashed)
+    )
+
+
+@pytest.mark.parametrize(
+    ("change", "readable", "logs_out"),
+    [
+        (lambda store: add(store, "bob"), b"a", False),
+        (lambda store: store.add_role("s"), b"a", False),
+        (lambda store: store.delete_role("r"), b"", False),
+        (lambda store: store.revoke_role("alice", "r"), b"", False),
+        (lambda store: store.grant_role("alice", ROOT), b"az", False),
+        (lambda store: grant(store, "r", READ, b"z"), b"az", False),
+        (lambda store: store.revoke_permission("r", b"a", b"c"), b"", False),
+        (lambda store: change_password(store, ROOT), b"a", False),
+        (lambda store: change_password(store, "alice"), b"a", True),
+        (lambda store: store.delete_user("alice"), b"", True),
+        (lambda store: store.disable(), b"az", True),
+    ],
+)
+def test_a_change_takes_effect_at_once_and_on_a_member_that_restores_it(change, readable, logs_out):
+    rows, tokens = Rows(), simple_tokens()
+    other, store = enabled(rows), AuthStore(rows, tokens)
+    token, before = store.authenticate("alice", "p", 1), now(store, "alice")
+    store.restore()  # of the same state, which ends no session
+    for one in (store, other):
+        one.require_read(before, b"a")  # fills the caches
+    change(store)
+    other.restore()
+    assert (other.users, other.roles, other.enabled) == (store.users, store.roles, store.enabled)
+    for one in (store, other):
+        assert one.revision == before.revision + 1
+        for key in (b"a", b"z"):
+            assert raises(PermissionDenied, one.require_read, now(one, "alice"), key) == (
+                key not in readable
+            )
+    assert (tokens.identify(token, store.revision) is None) == logs_out
+    assert raises(AuthOldRevision, store.require_valid, before) == logs_out
+    assert raises(AuthOldRevision, other.require_valid, before)
+
+
+def test_a_new_password_replaces_the_old_one_unless_the_user_has_none():
+    store = enabled()
+    add(store, "cert", no_password=True)
+    for name in ("alice", "cert"):
+        change_password(store, name)
+    assert [store.password_of(name) for name in (ROOT, "alice")] == [HASH, b"new"]
+    assert store.users["cert"].password == b""
+    assert raises(AuthFailed, store.authenticate, "nobody", "p", 1)
+    assert raises(UserNotFound, change_password, store, "nobody")
+
+
+def test_only_the_role_root_of_the_user_root_is_protected():
+    store = enabled()
+    for name, role in ((ROOT, "r"), ("alice", ROOT)):
+        store.grant_role(name, role)
+        store.require_all(now(store, name), [b"x", b"z"], write=True)
+        store.revoke_role(name, role)
+    assert [store.is_root(now(store, name)) for name in (ROOT, "alice", "x")] == [
+        True,
+        False,
+        False,
+    ]
+    store.disable()
+    store.add_role(ROOT)
+    store.delete_role(ROOT)
+    assert store.roles_of(ROOT) == []
+    assert store.is_root(now(store, "x"))
+
+
+@pytest.mark.parametrize("create", [add, AuthStore.add_role])
+def test_only_a_long_name_needs_the_later_storage_format(create):
+    store = auth_store()
+    for name, needed in (("short", FIRST_FORMAT), ("long" * 1000, LONG_NAMES)):
+        create(store, name)
+        assert store.needed_format() == needed
