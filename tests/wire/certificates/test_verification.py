@@ -47,6 +47,7 @@ def test_the_certificate_table_holds_and_only_what_etcd_36_rejects_is_deprecated
         assert chain[0].der == sample.sent.der
         assert chain[-1].der in [one.der for one in sample.trusted]
         assert bool(deprecations) is (case.only == "3.5")
+        assert all(one.certificate in chain and one.reason for one in deprecations)
 
 
 def test_the_docs_list_every_case_that_differs_from_a_release():
