@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from itertools import product
+from pathlib import Path
 
 import pytest
 
@@ -12,14 +14,21 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import ERA_SERIALS, Membership
 from trioetcd.actors.cluster.origin import EMPTY, Origin
 from trioetcd.actors.cluster.view import ClusterView
-from trioetcd.server.healing.decision import facts
+from trioetcd.server.healing.decision import facts, rules
 from trioetcd.server.healing.decision.facts import Own, Peer
 from trioetcd.server.healing.decision.histories import why_to_refuse_clients
-from trioetcd.server.healing.decision.rules import Occasion, judge
-from trioetcd.server.healing.decision.verdict import ACCEPTED, Action, Question
+from trioetcd.server.healing.decision.rules import Occasion
+from trioetcd.server.healing.decision.verdict import ACCEPTED, Action, Question, Verdict
 from trioetcd.server.healing.standing import Standing
-from trioetcd.server.peer.protocol import Objection
-from trioetcd.wire.replica_ids import serial_of
+from trioetcd.server.peer.protocol import (
+    ForcedOut,
+    ForeignHistory,
+    ForeignReplica,
+    Objection,
+    UnlistedURL,
+)
+from trioetcd.wire.errors import Refused, Status
+from trioetcd.wire.replica_ids import replica_id, serial_of
 
 CLUSTER = 0xC << 60
 FOUNDED, RESTORED = Origin(EMPTY, 6, is_settled=True), Origin(10, 6, is_settled=True)
@@ -29,6 +38,38 @@ FIRST_ERA = Membership(None, CLUSTER).first_serial // ERA_SERIALS
 FORCED_ERA = serial_of(first_of_next_era(Membership(None, CLUSTER))) // ERA_SERIALS
 CALLS = [one for one in Occasion if one is not Occasion.REFUSAL]
 BOTH = False, True
+PAGE = (Path(__file__).parents[3] / "docs/internals/peers.md").read_text()
+DOCUMENTED = dict(re.findall(r"^\| `([a-z-]+)` \| [^|]+ \| ([^|]+) \|", PAGE, re.M))
+ERRORS = {
+    "other-history": ForeignHistory,
+    "older-history": ForeignHistory,
+    "kept-restore": ForeignHistory,
+    "replica-has-more": ForeignReplica,
+    "forced-out": ForcedOut,
+    "unlisted-url": UnlistedURL,
+}
+
+
+def judge(me: Own, other: Peer, occasion: Occasion) -> Verdict:
+    """Return the verdict, which must be documented and have all that its action needs."""
+    verdict = rules.judge(me, other, occasion)
+    action, rule, error = verdict.action, verdict.rule, verdict.error
+    if action in (Action.ACCEPT, Action.ASK):
+        assert (rule, error) == ("", None)
+        assert verdict.question or action is Action.ACCEPT
+        return verdict
+    assert action.value in DOCUMENTED[rule]
+    if rule in ERRORS:
+        assert isinstance(error, ERRORS[rule])
+    elif action is Action.REFUSE:
+        is_final = rule in ("twin", "outdated")
+        assert isinstance(error, Refused)
+        assert error.status is (Status.FAILED_PRECONDITION if is_final else Status.UNAVAILABLE)
+        assert " " in error.text
+    needs_operator = rule in ("twin", "forced-apart") or (rule == "diverged" and other.view)
+    is_logged = needs_operator or action not in (Action.REFUSE, Action.ADOPT, Action.EXIT)
+    assert (" " in verdict.reason) == bool(is_logged)
+    return verdict
 
 
 def member(number: int, *, has_run: bool = True, is_moved: bool = False) -> Member:
@@ -259,3 +300,152 @@ def test_a_member_that_has_run_before_gives_way_unless_it_was_restored():
 def test_a_log_is_continued_only_from_the_same_initial_data(last_entry, origin, action):
     views = dict.fromkeys((2, 3, 4), having_seen(2, 3, 4))
     assert entering(views, origin=origin, last_entry=last_entry) is action
+
+
+def test_a_new_member_names_the_voters_that_it_waits_for():
+    me = own((), says={"origin": Origin(EMPTY)}, is_voter=False)
+    for listed, awaited in (
+        (having_seen(2), "3, 4"),
+        (having_seen(), "2"),
+        (view(member(2)), "2"),
+    ):
+        testimony = facts.Testimony(listed, {2: having_seen(2), 3: None, 4: None}, False)
+        verdict = judge(me, peer(testimony=testimony), Occasion.STREAM)
+        assert verdict.question is Question.TESTIMONY
+        assert verdict.reason.endswith(f": {awaited}")
+
+
+@pytest.mark.parametrize(("others", "needed"), [(0, 0), (1, 1), (2, 2), (3, 2), (4, 3)])
+def test_every_quorum_has_a_witness_for_a_new_member(others, needed):
+    me, seen = own((), says={"origin": Origin(EMPTY)}, is_voter=False), having_seen(2, 3, 4, 5)
+    for count in range(others + 1):
+        views = {2 + number: seen if number < count else None for number in range(others)}
+        verdict = judge(me, peer(testimony=facts.Testimony(seen, views, False)), Occasion.STREAM)
+        assert verdict.action is (Action.ADOPT if count >= needed else Action.ASK)
+
+
+# -- Each rule on each occasion
+
+CALL, TUNNEL, SNAPSHOT, STREAM, MESSAGES, REFUSAL = Occasion
+OPENING = STREAM | SNAPSHOT
+NEW, REPLICA, ABSTAINS = {"origin": Origin(EMPTY)}, {"is_replica": True}, {"token": 5}
+REPLICA_ID = replica_id(FIRST_ERA * ERA_SERIALS + 1)
+GROWN = frozenset({1, 2, 3, 4})
+LED = own(active_leader=3)
+
+# This member, the peer, and the rule or question on the occasions on which there is one.
+SITUATIONS = {
+    "rival": (
+        own(),
+        peer(says={"origin": FOREIGN}),
+        {CALL: "other-history VIEW", OPENING: "unproven"},
+    ),
+    "empty peer": (own(), peer(says=NEW), {OPENING: "unproven"}),
+    "empty member": (own(says=NEW), peer(), {OPENING: "TESTIMONY"}),
+    "empty member, replica": (
+        own(says=NEW),
+        peer(says=REPLICA),
+        {CALL: "WRITES", OPENING: "unproven"},
+    ),
+    "empty abstainer": (own(says=NEW | ABSTAINS), peer(), {STREAM | MESSAGES: "abstains"}),
+    "abstainer, rival": (
+        own(says=ABSTAINS),
+        peer(says={"origin": FOREIGN}),
+        {CALL: "other-history VIEW", OPENING: "unproven", MESSAGES: "abstains"},
+    ),
+    "left history": (
+        own(says=NEW, left_histories={6}),
+        peer(),
+        {CALL: "other-history VIEW", OPENING: "unproven"},
+    ),
+    "history entered again": (own(left_histories={6}), peer(), {}),
+    "compared replica": (own(), peer(REPLICA_ID, says=REPLICA, has_other_writes=False), {}),
+    "replica with more": (
+        own(),
+        peer(REPLICA_ID, says=REPLICA, has_other_writes=True),
+        {CALL: "replica-has-more"},
+    ),
+    "replica from before a force": (
+        own(removed=[first_of_next_era(Membership(None, CLUSTER))]),
+        peer(replica_id(1), says=REPLICA),
+        {CALL: "replica-has-more"},
+    ),
+    "foreign replica": (
+        own(),
+        peer(REPLICA_ID, says=REPLICA | {"origin": FOREIGN}),
+        {CALL: "replica-has-more", OPENING: "unproven"},
+    ),
+    "this replica": (own(says=REPLICA), peer(), {OPENING: "not-compared"}),
+    "this replica, accepted": (own(says=REPLICA, connected={2}), peer(), {}),
+    "this replica, empty": (own(says=REPLICA | {"commit": 0}), peer(), {}),
+    "this replica, abstaining": (
+        own(says=REPLICA | ABSTAINS),
+        peer(),
+        {STREAM | MESSAGES: "abstains"},
+    ),
+    "removed peer": (own(removed=[4]), peer(4), {CALL: "WRITES"}),
+    "removed peer with less": (own(removed=[4]), peer(4, has_other_writes=False), {}),
+    "removed peer with more": (
+        own(removed=[4]),
+        peer(4, has_other_writes=True),
+        {CALL: "forced-out"},
+    ),
+    "abstaining peer": (own(), peer(says=ABSTAINS), {TUNNEL | STREAM | MESSAGES: "abstains"}),
+    "peer without commits": (own(), peer(says={"commit": 0}), {}),
+    "healed peer": (own(says={"healed_at": {2: 10, 3: 11}}), peer(), {}),
+    "outdated peer": (
+        own(says={"healed_at": {2: 11}}),
+        peer(),
+        {TUNNEL | STREAM | MESSAGES: "outdated"},
+    ),
+    "healed member": (own(), peer(says={"healed_at": {1: 10, 3: 11}}), {}),
+    "outdated member": (own(), peer(says={"healed_at": {1: 11}}), {OPENING: "outdated"}),
+    "member in healing": (
+        own(says=ABSTAINS),
+        peer(says={"healed_at": {1: 11}}),
+        {STREAM | MESSAGES: "abstains"},
+    ),
+    "unlisted member": (own((2, 3), is_voter=False), peer(urls=ELSEWHERE), {}),
+    "peer not dialed yet": (own(connected={2}), peer(), {}),
+    "twin that claims a move": (
+        own(twins={7}),
+        peer(says={"is_moving": True}),
+        {TUNNEL | OPENING: "RESPONDERS"},
+    ),
+    "more voters": (own(), peer(2, GROWN), {OPENING | MESSAGES: "DIVERGENCE"}),
+    "more voters, other leader": (LED, peer(2, GROWN), {OPENING | MESSAGES: "stranger DIVERGENCE"}),
+    "unknown peer": (LED, peer(4), {OPENING | MESSAGES: "stranger"}),
+    "diverged": (own(diverged={2: GROWN}), peer(2, GROWN), {OPENING | MESSAGES: "diverged VIEW"}),
+    "diverged, without this member": (
+        own(diverged={2: GROWN}),
+        peer(2, GROWN, view=view(member(2))),
+        {OPENING | MESSAGES: "diverged"},
+    ),
+    "diverged earlier": (own(diverged={2: GROWN}), peer(), {}),
+    "forced voter": (
+        own(),
+        peer(4, GROWN, says={"era": FORCED_ERA}),
+        {OPENING | MESSAGES: "forced-apart"},
+    ),
+    "forced learner": (own(), peer(4, says={"era": FORCED_ERA}), {}),
+    "survivor of a force": (own(), peer(says={"era": FORCED_ERA}), {}),
+    "copy that is alone": (LED, peer(2, (2,)), {OPENING: "other-leader"}),
+    "copy with a leader": (LED, peer(2, (1, 2), says={"leader": 1}), {OPENING: "other-leader"}),
+    "behind, same leader": (LED, peer(2, (2, 3), says={"leader": 3}), {}),
+    "behind, no leader": (LED, peer(2, (2, 3)), {}),
+    "behind, no voter yet": (LED, peer(2, (1, 3), says={"leader": 1}), {}),
+    "copy, and no voter here": (own(active_leader=3, is_voter=False), peer(2, (2,)), {}),
+}
+
+
+@pytest.mark.parametrize("situation", SITUATIONS)
+def test_a_rule_applies_on_its_occasions_and_on_no_others(situation):
+    me, other, expected = SITUATIONS[situation]
+    for occasion in CALLS:
+        verdict = judge(me, other, occasion)
+        found = f"{verdict.rule} {verdict.question.name if verdict.question else ''}".strip()
+        assert found == next((rule for some, rule in expected.items() if occasion in some), "")
+
+
+def test_a_peer_that_objects_to_this_history_is_a_rival():
+    assert judge(own(), peer(objection=Objection.OTHER_HISTORY), REFUSAL).rule == "other-history"

@@ -156,10 +156,11 @@ def test_a_member_without_data_never_takes_an_id_that_has_run_except_to_recover(
 
 def test_a_voter_that_has_lost_its_data_recovers_whenever_a_peer_says_that_it_has_run():
     ways = [WAYS[name] for name in ("initial cluster", "founder")]
+    settings = [NodeSettings(name="a", peer_urls=URLS["a"], **way) for way in ways]
     lost = [
         case
         for case in cases()
-        if case.settings in [NodeSettings(name="a", peer_urls=URLS["a"], **way) for way in ways]
+        if case.settings in settings
         and case.disk.condition is Condition.EMPTY
         and any(view.has_seen_run(A.id) for view in case.survey.views.values())
     ]
