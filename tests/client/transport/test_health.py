@@ -110,3 +110,124 @@ def test_trial_connections_become_rare():
     health = probed(0, errors.NoLeader())
     times = [step / 4 for step in range(400) if health.remedy(step / 4, []) is RECONNECT]
     assert times == [0, 0.25, 0.75, 1.75, 3.75, 7.75, 15.75, 31.75, 61.75, 91.75]
+
+
+def test_trial_connections_are_frequent_again_after_a_minute_without_any():
+    for again, pause in ((59, 0.5), (60, 0.25)):
+        health = probed(0, errors.NoLeader())
+        found = [health.remedy(now, []) for now in (0, again, again + pause - 0.1, again + pause)]
+        assert found == [RECONNECT, RECONNECT, WAIT, RECONNECT]
+
+
+def test_no_trial_connection_is_made_next_to_a_serving_endpoint_or_without_a_connection():
+    assert probed(0, errors.NoLeader()).remedy(9, [Health()]) is WAIT
+    assert probed(0, errors.Unseen("closed")).remedy(9, []) is WAIT
+
+
+def test_a_trial_connection_that_serves_ends_the_trouble():
+    health = probed(0, errors.NoLeader())
+    assert (health.is_troubled, health.reason) == (True, str(errors.NoLeader()))
+    health.reconnected(5)
+    assert (health.is_serving, health.is_troubled, health.reason) == (True, False, "")
+    assert probed(5, errors.NoLeader()).is_outdone_by(health, 5)
+
+
+def test_work_leaves_a_refusing_endpoint_even_for_a_slow_one():
+    health, other = probed(10, errors.NoLeader()), Health()
+    other.probe_sent(9)
+    other.probe_ended(10, None)
+    found = [health.remedy(now, [other]) for now in (10.4, 10.5, 12.9, 13)]
+    assert found == [WAIT, END_READS, END_READS, END_ALL]
+
+
+def test_an_endpoint_is_not_alone_in_trouble_if_the_others_only_fail_less():
+    health, other = probed(0, errors.MemberDiskFull()), probed(1, errors.NoLeader())
+    assert health.is_outdone_by(other, 2)
+    assert not other.is_outdone_by(probed(1, errors.NoLeader()), 2)
+    assert not health.is_alone_in_trouble(2, [other])
+
+
+@pytest.mark.parametrize(("begin", "due"), [(Health.asked, 11), (Health.stream_opened, 14)])
+def test_the_oldest_work_decides_when_to_probe_and_each_probe_restarts_the_wait(begin, due):
+    health = Health()
+    begin(health, 10)
+    begin(health, 10.5)
+    assert (health.probe_due, health.requests + health.streams) == (due, 2)
+    health.probe_sent(20)
+    health.probe_ended(20.5, None)
+    assert (health.probe_due, health.reason) == (due + 10, "")
+    health.want_probe(20.75)
+    health.want_probe(30)
+    assert health.probe_due == 20.75
+
+
+@pytest.mark.parametrize(
+    ("error", "due", "condition"),
+    [
+        (None, 11, Condition.SERVING),
+        (errors.PermissionDenied(), inf, Condition.SERVING),
+        (errors.TooManyRequests(), 11, Condition.SERVING),
+        (errors.Unseen("closed"), 10.5, Condition.SERVING),
+        (errors.LeaderChanged(), 10.5, Condition.SERVING),
+        (errors.NoLeader(), 10.5, Condition.LEADERLESS),
+    ],
+)
+def test_a_failed_call_is_a_verdict_only_if_the_member_says_so(error, due, condition):
+    health = Health()
+    health.asked(10)
+    health.failed(10.5, error)
+    assert (health.requests, health.probe_due, health.condition) == (0, due, condition)
+    assert health.reason == ("" if health.is_serving else str(error))
+
+
+@pytest.mark.parametrize("error", [errors.LeaderChanged(), errors.CallTimeout(maybe_sent=True)])
+def test_a_probe_that_proves_nothing_is_repeated(error):
+    health = probed(10, error)
+    assert (health.is_serving, health.probe_due) == (True, 11)
+
+
+def test_probes_of_a_failed_endpoint_slow_down_and_are_sent_only_on_demand():
+    health = Health()
+    for now, pause in ((10, 0.1), (12, 0.5), (30, 1)):
+        health.probe_sent(now)
+        health.probe_ended(now, errors.NoLeader())
+        assert health.probe_due == inf
+        health.asked(now + 5)
+        health.answered(now + 5, is_progress=False)
+        assert health.probe_due == now + pause
+
+
+def test_an_overdue_probe_means_nothing_while_calls_get_through():
+    for progress_at, is_troubled in ((10, True), (10.5, False)):
+        health = Health()
+        health.asked(9)
+        health.probe_sent(10)
+        health.answered(progress_at, is_progress=True)
+        health.probe_overdue(12, 2, False)
+        assert (health.is_troubled, bool(health.reason)) == (is_troubled, is_troubled)
+
+
+@pytest.mark.parametrize("work", [None, Health.asked, Health.stream_opened])
+def test_others_are_probed_when_trouble_begins_and_while_work_is_stuck(work):
+    health = Health()
+    if work:
+        work(health, 0)
+    assert not health.needs_comparison(10)
+    remedies(health, [], at=10, seconds=2)
+    assert [health.needs_comparison(now) for now in (12.9, 13)] == [True, bool(work)]
+
+
+def test_a_stalled_endpoint_stays_so_until_it_responds():
+    health = Health()
+    remedies(health, [], seconds=4)
+    remedies(health, [], at=10, seconds=2)
+    assert health.condition is Condition.STALLED
+    health.probe_ended(12, None)
+    assert (health.condition, bool(health.reason)) == (Condition.SLOW, True)
+
+
+def test_slowness_never_ends_writes_and_is_forgotten_after_a_minute():
+    health = Health()
+    remedies(health, [], seconds=2)
+    health.probe_ended(2, None)
+    assert [health.remedy(now, [probed(50)]) for now in (61.9, 62)] == [WAIT, END_READS]

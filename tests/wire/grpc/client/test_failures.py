@@ -35,6 +35,8 @@ REFUSED = Failure(Fate.REFUSED)
 def check(error: errors.EtcdError, expected: Failure) -> None:
     """Check the meaning, and that the classes which programs catch agree with it."""
     assert classify(error) == expected, error
+    assert expected.may_repeat(is_write=True) == (expected in (UNDELIVERED, NOT_HERE))
+    assert expected.may_repeat(is_write=False) == (expected in (UNDELIVERED, NOT_HERE, INTERRUPTED))
     assert isinstance(error, errors.NoAnswer) == expected.is_transient, error
     kinds = {Fate.UNSEEN: errors.NotApplied, Fate.UNKNOWN: errors.MaybeApplied}
     assert type(fate_of_write(error)) is kinds.get(expected.fate, type(error)), error
@@ -50,7 +52,42 @@ def test_every_grpc_status():
         Status.UNKNOWN: Failure(Fate.UNKNOWN),
     }
     for status in set(Status) - {Status.OK}:
-        check(from_status(status, "new words"), expected.get(status, REFUSED))
+        error = from_status(status, "new words")
+        check(error, expected.get(status, REFUSED))
+        assert (error.status, error.text) == (status, "new words")
+
+
+def test_a_known_text_gives_its_class_and_keeps_what_the_server_has_sent():
+    for text, known in BY_TEXT.items():
+        for status in (known.status, Status.ABORTED):
+            error = from_status(status, text)
+            sent = error.__cause__ or error
+            assert (type(error), sent.status, sent.text) == (known, status, text)
+            assert (sent is error) == ((status, text) == (known.status, known.text))
+    error = from_status(Status.RESOURCE_EXHAUSTED, text := f"{errors.QuotaExceeded.START} /a")
+    assert (type(error), error.text) == (errors.QuotaExceeded, text)
+
+
+@pytest.mark.parametrize(
+    ("error", "arguments", "status", "cause"),
+    [
+        (from_http_status, (b"200", b"text/html\xff"), Status.UNKNOWN, "text/html"),
+        (from_http_status, (b"400", b""), Status.INTERNAL, "400 (Bad Request)"),
+        (from_http_status, (b"401", b""), Status.UNAUTHENTICATED, "401"),
+        (from_http_status, (b"403", b""), Status.PERMISSION_DENIED, "403"),
+        (from_http_status, (b"404", b""), Status.UNIMPLEMENTED, "404"),
+        (from_http_status, (b"502", b"application/grpc"), Status.UNAVAILABLE, "502"),
+        (from_http_status, (b"59\xff", b""), Status.UNKNOWN, "59"),
+        (reset_error, (7,), Status.UNAVAILABLE, "REFUSED_STREAM"),
+        (reset_error, (8,), Status.CANCELLED, "CANCEL"),
+        (reset_error, (11,), Status.RESOURCE_EXHAUSTED, "ENHANCE_YOUR_CALM"),
+        (reset_error, (12,), Status.PERMISSION_DENIED, "INADEQUATE_SECURITY"),
+        (reset_error, (255,), Status.INTERNAL, "255"),
+    ],
+)
+def test_an_error_of_http_has_the_status_that_grpc_specifies(error, arguments, status, cause):
+    assert error(*arguments).status is status
+    assert cause in error(*arguments).text
 
 
 def test_every_http_status():
