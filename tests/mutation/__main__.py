@@ -19,7 +19,7 @@ import time
 from collections import Counter
 from pathlib import Path
 
-from tests.mutation.areas import AREAS, ROOT, Area
+from tests.mutation.areas import AREAS, ROOT, UNMUTATED, Area
 from tests.mutation.mutant import Mutant, by_name
 from tests.mutation.runner import FORK, Runner
 from tests.mutation.state import STATE, Results, cache_path, save
@@ -58,7 +58,7 @@ def mutants_in(area: Area) -> dict[str, Mutant]:
             source = path.read_text(encoding="utf-8")
             save(cached, by_name(mutants_of(str(path.relative_to(ROOT)), source), source))
         mutants |= {name: Mutant(*row) for name, row in json.loads(cached.read_text()).items()}
-    return mutants
+    return {name: mutant for name, mutant in mutants.items() if not name.startswith(UNMUTATED)}
 
 
 def select(options: argparse.Namespace) -> Selection:

@@ -6,6 +6,18 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
+# Mutants are installed after the imports, which is too late for the functions that build tables.
+# The constructors call `super`, so their code cannot be replaced by code without that call.
+UNMUTATED = (
+    *(
+        "asn1._sequence:",
+        "asn1._list_of:",
+        "asn1._implicit:",
+        "asn1._explicit:",
+        "permissions._rules:",
+    ),
+    *("segments.LogCorrupt.__init__:", "permissions.NotYetApplied.__init__:"),
+)
 
 
 @dataclass(frozen=True)

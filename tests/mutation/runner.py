@@ -90,6 +90,7 @@ class Runner:
         if not path.exists():
             _expect_success(self._fork(list(self._items), lambda tests: self._measure(tests, path)))
         self._costs, self._tests_by_line, modules = json.loads(path.read_text())
+        self._find_proxies()
         self._limits = defaultdict(lambda: (0, 0))  # by file, since any test may set up a fixture
         for test, item in self._items.items():
             self._limits[item.path] = tuple(map(max, self._limits[item.path], self._costs[test]))
@@ -97,13 +98,24 @@ class Runner:
             with suppress(ImportError):
                 import_module(module)
 
+    def _find_proxies(self) -> None:
+        """A test that runs none of the source may check what an earlier one has run and cached."""
+        lines = (tests for by_line in self._tests_by_line.values() for tests in by_line.values())
+        runs_source, latest = set().union(*lines), {}
+        self._proxies = {}  # for each test, the one whose coverage counts for it
+        for test, item in self._items.items():
+            if test in runs_source:
+                latest[item.path] = test
+            proxy = self._proxies[test] = latest.get(item.path, test)
+            self._costs[test] = max(self._costs[test], self._costs[proxy])
+
     def _tests_for(self, name: str, mutant: Mutant) -> list[str]:
         """The tests that reach the mutant, with the best chance for their cost first."""
         by_line, kills = self._tests_by_line[mutant.path], self._kills[_function(name)]
         lines = range(mutant.first_line, mutant.last_line + 1)
         reaching = {test for line in lines for test in by_line.get(str(line), ())}
         prices, cases = {}, Counter()
-        for test in filter(reaching.__contains__, self._items):
+        for test in (test for test, proxy in self._proxies.items() if proxy in reaching):
             cases[function := test.partition("[")[0]] += 1  # each further case adds less
             chance = kills[test] + 0.02 / cases[function]
             is_known_killer = test == self._earlier_killers.get(name)
