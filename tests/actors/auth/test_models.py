@@ -12,7 +12,7 @@ from trioetcd.actors.auth.access_checks import AccessChecks
 from trioetcd.actors.auth.store import READ, ROOT, WRITE, AuthStore
 from trioetcd.actors.cluster.versions import FIRST_FORMAT, LONG_NAMES
 from trioetcd.actors.lease.table import LeaseTable
-from trioetcd.actors.mvcc.flat_txn import decode_txn
+from trioetcd.actors.mvcc.txn_request import decode_txn, txn_of
 from trioetcd.wire.errors import AuthFailed, AuthOldRevision, PermissionDenied, UserNotFound
 from trioetcd.wire.pb import etcdserverpb
 
@@ -80,10 +80,10 @@ def test_an_operation_needs_the_same_rights_wherever_it_stands(kind, fields, rig
         txns = [{branch: [{field: fields}]} for branch in ("success", "failure")]
     for parts in (*txns, {"failure": [{}, {"request_txn": txns[0]}]}):
         txn = etcdserverpb.TxnRequest(**parts)
-        for method, form in (("txn", txn), ("flat_txn", decode_txn(txn.SerializeToString()))):
+        for form in (txn_of(txn), decode_txn(txn.SerializeToString())):
             if form is not None:
-                assert needed_rights(method, form) == expected
-                assert needed_rights(method, form, leases=False) == expected - {
+                assert needed_rights("txn", form) == expected
+                assert needed_rights("txn", form, leases=False) == expected - {
                     "write-x",
                     "write-z",
                 }
