@@ -48,7 +48,7 @@ class APIServer:
 
 
 @contextmanager
-def api_server(home: Path) -> Iterator[APIServer]:
+def api_server(home: Path, *flags: str) -> Iterator[APIServer]:
     program, server = require_program("kube-apiserver"), APIServer(home, free_port())
     pair = Authority(home).issue("api", common_name="api")
     (home / "tokens").write_text(f"{TOKEN},admin,1,system:masters\n")
@@ -78,6 +78,7 @@ def api_server(home: Path) -> Iterator[APIServer]:
             "--service-account-issuer=test",
             "--service-cluster-ip-range=10.2.0.0/16",
             "--disable-admission-plugins=ServiceAccount,StorageObjectInUseProtection",
+            *flags,
             stderr=log,
         ),
     ):

@@ -32,8 +32,10 @@ PENDING = {"phase": "Pending", "conditions": None}
 def server(tmp_path_factory):
     program = require_program("kube-controller-manager")
     flags = ("--secure-port=0", "--leader-elect=false", "--controllers=statefulset")
+    # The hardest combination: a further default to remove, and a controller that ignores it.
+    gate = "--feature-gates=MaxUnavailableStatefulSet=true"
     with (
-        api_server(tmp_path_factory.mktemp("api")) as started,
+        api_server(tmp_path_factory.mktemp("api"), gate) as started,
         (started.home / "controller.log").open("w") as log,
         background(program, f"--kubeconfig={started.home}/kubeconfig", *flags, stderr=log),
     ):

@@ -43,17 +43,22 @@ The update strategies with which the StatefulSet is applied, one on each line.
 
 OnDelete is valid only without the field rollingUpdate, and a server-side apply can remove only
 what it has set itself.  So the chart spells out the default partition.  Release 0.6 did not, and
-its StatefulSet is therefore applied twice: first with a partition that restarts no pod.
+its StatefulSet is therefore applied twice: first with a partition that restarts no pod.  Only a
+client-side apply needs the null.  On the server it would keep a default of maxUnavailable in place.
 */}}
 {{- define "trioetcd.updateStrategies" -}}
 {{- if or (eq (toString .Values.updateStrategy) "OnDelete") (include "trioetcd.pausedFor" .) }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "trioetcd.name" .) }}
+{{- $isServerSide := false }}
 {{- range dig "metadata" "managedFields" list $running }}
-{{- if and (eq .manager "helm") (eq .operation "Apply") (not (dig "fieldsV1" "f:spec" "f:updateStrategy" "" .)) -}}
+{{- if and (eq .manager "helm") (eq .operation "Apply") }}
+{{- $isServerSide = true }}
+{{- if not (dig "fieldsV1" "f:spec" "f:updateStrategy" "" .) -}}
 {type: RollingUpdate, rollingUpdate: {partition: {{ $.Values.replicaCount }}}}
 {{ end }}
+{{- end }}
 {{- end -}}
-{type: OnDelete, rollingUpdate: null}
+{type: OnDelete{{ if not $isServerSide }}, rollingUpdate: null{{ end }}}
 {{- else -}}
 {type: RollingUpdate, rollingUpdate: {partition: 0}}
 {{- end }}
