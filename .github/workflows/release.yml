@@ -53,7 +53,7 @@ jobs:
           image="$REGISTRY/trioetcd:${GITHUB_REF_NAME#v}"
           docker build -t "$image" -f deploy/Containerfile .
           docker run --rm "$image" --version
-          yq -i '.image.repository = strenv(REGISTRY) + "/trioetcd"' deploy/helm/trioetcd/values.yaml
+          sed -i "s|^  repository: .*|  repository: $REGISTRY/trioetcd|" deploy/helm/trioetcd/values.yaml
           helm package deploy/helm/trioetcd --destination build
       - name: Push both
         env:

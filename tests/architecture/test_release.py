@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 import tomllib
@@ -52,6 +53,18 @@ def test_the_steps_for_other_platforms_pass_in_a_new_environment(tmp_path):
         if "run" in step:
             folder = folders[step.get("working-directory")]
             subprocess.run(["bash", "-ec", step["run"]], cwd=folder, env=variables, check=True)
+
+
+@pytest.mark.slow
+def test_the_packaged_chart_names_the_published_image(tmp_path):
+    helm, version = require_program("helm"), check_version(ROOT, None)
+    shutil.copytree(ROOT / "deploy/helm", tmp_path / "deploy/helm")
+    scripts = [one.get("run", "") for one in steps("release.yml", "image-and-chart")]
+    [script] = [one for one in scripts if "helm package" in one]
+    script = f"docker() {{ :; }}\n{script}\nhelm template build/trioetcd-{version}.tgz"
+    variables = {"PATH": f"{Path(helm).parent}:{os.defpath}", "REGISTRY": "example.com/team"}
+    output = subprocess.check_output(["bash", "-ec", script], cwd=tmp_path, env=variables)
+    assert f'image: "example.com/team/trioetcd:{version}"' in output.decode()
 
 
 def test_the_artifacts_outlast_the_approvals():
