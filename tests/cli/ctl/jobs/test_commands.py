@@ -37,6 +37,8 @@ async def test_queues_are_listed_with_their_items(terminal, client, autojump_clo
 
 @pytest.mark.slow
 async def test_dead_letters_are_paged_requeued_and_discarded(terminal, client, monkeypatch):
+    # This module comes first: imported later, it would keep the patched value for other tests.
+    monkeypatch.setattr("trioetcd.cli.ctl.jobs.queue.PAGE_LETTERS", 2)
     monkeypatch.setattr(inventory, "PAGE_LETTERS", 2)
     jobs = client.priority_queue("jobs", max_attempts=1)
     await make_dead(jobs, b"\xff", "b", "c", "d", priority=5)
