@@ -343,18 +343,19 @@ class _Apply:
             results += self._applier.apply_leading_puts(entries)
         try:
             for entry in entries[len(results) :]:
-                if results:
-                    max_bytes -= len(results[-1][1]) if isinstance(results[-1], tuple) else 0
-                    if self._rows.pending_bytes > max_bytes:
-                        break
+                if results and self._rows.pending_bytes > max_bytes:
+                    break
                 if entry.type:
                     others += 1
-                    results.append(self._change_configuration(entry, changes))
-                elif entry.data:
-                    results.append(apply(entry.data, entry.index))
+                    result = self._change_configuration(entry, changes)
+                elif data := entry.data:
+                    result = apply(data, entry.index)
                 else:
                     others += 1
-                    results.append((0, b""))  # a new leader's empty entry
+                    result = 0, b""  # a new leader's empty entry
+                results.append(result)
+                if isinstance(result, tuple):
+                    max_bytes -= len(result[1])
         except NeedsIncrementalRun:
             is_too_long = True  # that entry has changed nothing
         count = len(results)

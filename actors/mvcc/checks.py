@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 from itertools import chain, count
 
 from trioetcd.actors.mvcc.step_limits import SLICE_OPERATIONS, Slices
@@ -65,17 +64,17 @@ Interval = etcdserverpb.Compare | etcdserverpb.RangeRequest | etcdserverpb.Delet
 """A part of a request that has a `range_end`."""
 
 
-@dataclass(slots=True)
 class TxnFacts:
     """What the check of a transaction has found, in both branches, so that it is walked once."""
 
-    cost: int = 0  # of the more expensive branch; see `cost_of_put`
-    is_read_only: bool = True  # it has only ranges; a nested transaction counts as a write
-    is_serializable: bool = True  # these ranges are
-    deletions: int = 0  # of single keys
-    values: int = 0  # that operations on single keys may return
-    read_keys: list[bytes] = field(default_factory=list)  # single keys that it compares or reads
-    intervals: list[Interval] = field(default_factory=list)
+    def __init__(self) -> None:
+        self.cost = 0  # of the more expensive branch; see `cost_of_put`
+        self.is_read_only = True  # it has only ranges; a nested transaction counts as a write
+        self.is_serializable = True  # these ranges are
+        self.deletions = 0  # of single keys
+        self.values = 0  # that operations on single keys may return
+        self.read_keys: list[bytes] = []  # single keys that it compares or reads
+        self.intervals: list[Interval] = []
 
     def note_range(self, request: etcdserverpb.RangeRequest) -> None:
         """Check and add a range."""
@@ -142,7 +141,7 @@ def _check_operations(
         else:
             facts.read_keys.append(key)
     highest_cost, branches = 0, []
-    for operations in (success, failure):
+    for operations in (success, failure) if failure else (success,):
         cost, writes = 0, []
         for operation in operations:
             checked += 1

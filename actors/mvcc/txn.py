@@ -206,7 +206,7 @@ class TxnRun:
             store.begin_unpublished()
         before = counts.puts + counts.ranges + counts.deletes
         pieces = yield from self.execute(path)
-        self.count(txn, counts.puts + counts.ranges + counts.deletes - before)
+        self.count(txn, counts.puts + counts.ranges + counts.deletes - before, store.changes > 0)
         if self.is_long:
             store.publish()
             if self.has_skipped:
@@ -315,14 +315,13 @@ class TxnRun:
             yield
         return body
 
-    def count(self, txn: Txn, done: int) -> None:
+    def count(self, txn: Txn, done: int, has_written: bool = False) -> None:
         """Add `txn`, whose second pass had `done` operations, to the metrics by etcd's rule."""
         counts, lookups = self._store.counts, self._lookups
         counts.ranges += lookups
-        has_written = self._store.changes and self._source is self._store
         if lookups and done and not has_written and _only_reads(txn):
             counts.transactions += 1
-        else:  # etcd compares in one transaction and writes in another
+        elif lookups > 1 or done > 1:  # etcd compares in one transaction and writes in another
             counts.transactions += (lookups > 1) + (done > 1)
 
 

@@ -159,6 +159,8 @@ def _comparison(data: bytes, at: int, end: int) -> Comparison:
         length, start = decode_length(data, stop + 1)
         stop = start + length
         given = data[start:stop]
+    elif data[stop + 1] < 0x80:
+        given, stop = data[stop + 1], stop + 2
     else:
         given, stop = decode_signed(data, stop + 1)
     if stop != end:

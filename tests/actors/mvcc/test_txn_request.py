@@ -120,9 +120,9 @@ def test_a_transaction_that_is_too_large_for_one_step_is_not_counted():
     assert state_after(store, lambda: None) == state_after(filled_store(), lambda: None)
 
 
-def outcome(check: Callable[[], TxnFacts | None]) -> TxnFacts | type[EtcdError] | None:
+def outcome(check: Callable[[], TxnFacts]) -> dict[str, object] | type[EtcdError]:
     try:
-        return check()
+        return vars(check())
     except EtcdError as refusal:
         return type(refusal)
 

@@ -156,8 +156,8 @@ class KVService:
     # -- Transactions
 
     def _txn(self, call: UnaryCall, batch: Batch) -> None:
-        is_short = len(call.payload) <= KNOWN_REQUEST_BYTES
-        if is_short and (known := self._known_txns.get(call.payload)):
+        may_be_known = self._known_txns and len(call.payload) <= KNOWN_REQUEST_BYTES
+        if may_be_known and (known := self._known_txns.get(call.payload)):
             self._accept_txn(*known, call, batch)
             return
         txn = decode_txn(call.payload) or txn_of(parse(_TxnRequest, call))
