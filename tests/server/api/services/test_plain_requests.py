@@ -11,20 +11,21 @@ from hypothesis import strategies as st
 from trioetcd.actors.mvcc.checks import check_put, check_range, cost_of_put
 from trioetcd.server.api.services.kv import (
     cost_of_plain_put,
-    key_of_plain_range,
+    decode_plain_get,
 )
 from trioetcd.wire.pb import etcdserverpb
 
 Put, Range = etcdserverpb.PutRequest, etcdserverpb.RangeRequest
-Recognize = Callable[[bytes], int | bytes | None]
+Recognize = Callable[[bytes], object]
 KEY = b"/registry/pods/default/web-0"
 
 
-def general_key_of_range(payload: bytes) -> bytes:
+def general_get(payload: bytes) -> tuple[bytes, bool]:
     request = Range.FromString(payload)
     check_range(request)
-    assert request in (Range(key=request.key), Range(key=request.key, limit=1))
-    return request.key
+    assert request.limit in (0, 1)
+    assert request == Range(key=request.key, limit=request.limit, serializable=request.serializable)
+    return request.key, request.serializable
 
 
 def general_cost_of_put(payload: bytes) -> int:
@@ -45,15 +46,18 @@ def test_puts_with_a_lease_are_recognized(lease: int):
     assert cost_of_plain_put(put) == general_cost_of_put(put)
 
 
-@pytest.mark.parametrize("key", [b"k", KEY, b"\x18\x01", b"k\x18\x01", b"k" * 125])
-def test_a_read_of_one_key_is_recognized_with_and_without_a_limit(key: bytes):
-    assert key_of_plain_range(Range(key=key).SerializeToString()) == key
-    assert key_of_plain_range(Range(key=key, limit=1).SerializeToString()) == key
+@pytest.mark.parametrize("key", [b"k", KEY, b"\x18\x01", b"k\x18\x01", b"k\x38\x01", b"k" * 127])
+@pytest.mark.parametrize("limit", [0, 1])
+@pytest.mark.parametrize("serializable", [False, True])
+def test_a_get_is_recognized_with_its_usual_options(key: bytes, limit: int, serializable: bool):
+    request = Range(key=key, limit=limit, serializable=serializable)
+    assert decode_plain_get(request.SerializeToString()) == (key, serializable)
 
 
 PAYLOADS: list[tuple[Recognize, Recognize, bytes]] = [
-    (key_of_plain_range, general_key_of_range, Range(key=KEY).SerializeToString()),
-    (key_of_plain_range, general_key_of_range, Range(key=b"k", limit=1).SerializeToString()),
+    (decode_plain_get, general_get, Range(key=b"k", serializable=True).SerializeToString()),
+    (decode_plain_get, general_get, Range(key=KEY).SerializeToString()),
+    (decode_plain_get, general_get, Range(key=b"k", limit=1).SerializeToString()),
     (cost_of_plain_put, general_cost_of_put, Put(key=KEY, value=b"", lease=9).SerializeToString()),
     (cost_of_plain_put, general_cost_of_put, Put(key=KEY, value=b"v").SerializeToString()),
     (cost_of_plain_put, general_cost_of_put, Put(key=KEY, value=b"v" * 130).SerializeToString()),

@@ -63,6 +63,9 @@ PUT_PATH, RANGE_PATH = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
 KNOWN_REQUESTS, KNOWN_REQUEST_BYTES = 1024, 1024  # parsed ones that are kept, and the longest one
 
 _ONE_ROW = b"\x18\x01"  # RangeRequest.limit (field 3) = 1
+_SERIALIZABLE = b"\x38\x01"  # RangeRequest.serializable (field 7) = true
+# The fields that may follow the key of a plain get, and whether they make it serializable.
+_GET_OPTIONS = {b"": False, _ONE_ROW: False, _SERIALIZABLE: True, _ONE_ROW + _SERIALIZABLE: True}
 
 R = TypeVar("R")
 _RangeRequest = etcdserverpb.RangeRequest
@@ -222,15 +225,14 @@ class KVService:
     # -- Ranges
 
     def _range(self, call: UnaryCall, batch: Batch) -> None:
-        key = key_of_plain_range(call.payload)
-        if key and self._status.reads_open:  # the most common request
+        key, serializable = decode_plain_get(call.payload) or (b"", False)
+        if not key:
+            answer, serializable = self._known_ranges.get(call.payload) or self._parse_range(call)
+            self._dispatcher.read(answer, serializable, call, batch)
+        elif serializable or self._status.reads_open:
             self._answer_key(key, 0, call, batch)
-            return
-        if key:
+        else:
             self._dispatcher.read(partial(self._answer_key, key, 0), False, call, batch)
-            return
-        answer, serializable = self._known_ranges.get(call.payload) or self._parse_range(call)
-        self._dispatcher.read(answer, serializable, call, batch)
 
     def _parse_range(self, call: UnaryCall) -> tuple[Handler, bool]:
         """Return the handler that answers a range, and whether the range is serializable.
@@ -361,17 +363,16 @@ def _remember(known: dict[bytes, R], payload: bytes, parsed: R) -> None:
 # Source: etcd api/etcdserverpb/rpc.proto.
 
 
-def key_of_plain_range(payload: bytes) -> bytes | None:
-    """Return the key of a RangeRequest that has only that, or a limit of 1, too."""
+def decode_plain_get(payload: bytes) -> tuple[bytes, bool] | None:
+    """Return the key of a RangeRequest with `_GET_OPTIONS`, and whether it is serializable."""
     size = len(payload)
-    if not 2 < size < 130 or payload[0] != 0x0A:  # RangeRequest.key (field 1), a short one
+    if size < 3 or payload[0] != 0x0A:  # RangeRequest.key (field 1)
         return None
-    key_bytes = payload[1]
-    if key_bytes == size - 2:
-        return payload[2:]
-    if key_bytes == size - 4 and payload[-2:] == _ONE_ROW:
-        return payload[2:-2] or None
-    return None
+    end = 2 + payload[1]
+    if not 2 < end < 130 or end > size:  # the key's length must have one byte
+        return None
+    serializable = _GET_OPTIONS.get(payload[end:])
+    return None if serializable is None else (payload[2:end], serializable)
 
 
 def cost_of_plain_put(payload: bytes) -> int | None:
