@@ -205,6 +205,10 @@ class CatchUp:
             if changes is None:
                 self._queue.extend((watcher,))
                 continue
+            if not changes:
+                watcher.next_revision = max(watcher.next_revision, now + 1)
+                outcome.caught_up.append(watcher)
+                continue
             more = _size(changes)
             reached = now if more < FEW_BYTES else changes[-1].main
             interests = Interests()

@@ -111,11 +111,14 @@ class IntervalTree(Generic[T]):
 def _insert(node: _Node[T] | None, new: _Node[T]) -> _Node[T]:
     if node is None:
         return new
+    if new.end > node.max_end:
+        node.max_end = new.end
     if (new.start, new.end) < (node.start, node.end):
-        node.left = _insert(node.left, new)
+        child = node.left = _insert(node.left, new)
     else:
-        node.right = _insert(node.right, new)
-    return _balanced(node)
+        child = node.right = _insert(node.right, new)
+    # Above the lowest few levels the height rarely grows, and then the balance holds, too.
+    return node if child.height < node.height else _balanced(node)
 
 
 def _remove(node: _Node[T] | None, start: bytes, end: bytes) -> _Node[T] | None:

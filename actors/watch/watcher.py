@@ -173,10 +173,7 @@ class ProgressSchedule:
         self._rng = rng
         self._interval = max(interval, MIN_INTERVAL)
         self._streams: SortedDict = SortedDict()  # (time, stream number) -> stream
-
-    @property
-    def next_time(self) -> float:
-        return float(self._streams.peekitem(0)[0][0]) if self._streams else NEVER
+        self.next_time = NEVER  # of the first of them; the hub reads it in every step
 
     def add(self, watcher: Watcher, now: float) -> None:
         stream = watcher.stream
@@ -191,6 +188,7 @@ class ProgressSchedule:
             del stream.notified[watcher]
             if not stream.notified:
                 del self._streams[stream.next_progress, stream.number]
+                self._update_next_time()
 
     def due(self, now: float) -> Iterator[Watcher]:
         """Yield the watchers of every stream that is due, and plan the stream's next time."""
@@ -202,3 +200,7 @@ class ProgressSchedule:
     def _plan(self, stream: Stream, now: float) -> None:
         stream.next_progress = now + self._interval * (1 + JITTER * self._rng.random())
         self._streams[stream.next_progress, stream.number] = stream
+        self._update_next_time()
+
+    def _update_next_time(self) -> None:
+        self.next_time = self._streams.peekitem(0)[0][0] if self._streams else NEVER
