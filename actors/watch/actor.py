@@ -1,13 +1,13 @@
 """Watch hub actor: sends every watcher the changes that it asked for.
 
-Inbox     256 calls (requests of clients, which wait when it is full); four notices.
+Inbox     256 calls (batches of requests; clients wait when it is full); four notices.
 Waits on  nothing: it reads the store's published state.
 Restarts  yes: its streams close, and clients open new ones with the revision they need next.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 
@@ -15,40 +15,22 @@ import trio
 
 from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice
 from trioetcd.actors.watch.encoding import Header
-from trioetcd.actors.watch.hub import FRAGMENT_BYTES, WatchableStore, WatchSet
+from trioetcd.actors.watch.hub import FRAGMENT_BYTES, Request, WatchableStore, WatchSet
 from trioetcd.actors.watch.watcher import Client, ProgressSchedule, ResponseSink, Stream
-from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.timing import long_steps
 
 INBOX_CALLS = 256
+REQUESTS_PER_TURN = 256  # handled between two passes of the event loop: a few milliseconds
 
 
 # Messages
 
 
 @dataclass(frozen=True, slots=True)
-class Create(Call[None]):
-    stream: Stream
-    request: etcdserverpb.WatchCreateRequest
+class Requests(Call[None]):
+    """Requests that arrived together.  Their responses go to the streams' sinks, in this order."""
 
-
-@dataclass(frozen=True, slots=True)
-class Refuse(Call[None]):
-    """A watch that must not be created.  Its refusal is sent in the order of the requests."""
-
-    stream: Stream
-    reason: str
-
-
-@dataclass(frozen=True, slots=True)
-class Cancel(Call[None]):
-    stream: Stream
-    watch_id: int
-
-
-@dataclass(frozen=True, slots=True)
-class Progress(Call[None]):
-    stream: Stream
+    requests: Sequence[tuple[Stream, Request]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,11 +65,7 @@ class StoreReplaced(Notice):
 
 
 class WatchHub:
-    """Handle of the hub, for other tasks.  It outlives restarts of the actor; streams do not.
-
-    Requests return when the hub has received them.  Their responses come through the stream's sink,
-    in the order of the requests.
-    """
+    """Handle of the hub, for other tasks.  It outlives restarts of the actor; streams do not."""
 
     def __init__(self, *, inline_steps: bool = False) -> None:
         self.inbox = Inbox("watch-hub", calls=INBOX_CALLS, inline_steps=inline_steps)
@@ -111,26 +89,6 @@ class WatchHub:
     def unblock(self, stream: Stream) -> None:
         """Report that a sink which refused a response accepts more again."""
         self.inbox.notify(StreamsWritable((stream,)))
-
-    async def create(self, stream: Stream, request: etcdserverpb.WatchCreateRequest) -> None:
-        """Create a watch.
-
-        Raises:
-            ActorStopped: the hub has stopped, and the stream with it.
-        """
-        await self.inbox.send(Create(stream, request))
-
-    async def refuse(self, stream: Stream, reason: str) -> None:
-        """Answer a creation with a refusal, in the order of the requests.  Raises as `create`."""
-        await self.inbox.send(Refuse(stream, reason))
-
-    async def cancel(self, stream: Stream, watch_id: int) -> None:
-        """Cancel a watch.  Raises as `create`."""
-        await self.inbox.send(Cancel(stream, watch_id))
-
-    async def progress(self, stream: Stream) -> None:
-        """Ask for the revision that the stream's watches have reached.  Raises as `create`."""
-        await self.inbox.send(Progress(stream))
 
     def revision_exists(self) -> None:
         """Report that the store has a new revision."""
@@ -182,36 +140,41 @@ class _Hub:
         return self._progress_schedule.next_time
 
     def step(self, messages: list[object]) -> Continuation | None:
+        self.messages, began = messages, self._now()
+        work = self._work(began)
+        for _ in work:  # it pauses: there is more to do than one step may take
+            self._charge(began)
+            return partial(self._finish, work)
+        self._charge(began)
+        # A catch-up waits for no turn, which would delay new changes, too.
+        return trio.lowlevel.checkpoint if self._watches.behind else None
+
+    async def _finish(self, work: Iterator[None]) -> None:
+        await trio.lowlevel.checkpoint()
+        began = self._now()
+        for _ in work:
+            self._charge(began)
+            await trio.lowlevel.checkpoint()
+            began = self._now()
+        self._charge(began)
+
+    def _work(self, now: float) -> Iterator[None]:
         """Send new changes, then handle requests, then let watchers catch up.
 
         So when a request is handled, all changes that the store had at its arrival have been sent.
         """
-        self.messages, began = messages, self._now()
-        publication = self._watches.publish()
-        for _ in publication:  # it pauses: there are more changes than one step may send
-            self._charge(began)
-            return partial(self._finish, publication)
-        self._handle_messages(began)
-        # A catch-up waits for no turn, which would delay new changes, too.
-        return trio.lowlevel.checkpoint if self._watches.behind else None
-
-    async def _finish(self, publication: Iterator[None]) -> None:
-        await trio.lowlevel.checkpoint()
-        began = self._now()
-        for _ in publication:
-            self._charge(began)
-            await trio.lowlevel.checkpoint()
-            began = self._now()
-        self._handle_messages(began)
-
-    def _handle_messages(self, began: float) -> None:
-        watches = self._watches
+        watches, handled = self._watches, 0
+        yield from watches.publish()
         for message in self.messages:
-            handle(message, watches, began)
-        watches.send_progress(began)
+            handle(message, watches, now)
+            handled += len(message.requests) if isinstance(message, Requests) else 0
+            if handled >= REQUESTS_PER_TURN:
+                handled = 0
+                yield
+                yield from watches.publish()
+        if now >= self._progress_schedule.next_time:
+            watches.send_progress(now)
         watches.catch_up()
-        self._charge(began)
-        self._long_steps.ended("watches", began)
 
     def _charge(self, began: float) -> None:
         """Divide the time of a step among the clients of the watchers that it has served."""
@@ -220,12 +183,16 @@ class _Hub:
             for stream in served:
                 stream.client.used += share
             served.clear()
+        self._long_steps.ended("watches", began)
 
 
 def handle(message: object, watches: WatchSet, now: float) -> None:
     match message:
         case RevisionExists():
             pass  # `publish` reads the new revision from the store
+        case Requests():
+            watches.serve(message.requests, now)
+            message.reply.answer(None)
         case StreamsWritable(streams=streams):
             for stream in streams:
                 if not stream.is_closed:
@@ -235,34 +202,15 @@ def handle(message: object, watches: WatchSet, now: float) -> None:
                 watches.close(stream)
         case StoreReplaced(store=store):
             watches.restore(store)
-        case Create() | Refuse() | Cancel() | Progress():
-            # A stream that was closed while its request waited must not be opened again: the notice
-            # of its end may have come first.
-            if not message.stream.is_closed:
-                answer(message, watches, now)
-            message.reply.answer(None)
-
-
-def answer(message: Create | Refuse | Cancel | Progress, watches: WatchSet, now: float) -> None:
-    stream = message.stream
-    watches.open(stream)
-    match message:
-        case Create(request=request):
-            watches.create(stream, request, now)
-        case Refuse(reason=reason):
-            watches.refuse(stream, reason)
-        case Cancel(watch_id=watch_id):
-            watches.cancel(stream, watch_id)
-        case Progress():
-            watches.progress(stream)
 
 
 def stop(watches: WatchSet, unread: list[object]) -> None:
     """Close every stream, including those of requests that were not handled."""
     watches.store.feed.deactivate()
     for message in unread:
-        if isinstance(message, Create | Refuse | Cancel | Progress):
-            watches.open(message.stream)
+        if isinstance(message, Requests):
+            for stream, _ in message.requests:
+                watches.open(stream)
     for stream in watches.streams.values():
         if not stream.is_closed:
             stream.is_closed = True

@@ -49,6 +49,12 @@ WATCHERS_PER_STREAM = 1_000_000
 EMPTY_RANGE = "mvcc: watcher range is empty"
 DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream"
 
+Request = (
+    etcdserverpb.WatchCreateRequest
+    | etcdserverpb.WatchCancelRequest
+    | etcdserverpb.WatchProgressRequest
+    | str  # the reason why a watch must not be created
+)
 _Bodies = dict[tuple[int, float], list[list[bytes]]]  # arguments of `cut` -> each fragment's pieces
 
 
@@ -102,6 +108,22 @@ class WatchSet:
 
     def open(self, stream: Stream) -> None:
         self.streams[stream.number] = stream
+
+    def serve(self, requests: Iterable[tuple[Stream, Request]], now: float) -> None:
+        for stream, request in requests:
+            # A stream that was closed while its request waited must not be opened again: the notice
+            # of its end may have come first.
+            if stream.is_closed:
+                continue
+            self.open(stream)
+            if isinstance(request, etcdserverpb.WatchCreateRequest):
+                self.create(stream, request, now)
+            elif isinstance(request, etcdserverpb.WatchCancelRequest):
+                self.cancel(stream, request.watch_id)
+            elif isinstance(request, str):
+                self.refuse(stream, request)
+            else:
+                self.progress(stream)
 
     def create(self, stream: Stream, request: etcdserverpb.WatchCreateRequest, now: float) -> None:
         """Create a watch, or send the reason why it is refused."""

@@ -13,12 +13,13 @@ import trio.testing
 from tests.actors.watch.world import Client, World, header, shown
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.watch import actor
-from trioetcd.actors.watch.actor import WatchHub, run_watch_hub
-from trioetcd.actors.watch.hub import OFFERS_PER_TURN
+from trioetcd.actors.watch.actor import Requests, WatchHub, run_watch_hub
+from trioetcd.actors.watch.hub import OFFERS_PER_TURN, Request
 from trioetcd.actors.watch.watcher import ProgressSchedule, Stream
 from trioetcd.wire.pb import etcdserverpb
 
 INTERVAL = 600.0
+PROGRESS = etcdserverpb.WatchProgressRequest()
 
 
 class Waiter(Client):
@@ -29,6 +30,9 @@ class Waiter(Client):
         self.stream = hub.open(self, self)
         self._hub = hub
         self._came = trio.Event()
+
+    async def send(self, *requests: Request) -> None:
+        await self._hub.inbox.send(Requests([(self.stream, one) for one in requests]))
 
     def push(self, frame: bytes, rest=()) -> None:
         self._came.set()
@@ -79,6 +83,10 @@ def create(key: bytes, **fields: object) -> etcdserverpb.WatchCreateRequest:
     return etcdserverpb.WatchCreateRequest(key=key, **fields)
 
 
+def cancel(watch_id: int) -> etcdserverpb.WatchCancelRequest:
+    return etcdserverpb.WatchCancelRequest(watch_id=watch_id)
+
+
 @pytest.fixture
 def member() -> Member:
     return Member()
@@ -87,7 +95,7 @@ def member() -> Member:
 async def test_an_idle_hub_sends_a_change_in_the_step_that_reports_it(member, autojump_clock):
     async with member.running() as hub:
         client = Waiter(hub)
-        await hub.create(client.stream, create(b"a"))
+        await client.send(create(b"a"))
         await client.lines(1)
         await trio.testing.wait_all_tasks_blocked()
         member.put((b"a", b"1"))
@@ -100,7 +108,7 @@ async def test_what_one_step_cannot_send_is_left_to_the_hub_in_order(member, aut
     async with member.running() as hub:
         client = Waiter(hub)
         for key in keys:
-            await hub.create(client.stream, create(key))
+            await client.send(create(key))
         await client.lines(len(keys))
         await trio.testing.wait_all_tasks_blocked()
         member.put(*[(key, b"1") for key in keys])
@@ -126,7 +134,7 @@ async def test_a_failure_in_another_tasks_step_ends_the_hub(member, autojump_clo
 async def test_changes_reach_a_watch_as_they_happen(member, autojump_clock):
     async with member.running() as hub:
         client = Waiter(hub)
-        await hub.create(client.stream, create(b"a"))
+        await client.send(create(b"a"))
         assert await client.lines(1) == ["1 #0 created"]
         for number in range(3):
             member.put((b"a", b"%d" % number))
@@ -136,11 +144,11 @@ async def test_changes_reach_a_watch_as_they_happen(member, autojump_clock):
 async def test_requests_are_answered_in_their_order(member, autojump_clock):
     async with member.running() as hub:
         client = Waiter(hub)
-        await hub.create(client.stream, create(b"a"))
-        await hub.refuse(client.stream, "no")
-        await hub.progress(client.stream)
-        await hub.cancel(client.stream, 0)
-        await hub.create(client.stream, create(b"b", watch_id=7))
+        await client.send(create(b"a"))
+        await client.send("no")
+        await client.send(PROGRESS)
+        await client.send(cancel(0))
+        await client.send(create(b"b", watch_id=7))
         assert await client.lines(5) == [
             "1 #0 created",
             "1 #-1 created canceled no",
@@ -155,15 +163,35 @@ async def test_more_requests_than_the_inbox_holds_are_all_answered(member, autoj
         client = Waiter(hub)
         count = 3 * actor.INBOX_CALLS
         for _ in range(count):
-            await hub.create(client.stream, create(b"a"))
+            await client.send(create(b"a"))
         assert await client.lines(count) == [f"1 #{number} created" for number in range(count)]
+
+
+async def test_changes_are_sent_between_the_slices_of_many_requests(member, autojump_clock):
+    async with member.running() as hub:
+        early, late = Waiter(hub), Waiter(hub)
+        await early.send(create(b"a"))
+        await early.lines(1)
+        await early.send(*[create(b"b")] * actor.REQUESTS_PER_TURN)
+        await late.send(create(b"a"))
+        first_push = early.push
+
+        def put_during_the_first_slice(frame: bytes, rest=()) -> None:
+            early.push = first_push
+            member.put(b"a")
+
+        early.push = put_during_the_first_slice
+        seen = []
+        late.push = lambda frame: seen.append(shown(early.read()[-1]))
+        await trio.testing.wait_all_tasks_blocked()
+        assert seen == ["2 #0 +a=v@2"]
 
 
 async def test_a_slow_receiver_delays_no_other_and_catches_up(member, autojump_clock):
     async with member.running() as hub:
         slow, quick = Waiter(hub, limit=2), Waiter(hub)
         for client in (slow, quick):
-            await hub.create(client.stream, create(b"a"))
+            await client.send(create(b"a"))
         assert await quick.lines(1)
         for _ in range(100):
             member.put(b"a")
@@ -182,7 +210,7 @@ async def test_history_is_read_while_changes_continue(member, autojump_clock):
     member.put(*[b"a"] * 500)
     async with member.running() as hub:
         client = Waiter(hub)
-        await hub.create(client.stream, create(b"a", start_revision=1))
+        await client.send(create(b"a", start_revision=1))
 
         async def write() -> None:
             for _ in range(100):
@@ -201,7 +229,7 @@ async def test_history_is_read_while_changes_continue(member, autojump_clock):
 async def test_a_quiet_watch_receives_progress_every_interval(member, autojump_clock):
     async with member.running() as hub:
         client = Waiter(hub)
-        await hub.create(client.stream, create(b"a", progress_notify=True))
+        await client.send(create(b"a", progress_notify=True))
         assert await client.lines(3) == ["1 #0 created", "1 #0", "1 #0"]
         assert 2 * INTERVAL <= trio.current_time() <= 2.2 * INTERVAL
 
@@ -210,7 +238,7 @@ async def test_a_closed_stream_receives_no_answers_to_waiting_requests(member, a
     async with member.running() as hub:
         first, second = Waiter(hub), Waiter(hub)
         hub.close(first.stream)
-        await hub.create(second.stream, create(b"a"))  # comes after the notice that …
+        await second.send(create(b"a"))  # comes after the notice that …
         hub.close(second.stream)  # … tells of this one too
         await trio.testing.wait_all_tasks_blocked()
         member.put(b"a")
@@ -224,27 +252,27 @@ async def test_a_closed_stream_receives_no_answers_to_waiting_requests(member, a
 async def test_a_hub_that_stops_ends_every_stream(member, autojump_clock):
     async with member.running() as hub:
         watching, asking, idle = Waiter(hub), Waiter(hub), Waiter(hub)
-        await hub.create(watching.stream, create(b"a"))
+        await watching.send(create(b"a"))
         await watching.lines(1)
-        await hub.create(asking.stream, create(b"a"))  # it will not come to read this
+        await asking.send(create(b"a"))  # it will not come to read this
     assert watching.stopped
     assert asking.stopped
     assert not member.store.feed.is_active
     with pytest.raises(ActorStopped):
-        await member.hub.create(idle.stream, create(b"a"))
+        await idle.send(create(b"a"))
 
 
 async def test_after_a_restart_new_streams_work_and_old_ones_stay_ended(member, autojump_clock):
     async with member.running() as hub:
         old, idle = Waiter(hub), Waiter(hub)
-        await hub.create(old.stream, create(b"a"))
+        await old.send(create(b"a"))
         await old.lines(1)
     member.hub.inbox.reopen()
     member.put(b"a")
     async with member.running() as hub:
         hub.unblock(old.stream)
-        await hub.create(old.stream, create(b"b"))
-        await hub.create(idle.stream, create(b"a", start_revision=2))
+        await old.send(create(b"b"))
+        await idle.send(create(b"a", start_revision=2))
         assert await idle.lines(2) == ["2 #0 created", "2 #0 +a=v@2"]
         assert old.frames == []
         assert hub.watches is not None
@@ -262,8 +290,8 @@ async def test_a_defect_ends_the_hub_with_its_error(member, autojump_clock, monk
         async with member.running() as hub:
             first, second = Waiter(hub), Waiter(hub)
             streams += [first.stream, second.stream]
-            await hub.create(first.stream, create(b"a"))
-            await hub.create(second.stream, create(b"a"))
+            await first.send(create(b"a"))
+            await second.send(create(b"a"))
             await trio.sleep_forever()
     assert all(stream.is_closed for stream in streams)
 
@@ -271,7 +299,7 @@ async def test_a_defect_ends_the_hub_with_its_error(member, autojump_clock, monk
 async def test_watchers_continue_after_a_snapshot(member, autojump_clock):
     async with member.running() as hub:
         client = Waiter(hub)
-        await hub.create(client.stream, create(b"a"))
+        await client.send(create(b"a"))
         await client.lines(1)
         newer = World()
         newer.put(b"a", b"a")
@@ -287,7 +315,7 @@ async def test_the_watchers_of_one_key_are_served_in_slices(member, autojump_clo
     async with member.running() as hub:
         client = Waiter(hub, limit=10**6)
         for _ in range(2 * OFFERS_PER_TURN):
-            await hub.create(client.stream, create(b"a"))
+            await client.send(create(b"a"))
         await client.lines(2 * OFFERS_PER_TURN)
         await trio.testing.wait_all_tasks_blocked()
         member.put(b"a")
@@ -299,7 +327,7 @@ async def test_the_time_of_a_step_is_divided_among_the_clients_it_served(member,
     async with member.running() as hub:
         heavy, light, idle = Waiter(hub), Waiter(hub), Waiter(hub)
         for client, key in (*[(heavy, b"a")] * 3, (light, b"a"), (idle, b"b")):
-            await hub.create(client.stream, create(key))
+            await client.send(create(key))
         await trio.testing.wait_all_tasks_blocked()
         light.offer = lambda frame: autojump_clock.jump(4) or True
         member.put(b"a")

@@ -13,9 +13,10 @@ import pytest
 import trio
 import trio.testing
 
+from tests.actors.watch.test_actor import PROGRESS, cancel
 from tests.actors.watch.world import Client, header, new_store
 from trioetcd.actors.kernel import Call
-from trioetcd.actors.watch.actor import Cancel, Create, Progress, WatchHub, run_watch_hub
+from trioetcd.actors.watch.actor import Requests, WatchHub, run_watch_hub
 from trioetcd.actors.watch.watcher import ProgressSchedule
 from trioetcd.process.trio_internals import repeatable
 from trioetcd.wire.pb import etcdserverpb
@@ -180,9 +181,9 @@ class Run:
         if kind < 0.6:
             self._create(reader)
         elif kind < 0.9:
-            self._send(Progress(reader.stream))
+            self._send(Requests([(reader.stream, PROGRESS)]))
         elif reader.watches:
-            self._send(Cancel(reader.stream, self.rng.randrange(len(reader.watches))))
+            self._send(Requests([(reader.stream, cancel(self.rng.randrange(len(reader.watches))))]))
 
     def _create(self, reader: Reader) -> None:
         past = max(1, self.store.revision - self.rng.randrange(20))
@@ -195,7 +196,7 @@ class Run:
             start_revision=start,
             progress_notify=self.rng.random() < 0.5,
         )
-        self._send(Create(reader.stream, request))
+        self._send(Requests([(reader.stream, request)]))
 
     def _send(self, call: Call[None]) -> None:
         assert self.hub.inbox.try_send(call)

@@ -8,9 +8,9 @@ import pytest
 import trio
 import trio.testing
 
-from tests.actors.watch.test_actor import Member, Waiter, create
+from tests.actors.watch.test_actor import PROGRESS, Member, Waiter, cancel, create
 from tests.actors.watch.world import World, shown
-from trioetcd.actors.watch.actor import Cancel, Create, Progress
+from trioetcd.actors.watch.actor import Requests
 from trioetcd.actors.watch.hub import WatchSet
 
 PAUSES = 8  # of one `publish` in `Pausing`: four groups of changes, then four keys' watchers
@@ -59,7 +59,7 @@ KEYS = [b"a", b"b", b"c", b"d", b"e"]
 
 async def watching(hub, client: Waiter, *keys: bytes) -> None:
     for key in keys:
-        await hub.create(client.stream, create(key))
+        await client.send(create(key))
     assert len(await client.lines(len(keys))) == len(keys)
 
 
@@ -115,9 +115,9 @@ async def test_a_watch_created_during_a_pause_receives_later_changes_once(
 
         def make() -> None:
             member.put(b"a")
-            assert hub.inbox.try_send(Create(new.stream, create(b"a")))
-            assert hub.inbox.try_send(Create(new.stream, create(b"a", start_revision=2)))
-            assert hub.inbox.try_send(Progress(new.stream))
+            assert hub.inbox.try_send(Requests([(new.stream, create(b"a"))]))
+            assert hub.inbox.try_send(Requests([(new.stream, create(b"a", start_revision=2))]))
+            assert hub.inbox.try_send(Requests([(new.stream, PROGRESS)]))
             member.put(b"a")
 
         pausing.at(pause, make)
@@ -143,7 +143,7 @@ async def test_progress_requested_during_a_pause_follows_earlier_changes(
 
         def ask() -> None:
             member.put(b"b")
-            assert hub.inbox.try_send(Progress(client.stream))
+            assert hub.inbox.try_send(Requests([(client.stream, PROGRESS)]))
 
         pausing.at(pause, ask)
         put_together(member)
@@ -235,8 +235,8 @@ async def test_a_stream_closed_during_a_pause_leaves_nothing_behind(
         await watching(hub, other, b"a")
 
         def close() -> None:
-            assert hub.inbox.try_send(Create(gone.stream, create(b"z")))
-            assert hub.inbox.try_send(Cancel(gone.stream, 0))
+            assert hub.inbox.try_send(Requests([(gone.stream, create(b"z"))]))
+            assert hub.inbox.try_send(Requests([(gone.stream, cancel(0))]))
             hub.close(gone.stream)
 
         pausing.at(pause, close)
@@ -255,7 +255,7 @@ async def test_a_hub_that_stops_during_a_pause_ends_streams_of_waiting_requests(
         old, new = Waiter(hub), Waiter(hub)
         await watching(hub, old, *KEYS)
         put_together(member)
-        assert hub.inbox.try_send(Create(new.stream, create(b"a")))
+        assert hub.inbox.try_send(Requests([(new.stream, create(b"a"))]))
         pausing.at(1, nursery.cancel_scope.cancel)
     assert pausing.all_came
     assert old.stopped

@@ -74,7 +74,7 @@ class Services:
         in_the_name_of = partial(Caller, registry)
         for service in (
             _make_kv(parts),
-            _make_watch(parts),
+            WatchService(parts.hub, parts.reads, parts.permissions, parts.settings.release),
             _make_lease(parts),
             self.auth,
             self.cluster,
@@ -238,20 +238,6 @@ def _make_auth(parts: Components, seams: Seams) -> AuthService:
         parts.formats,
         lambda: may_hold_3_4(parts.membership, parts.links),
         lambda: parts.links.etcd_members.values(),
-    )
-
-
-def _make_watch(parts: Components) -> WatchService:
-    async def permissions_applied() -> None:
-        if parts.auth.enabled:
-            await parts.reads.leader_applied()
-
-    return WatchService(
-        parts.hub,
-        parts.clients,
-        parts.permissions.require_read,
-        permissions_applied,
-        parts.settings.release,
     )
 
 

@@ -206,6 +206,9 @@ class Connection:
         return True
 
     def end_batch(self) -> None:
+        flushes = self._streams.flushes
+        while flushes:
+            flushes.pop()(True)
         if self._submitted:
             began = self._now()
             while self._submitted:

@@ -30,8 +30,15 @@ GRANT_BYTES = 256 * 1024  # of window, given back together; a sender on a narrow
 Consumer = Callable[[bytes], Callable[[], Awaitable[object]] | None]
 """Handles a message.  Like an actor's step, it returns a continuation if it has to wait."""
 
+Flush = Callable[[bool], None]
+"""Begins the work that a `Consumer` has gathered, before any other task runs.
 
-async def consume(stream: ServerStream, consumer: Consumer) -> None:
+Its argument is True at the end of a port's batch, like `BatchHandler.flush`.  It is False in the
+stream's own task, after which the tasks of other streams may bring more.
+"""
+
+
+async def consume(stream: ServerStream, consumer: Consumer, flush: Flush = lambda _: None) -> None:
     """Pass each message to `consumer`, and return after the client's last message.
 
     A connection does this in the step that reads the message, which saves a task switch.
@@ -39,9 +46,11 @@ async def consume(stream: ServerStream, consumer: Consumer) -> None:
     `EtcdError`, which is raised here; it must raise nothing else.
     """
     if isinstance(stream, StreamingCall):
-        return await stream.consume(consumer)
+        return await stream.consume(consumer, flush)
     while (message := await stream.receive()) is not None:
-        if continuation := consumer(message):
+        continuation = consumer(message)
+        flush(False)
+        if continuation is not None:
             await continuation()
 
 
@@ -67,7 +76,7 @@ class StreamingCall(Stream):
         self._owed = 0  # window bytes to give back
         self._fault: EtcdError | None = None
         self._receiver: trio.lowlevel.Task | None = None
-        self._consumer: Consumer | None = None
+        self._consumer: tuple[Consumer, Flush] | None = None
         self._continuation: Callable[[], Awaitable[object]] | None = None  # of the consumer
         self._calls: MessageCalls | None = None  # if the connection submits the messages
         self._scope: trio.CancelScope | None = None  # of the task, if there is one
@@ -166,12 +175,13 @@ class StreamingCall(Stream):
     def unread(self) -> int:
         return len(self._messages)
 
-    async def consume(self, consumer: Consumer) -> None:
+    async def consume(self, consumer: Consumer, flush: Flush) -> None:
         """See the function `consume`."""
-        self._consumer = consumer
+        self._consumer = consumer, flush
         try:
             while True:
                 self._deliver(consumer)
+                flush(False)
                 self._give_back()
                 if self._continuation is not None:
                     await self._continuation()
@@ -255,7 +265,9 @@ class StreamingCall(Stream):
             size = sum(map(len, messages))
             self._streams.registry.received_bytes += size
             if self._consumer is not None:
-                self._deliver(self._consumer)
+                consumer, flush = self._consumer
+                self._streams.flushes.append(flush)
+                self._deliver(consumer)
         if self.ended and self._reader.buffered and self._fault is None:
             self._fault = Refused(Status.INTERNAL, "unexpected EOF")
         if self._scope is None:

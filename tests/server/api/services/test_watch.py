@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -12,8 +13,14 @@ import trio.testing
 from tests.actors.watch.test_actor import Member
 from tests.actors.watch.world import shown
 from tests.server.api.streams import FakeStream
+from tests.wire.hostile.peer import EchoServer, attacked, data, headers, message
 from trioetcd.server.api.pipeline.clients import Clients
-from trioetcd.server.api.services.watch import UNSENT_BYTES, WatchService, go_error_text
+from trioetcd.server.api.services.watch import (
+    BATCH_REQUESTS,
+    UNSENT_BYTES,
+    WatchService,
+    go_error_text,
+)
 from trioetcd.wire.errors import (
     AuthOldRevision,
     Canceled,
@@ -54,20 +61,42 @@ class Client:
         return [shown(await self.response()) for _ in range(count)]
 
 
-async def permit_all(context: Context, key: bytes, range_end: bytes) -> None:
-    """The check without authentication: every watch is allowed."""
+class Access:
+    """Stands for `Permissions`, its auth store and `Reads`."""
+
+    def __init__(self, *, enabled: bool = False) -> None:
+        self.auth = SimpleNamespace(enabled=enabled, require_read=self._check)
+        self.clients = Clients(lambda _: "")
+        self.forbidden = {b"secret"}
+        self.asked: set[tuple[bytes, bytes]] = set()
+        self.is_lagging_leader = False
+
+    def _check(self, user: None, key: bytes, range_end: bytes) -> None:
+        self.asked.add((key, range_end))
+        if key in self.forbidden:
+            raise PermissionDenied
+
+    def identify(self, context: Context) -> None:
+        """There is only one user."""
+
+    async def require_read(self, context: Context, key: bytes, range_end: bytes) -> None:
+        self._check(None, key, range_end)
+
+    async def leader_applied(self) -> None:
+        if self.is_lagging_leader:
+            await trio.sleep(10)
 
 
 @asynccontextmanager
 async def watching(
-    member: Member, client: Client, permit=permit_all
+    member: Member, client: Client, access: Access | None = None
 ) -> AsyncIterator[trio.CancelScope]:
     """A client's call, as long as the block runs."""
+    access = access or Access()
 
     async def call() -> None:
         try:
-            clients = Clients(lambda _: "")
-            service = WatchService(member.hub, clients, permit, trio.lowlevel.checkpoint)
+            service = WatchService(member.hub, access, access)
             await service.watch(client.stream)
         except EtcdError as error:
             client.ended = error
@@ -191,15 +220,8 @@ async def test_a_client_that_asks_and_does_not_read_is_asked_to_wait(member, aut
 
 
 async def test_a_watch_without_permission_is_rejected_in_request_order(member, autojump_clock):
-    asked = []
-
-    async def permit(context: Context, key: bytes, range_end: bytes) -> None:
-        asked.append((key, range_end))
-        if key == b"secret":
-            raise PermissionDenied
-
-    client = Client()
-    async with member.running(), watching(member, client, permit):
+    client, access = Client(), Access(enabled=True)
+    async with member.running(), watching(member, client, access):
         client.create(b"a")
         client.create(b"secret", watch_id=5)
         client.create(b"", range_end=b"\0")
@@ -209,7 +231,39 @@ async def test_a_watch_without_permission_is_rejected_in_request_order(member, a
             "etcdserver: permission denied",
             "1 #1 created",
         ]
-        assert asked == [(b"a", b""), (b"secret", b""), (b"\0", b"\0")]
+        assert access.asked == {(b"a", b""), (b"secret", b""), (b"\0", b"\0")}
+
+
+async def test_a_watch_waits_for_permissions_that_the_leader_has_committed(member, autojump_clock):
+    client, access = Client(), Access(enabled=True)
+    access.is_lagging_leader = True
+    async with member.running(), watching(member, client, access):
+        client.create(b"a")
+        client.create(b"secret")
+        await trio.sleep(5)
+        access.forbidden, access.is_lagging_leader = {b"a"}, False
+        assert [(await client.response()).canceled for _ in range(2)] == [True, False]
+
+
+@pytest.mark.parametrize(("streams", "each"), [(1, 3 * BATCH_REQUESTS), (2 * BATCH_REQUESTS, 2)])
+@pytest.mark.parametrize("inbox_calls", [1, 256])
+async def test_bursts_on_a_connection_are_answered_in_order(
+    autojump_clock, monkeypatch, streams: int, each: int, inbox_calls: int
+):
+    monkeypatch.setattr("trioetcd.actors.watch.actor.INBOX_CALLS", inbox_calls)
+    member, access, server = Member(), Access(), EchoServer()
+    WatchService(member.hub, access, access).register(server.registry)
+    ids, numbers = range(1, 2 * streams, 2), range(1, each + 1)
+    creations = [etcdserverpb.WatchRequest(create_request={"watch_id": one}) for one in numbers]
+    burst = b"".join(message(request.SerializeToString()) for request in creations)
+    async with member.running() as hub, attacked(server) as peer:
+        await peer.hello()
+        await peer.send(b"".join(headers(one, "/etcdserverpb.Watch/Watch") for one in ids))
+        await trio.testing.wait_all_tasks_blocked()
+        await peer.send(b"".join(data(one, burst, end=False) for one in ids))
+        await trio.testing.wait_all_tasks_blocked()
+        created = [list(stream.watchers) for stream in hub.watches.streams.values()]
+        assert created == [list(numbers)] * streams
 
 
 @pytest.mark.parametrize(

@@ -1,60 +1,64 @@
 """The Watch service: connects gRPC streams to the watch hub.
 
+A client usually waits for each watch before it creates the next.  So requests are checked in the
+step that reads them, and those of all connections go to the hub as one batch.  A stream's task
+runs only for a request that has to wait.
 Source: etcd server/etcdserver/api/v3rpc/watch.go.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 
 import trio
 
 from trioetcd.actors.cluster.versions import is_below
-from trioetcd.actors.kernel import ActorStopped
-from trioetcd.actors.watch.actor import WatchHub
+from trioetcd.actors.kernel import ActorStopped, Continuation
+from trioetcd.actors.watch.actor import Requests, WatchHub
+from trioetcd.actors.watch.hub import Request
 from trioetcd.actors.watch.watcher import Stream
-from trioetcd.server.api.pipeline.clients import Client, Clients
+from trioetcd.server.api.pipeline.clients import Client
+from trioetcd.server.api.pipeline.permissions import NotYetApplied, Permissions
+from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
 from trioetcd.wire.errors import Compacted, EtcdError, Status, Stopped
-from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream
+from trioetcd.wire.grpc.server.service import Registry, ServerStream
+from trioetcd.wire.grpc.server.streaming_call import consume
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.invariant import invariant
 from trioetcd.wire.version import ETCD_VERSION
 
 UNSENT_BYTES = 1 << 20  # on one stream; its watchers then pause
 RESUME_BYTES = UNSENT_BYTES // 2  # unsent bytes at which they resume
+BATCH_REQUESTS = 128  # in one message to the hub
 
-Permit = Callable[[Context, bytes, bytes], Awaitable[object]]
-"""Raises an EtcdError if the caller may not read [key, range_end)."""
+_CreateRequest = etcdserverpb.WatchCreateRequest
 
 
 class WatchService:
     def __init__(
-        self,
-        hub: WatchHub,
-        clients: Clients,
-        permit: Permit,
-        catch_up: Callable[[], Awaitable[None]],
-        release: str = ETCD_VERSION,
+        self, hub: WatchHub, reads: Reads, permissions: Permissions, release: str = ETCD_VERSION
     ) -> None:
-        """`catch_up` waits for changes of permissions that are committed and not applied yet."""
-        self._catch_up = catch_up
         self._hub = hub
-        self._clients = clients
+        self._reads = reads
+        self._permissions = permissions
         self._rejects_negative_revisions = not is_below(release, "3.6.0")
-        self._permit = permit
+        self._batch: list[tuple[Stream, Request]] = []
 
     def register(self, registry: Registry) -> None:
         registry.stream("/etcdserverpb.Watch/Watch", self.watch, "bidi_stream", long_lived=True)
 
     async def watch(self, stream: ServerStream) -> None:
-        client = self._clients.of(stream.context)
+        client = self._reads.clients.of(stream.context)
         async with trio.open_nursery() as nursery:
             sink = StreamSink(stream, client, nursery, lambda: self._hub.unblock(hub_stream))
             hub_stream: Stream = self._hub.open(sink, client)
             client.watch_streams += 1
             try:
-                await self._forward(stream, hub_stream, client)
-                await trio.sleep_forever()
+                receive = partial(self._receive, stream, hub_stream, client)
+                await consume(stream, receive, self._flush)
+                await trio.sleep_forever()  # watches outlast the client's sending side
             except EtcdError as error:
                 sink.reason = error
             except ActorStopped:
@@ -66,42 +70,60 @@ class WatchService:
         await trio.lowlevel.checkpoint_if_cancelled()
         raise sink.reason
 
-    async def _forward(self, stream: ServerStream, hub_stream: Stream, client: Client) -> None:
-        """Forward requests to the hub, as fast as the client reads the responses.
+    def _receive(
+        self, stream: ServerStream, hub_stream: Stream, client: Client, message: bytes
+    ) -> Continuation | None:
+        """Add a request to the batch, unless it has to wait."""
+        client.calls += 1
+        client.bytes += len(message)
+        parsed = parse_streamed(etcdserverpb.WatchRequest, message)
+        if (kind := parsed.WhichOneof("request_union")) is None:
+            return trio.lowlevel.checkpoint
+        request = getattr(parsed, kind)
+        if kind == "create_request":
+            if request.start_revision < 0 and self._rejects_negative_revisions:
+                request = Compacted.text
+            elif self._permissions.auth.enabled and not self._is_allowed_now(stream, request):
+                return partial(self._check_and_send, stream, hub_stream, request)
+        has_capacity = len(self._batch) < BATCH_REQUESTS and self._hub.inbox.has_capacity
+        if stream.unsent >= UNSENT_BYTES or not has_capacity:
+            return partial(self._send, stream, hub_stream, request)
+        self._batch.append((hub_stream, request))
+        return None
 
-        Watches continue after the client has closed its sending side.
-        """
-        while (message := await stream.receive()) is not None:
-            client.calls += 1
-            client.bytes += len(message)
-            await stream.drained(UNSENT_BYTES)
-            request = parse_streamed(etcdserverpb.WatchRequest, message)
-            match request.WhichOneof("request_union"):
-                case "create_request":
-                    await self._create(stream, hub_stream, request.create_request)
-                case "cancel_request":
-                    await self._hub.cancel(hub_stream, request.cancel_request.watch_id)
-                case "progress_request":
-                    await self._hub.progress(hub_stream)
-                case None:
-                    await trio.lowlevel.checkpoint()
+    def _flush(self, inline: bool) -> None:
+        """Send the batch.  No other task has run since `_receive` saw that the hub has capacity."""
+        if self._batch:
+            batch, self._batch = self._batch, []
+            is_sent = self._hub.inbox.try_send(Requests(batch), inline=inline)
+            invariant(is_sent, "the watch hub has refused a batch")
 
-    async def _create(
-        self,
-        stream: ServerStream,
-        hub_stream: Stream,
-        request: etcdserverpb.WatchCreateRequest,
-    ) -> None:
-        if request.start_revision < 0 and self._rejects_negative_revisions:
-            await self._hub.refuse(hub_stream, Compacted.text)
-            return
-        await self._catch_up()  # an error closes the stream, which the client then reopens
+    async def _send(self, stream: ServerStream, hub_stream: Stream, request: Request) -> None:
+        """Send a request when the client has read enough responses, and wait for the hub."""
+        await stream.drained(UNSENT_BYTES)
+        await self._hub.inbox.call(Requests([(hub_stream, request)]))
+
+    def _is_allowed_now(self, stream: ServerStream, request: _CreateRequest) -> bool:
+        """Whether `_check_and_send` would allow a watch without waiting."""
         try:
-            await self._permit(stream.context, request.key or b"\0", request.range_end)
+            user = self._permissions.identify(stream.context)
+            self._permissions.auth.require_read(user, request.key or b"\0", request.range_end)
+        except (EtcdError, NotYetApplied):
+            return False
+        return not self._reads.is_lagging_leader
+
+    async def _check_and_send(
+        self, stream: ServerStream, hub_stream: Stream, request: _CreateRequest
+    ) -> None:
+        """Check a watch after the changes of permissions that are committed and not applied yet."""
+        await self._reads.leader_applied()  # an error closes the stream, which the client reopens
+        key, end = request.key or b"\0", request.range_end
+        try:
+            await self._permissions.require_read(stream.context, key, end)
         except EtcdError as refusal:
-            await self._hub.refuse(hub_stream, go_error_text(refusal))
+            await self._send(stream, hub_stream, go_error_text(refusal))
         else:
-            await self._hub.create(hub_stream, request)
+            await self._send(stream, hub_stream, request)
 
 
 class StreamSink:
@@ -141,7 +163,7 @@ class StreamSink:
 
     def push(self, frame: bytes, rest: Sequence[bytes] = ()) -> None:
         self._stream.send_framed(frame, rest)
-        self._client.bytes += len(frame) + sum(map(len, rest))
+        self._client.bytes += len(frame) + sum(map(len, rest)) if rest else len(frame)
 
     def stop(self) -> None:
         self._nursery.cancel_scope.cancel()
