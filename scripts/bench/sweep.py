@@ -3,6 +3,8 @@
 Prints, for each row, calls per second, CPU time per call, and the ratio to the fastest Go server;
 then the lowest ratio and the geometric mean.  The Go servers are those in TRIOETCD_EXTRA_ETCD, or
 else the installed ones.  Rows have 10 connections with 10 calls in flight each, JSON rows one each.
+A row with a sibling, such as a put with a quota, also has the ratio to our own rate without that
+difference.  etcd has no quotas for prefixes, and runs those rows without one.
 A row counts only if the server's metrics show no failed call.
 
     python scripts/bench.py sweep                           # about 30 minutes with two Go servers
@@ -20,7 +22,6 @@ compaction, defragmentation and snapshots.
 from __future__ import annotations
 
 import argparse
-import random
 import re
 import statistics
 import subprocess
@@ -32,21 +33,21 @@ from itertools import groupby
 from pathlib import Path
 
 import grpc
-import trio
 from google.protobuf.json_format import MessageToJson
 from google.protobuf.message import Message
 
+from scripts.bench.clients import watches
 from scripts.bench.servers import Server, add_server_options, compared, scratch_directory
-from trioetcd.wire.grpc.client.channel import open_channel
 from trioetcd.wire.grpc.framing import frame
-from trioetcd.wire.net.network import Address, RealNetwork
-from trioetcd.wire.pb import authpb, v3electionpb, v3lockpb
+from trioetcd.wire.pb import authpb, quotapb, v3electionpb, v3lockpb
 from trioetcd.wire.pb import etcdserverpb as pb
 
 CONNECTIONS = 10
 TRIAL_CALLS = 300  # which tell how many calls fill the time
 MAX_CONNECTIONS = 900  # below the usual limit of open files
-WATCHES = 3000
+WATCHES = 500  # on each connection
+QUOTA_PREFIX = b"/tenant/"  # no row writes there
+IDLE_SECONDS = 0.1  # in which an idle server uses less than a tenth of a core
 LEASE, KEY, VALUE = 7, b"/app/key", b"v" * 100
 USER, PASSWORD = "user", "password"
 _FAILED = re.compile(r'^grpc_server_handled_total\{.*grpc_code="(?!OK"|Canceled").*\} (\S+)', re.M)
@@ -63,16 +64,18 @@ class Row:
     messages: int = 1  # in each stream
     is_refused: bool = False  # every call fails
     connects: bool = False  # every call has a new connection
+    has_quota: bool = False  # on QUOTA_PREFIX
+    sibling: Row | None = None  # ours is measured with that row, too, in the same rounds
 
     @property
     def path(self) -> str:
-        package = {"Lock": "v3lockpb", "Election": "v3electionpb"}
+        package = {"Lock": "v3lockpb", "Election": "v3electionpb", "Quotas": "quotapb"}
         return f"/{package.get(self.method.partition('/')[0], 'etcdserverpb')}.{self.method}"
 
 
 def rows() -> list[Row]:
     """In the order of measurement: reads before the writes that grow the store, users last."""
-    anonymous = [*_reads(), *_writes()]
+    anonymous = [*_reads(), *_watches(), *_writes()]
     by_name = {row.name: row for row in anonymous}
     pages = {
         "get": "kv/range",
@@ -89,11 +92,16 @@ def rows() -> list[Row]:
     ]
     with_users = ["get", "prefix of 20", "txn: 5 gets", "put", "txn: compare and put"]
     with_users += [name for name in by_name if name.startswith(("lease: keep", "lease: grant"))]
+    with_users += ["get: serializable", "watch: open, one at a time"]
+    with_quota = [
+        replace(row, name=f"{row.name}, quota elsewhere", has_quota=True, sibling=row)
+        for row in map(by_name.__getitem__, ("put", "txn: compare and put", "txn: 10 puts"))
+    ]
     as_user = [
         replace(row, name=f"{row.name}, as a user", user=USER)
         for row in (*map(by_name.__getitem__, with_users), as_json[0])
     ]
-    return [*anonymous, *as_json, *as_user, *_auth_calls()]
+    return [*anonymous, *with_quota, *as_json, *as_user, *_auth_calls()]
 
 
 def _reads() -> list[Row]:
@@ -109,11 +117,14 @@ def _reads() -> list[Row]:
     time_to_live, members = "Lease/LeaseTimeToLive", "Cluster/MemberList"
     return [
         get("get"),
-        get("get: serializable", serializable=True),
+        replace(get("get: serializable", serializable=True), sibling=get("get")),
         get("get: at a revision", revision=2),
         get("get: count only", count_only=True),
         replace(get("get: on a new connection"), connects=True),
         prefix("prefix of 20"),
+        replace(
+            prefix("prefix of 20: serializable", serializable=True), sibling=prefix("prefix of 20")
+        ),
         prefix("prefix of 20: keys only", keys_only=True),
         prefix("prefix of 20: first created", limit=1, sort_order="ASCEND", sort_target="CREATE"),
         prefix("prefix of 20: at a revision", revision=3),
@@ -130,7 +141,25 @@ def _reads() -> list[Row]:
         Row("member list", members, pb.MemberListRequest()),
         Row("member list: linearizable", members, pb.MemberListRequest(linearizable=True)),
         Row("election: leader", "Election/Leader", v3electionpb.LeaderRequest(name=b"/app/vote")),
-        Row("watch: open", "Watch/Watch", pb.WatchRequest(create_request={"key": b"/app/quiet"})),
+    ]
+
+
+def _watches() -> list[Row]:
+    """Go's client waits for each watch before it creates the next one on the same stream."""
+
+    def watch(name: str, in_flight: int = 1, per_stream: int = WATCHES, **options) -> Row:
+        request = pb.WatchRequest(create_request={"key": b"/app/quiet/#/", **options})
+        return Row(name, "Watch/Watch", request, in_flight=in_flight, messages=per_stream)
+
+    prefix = b"/app/quiet/#0"
+    return [
+        watch("watch: open", in_flight=WATCHES),
+        watch("watch: open, one at a time"),
+        watch(
+            "watch: open, prefixes, options", range_end=prefix, prev_kv=True, progress_notify=True
+        ),
+        watch("watch: open, past revision", start_revision=2),
+        watch("watch: open, a stream each", in_flight=10, per_stream=1),
     ]
 
 
@@ -209,28 +238,39 @@ def failed_calls(server: Server) -> float:
 
 # -- Measuring
 
+Figures = tuple[float, tuple[float, float]]  # the rate per second, and `Cost.per_call`
+
 
 def measure(server: Server, row: Row, options: argparse.Namespace) -> None:
     """Note calls per second, and the CPU time per call of all members."""
     token = token_of(server, row.user) if row.user else ""
     failed = failed_calls(server)
+    has_quota = row.has_quota and not is_go(server)
+    if has_quota:
+        call(server, "Quotas/Set", quotapb.SetRequest(prefix=QUOTA_PREFIX, max_keys=1000))
     if row.method == "Watch/Watch":
-        cost, calls = server.cost(), WATCHES
-        rate = trio.run(open_watches, server.port, row.request.SerializeToString())
+        rate, (leader, follower) = open_watches(server, row, token)
     else:
-        at_least = CONNECTIONS * row.in_flight
-        is_slow = row.method == "Auth/Authenticate" or row.messages > 1
-        rate = load(server, row, token, at_least if is_slow else TRIAL_CALLS, options.generator)
-        for share in (0.25, 1.0):  # the first warms up, and gives a better estimate of the rate
-            calls = max(at_least, int(rate * options.seconds * share))
-            calls = min(calls, MAX_CONNECTIONS) if row.connects else calls
-            cost = server.cost()
-            rate = load(server, row, token, calls, options.generator)
-    leader, follower = cost.per_call(calls * row.messages)
-    server.note(row.name, rate * row.messages)
+        rate, (leader, follower) = repeat_calls(server, row, token, options)
+    if has_quota:
+        call(server, "Quotas/Remove", quotapb.RemoveRequest(prefix=QUOTA_PREFIX))
+    server.note(row.name, rate)
     server.note(f"{row.name} CPU", leader + follower * (server.members - 1))
-    if (failed_calls(server) > failed) != row.is_refused:
+    # A watch's response is checked, and etcd counts its stream as failed when the client leaves.
+    if row.method != "Watch/Watch" and (failed_calls(server) > failed) != row.is_refused:
         raise SystemExit(f"{server.name}: {row.name}: calls had an unexpected status")
+
+
+def repeat_calls(server: Server, row: Row, token: str, options: argparse.Namespace) -> Figures:
+    at_least = CONNECTIONS * row.in_flight
+    is_slow = row.method == "Auth/Authenticate" or row.messages > 1
+    rate = load(server, row, token, at_least if is_slow else TRIAL_CALLS, options.generator)
+    for share in (0.25, 1.0):  # the first warms up, and gives a better estimate of the rate
+        calls = max(at_least, int(rate * options.seconds * share))
+        calls = min(calls, MAX_CONNECTIONS) if row.connects else calls
+        cost = server.cost()
+        rate = load(server, row, token, calls, options.generator)
+    return rate * row.messages, cost.per_call(calls * row.messages)
 
 
 def load(server: Server, row: Row, token: str, calls: int, generator: str) -> float:
@@ -255,28 +295,31 @@ def load(server: Server, row: Row, token: str, calls: int, generator: str) -> fl
     return float(rate[1])
 
 
-async def open_watches(port: int, request: bytes) -> float:
-    """Create WATCHES watches on one stream; returns how many per second."""
-    network = RealNetwork(reuse_port=False, reuse_address=False)
-    async with (
-        open_channel(network, Address("127.0.0.1", port), random.Random()) as channel,
-        channel.stream("/etcdserverpb.Watch/Watch") as stream,
-    ):
-        began = time.perf_counter()
-        for _ in range(WATCHES):
-            stream.send_nowait(request)
-        for _ in range(WATCHES):
-            response = pb.WatchResponse.FromString(await stream.receive() or b"")
-            if not response.created or response.canceled:
-                raise SystemExit("a watch was not created")
-        return WATCHES / (time.perf_counter() - began)
+def open_watches(server: Server, row: Row, token: str) -> Figures:
+    assert isinstance(row.request, pb.WatchRequest)
+    count = CONNECTIONS * WATCHES
+    requests = [watches.numbered(row.request, number) for number in range(count)]
+    clients = [
+        watches.Client(server.port, requests[first::CONNECTIONS], row.messages, token)
+        for first in range(CONNECTIONS)
+    ]
+    cost = server.cost()
+    figures = count / watches.create_watches(clients, row.in_flight), cost.per_call(count)
+    for client in clients:
+        client.socket.close()
+    while True:  # removing the watches must not slow the next measurement
+        cost = server.cost()
+        time.sleep(IDLE_SECONDS)
+        if max(cost.per_call(1)) < 1e6 * IDLE_SECONDS / 10:
+            return figures
 
 
-def report(name: str, servers: list[Server]) -> float | None:
+def report(row: Row, servers: list[Server]) -> float | None:
     """Print a row, with the median of the rounds' ratios to the fastest Go server and the baseline.
 
     Returns the last of these ratios, if there is one.
     """
+    name = row.name
 
     def median(server: Server, figure: str = name) -> float:
         return statistics.median(server.figures[figure])
@@ -290,6 +333,10 @@ def report(name: str, servers: list[Server]) -> float | None:
         rounds = zip(ours.figures[name], max(group, key=median).figures[name], strict=True)
         ratio = statistics.median(own / other for own, other in rounds)
         line += f"{ratio:>8.2f}"
+    if row.sibling:
+        rounds = zip(ours.figures[name], ours.figures[f"{name} sibling"], strict=True)
+        share = statistics.median(own / other for own, other in rounds)
+        line += f'{share:>8.2f} of our "{row.sibling.name}"'
     print(line, flush=True)
     return ratio
 
@@ -331,7 +378,10 @@ def main(arguments: list[str]) -> None:
                     enable_auth(server)
             for server in servers * options.rounds:
                 measure(server, row, options)
-            if (ratio := report(row.name, servers)) is not None:
+                if row.sibling and server is servers[-1]:
+                    sibling = replace(row.sibling, name=f"{row.name} sibling", user=row.user)
+                    measure(server, sibling, options)
+            if (ratio := report(row, servers)) is not None:
                 ratios[row.name] = ratio
     if ratios:
         print(summary(ratios))

@@ -1,1 +1,1 @@
-"""`bench.py clients`: our Python clients compared with others."""
+"""Benchmarks of our Python clients, and a client that creates watches for `bench.py sweep`."""
