@@ -10,11 +10,12 @@ each key, and is then applied as if there were no quotas.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from itertools import islice
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import ALARM, QUOTA_ROW
+from trioetcd.actors.mvcc.checks import RangeSet
 from trioetcd.actors.mvcc.index import KeyIndex
 from trioetcd.actors.mvcc.ranges import bounds
 from trioetcd.actors.mvcc.rows import row_key
@@ -371,7 +372,7 @@ class _Effect:
         self._store = store
         self._prefixes = prefixes
         self._tally = _Tally(store.backend, store.index, prefixes)
-        self._deleted: _RangeSet | None = None  # most writes delete nothing
+        self._deleted: RangeSet | None = None  # most writes delete nothing
         self._written: dict[bytes, int] = {}  # key -> size, without keys deleted afterwards
         self._written_keys: list[bytes] = []  # the same keys, sorted
 
@@ -421,7 +422,7 @@ class _Effect:
     def _delete(self, key: bytes, range_end: bytes) -> None:
         start, stop = bounds(key, range_end)
         if (stop is None or start < stop) and self._prefixes.overlap(key, range_end):
-            self._deleted = self._deleted or _RangeSet()
+            self._deleted = self._deleted or RangeSet()
             self._deleted.add(start, stop)
             keys = self._written_keys
             covered = slice(
@@ -430,24 +431,3 @@ class _Effect:
             for written in keys[covered]:
                 del self._written[written]
             del keys[covered]
-
-
-class _RangeSet:
-    """A union of key ranges, as the sorted list of their alternating starts and stops."""
-
-    def __init__(self) -> None:
-        self._edges: list[tuple[bool, bytes]] = []  # (True, b"") is after all keys
-
-    def add(self, start: bytes, stop: bytes | None) -> None:
-        low, high = (False, start), (stop is None, stop or b"")
-        first, last = bisect_left(self._edges, low), bisect_right(self._edges, high)
-        # An edge at an odd position lies within a range, which then includes it.
-        self._edges[first:last] = [edge for edge, at in ((low, first), (high, last)) if at % 2 == 0]
-
-    def __contains__(self, key: bytes) -> bool:
-        return bisect_right(self._edges, (False, key)) % 2 == 1
-
-    def __iter__(self) -> Iterator[tuple[bytes, bytes | None]]:
-        edges = self._edges
-        for (_, start), (is_open, stop) in zip(edges[::2], edges[1::2], strict=True):
-            yield start, None if is_open else stop

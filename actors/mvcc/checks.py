@@ -187,37 +187,39 @@ def _may_overlap(writes: _Writes) -> bool:
     return len({key for _, key, _, _, request in writes if request is None}) < len(writes)
 
 
-class _DeletedIntervals:
-    """The keys that deletions cover, as ordered intervals that do not touch."""
+class RangeSet:
+    """A union of key ranges, as the sorted list of their alternating starts and stops."""
 
     def __init__(self) -> None:
-        self.starts: list[bytes] = []
-        self.stops: list[bytes] = []
+        self._edges: list[tuple[bool, bytes]] = []  # (True, b"") is after all keys
 
-    def add(self, start: bytes, stop: bytes) -> None:
-        """Add [start, stop)."""
-        if start >= stop:
-            return
-        first, last = bisect_left(self.stops, start), bisect_right(self.starts, stop)
-        if first < last:
-            start, stop = min(start, self.starts[first]), max(stop, self.stops[last - 1])
-        self.starts[first:last], self.stops[first:last] = [start], [stop]
+    def add(self, start: bytes, stop: bytes | None) -> None:
+        """Add [start, stop), which must not be empty.  None is the end of the key space."""
+        low, high = (False, start), (stop is None, stop or b"")
+        first, last = bisect_left(self._edges, low), bisect_right(self._edges, high)
+        # An edge at an odd position lies within a range, which then includes it.
+        self._edges[first:last] = [edge for edge, at in ((low, first), (high, last)) if at % 2 == 0]
 
-    def covers(self, key: bytes) -> bool:
-        at = bisect_right(self.starts, key)
-        return at > 0 and key < self.stops[at - 1]
+    def __len__(self) -> int:
+        return len(self._edges) // 2
+
+    def __contains__(self, key: bytes) -> bool:
+        return bisect_right(self._edges, (False, key)) % 2 == 1
+
+    def __iter__(self) -> Iterator[tuple[bytes, bytes | None]]:
+        edges = self._edges
+        for (_, start), (is_open, stop) in zip(edges[::2], edges[1::2], strict=True):
+            yield start, None if is_open else stop
 
 
-def _check_overlaps(
-    writes: _Writes, checked: _Count
-) -> Slices[tuple[set[bytes], _DeletedIntervals]]:
+def _check_overlaps(writes: _Writes, checked: _Count) -> Slices[tuple[set[bytes], RangeSet]]:
     """Refuse two puts to one key, and a put to a key that a deletion covers.
 
     The branches of a nested transaction exclude each other and may have keys in common.  Returns
     the puts and deletions of a branch, with those of everything nested in it.
     """
     puts: set[bytes] = set()
-    deleted = _DeletedIntervals()
+    deleted = RangeSet()
     own: set[bytes] = set()  # puts of this transaction, without nested ones
     transactions = []
     for kind, key, _, _, request in writes:
@@ -231,7 +233,7 @@ def _check_overlaps(
             transactions.append(request)
         elif request is None or not request.range_end:
             deleted.add(key, key + b"\0")
-        else:
+        elif key < request.range_end:
             # A NUL end deletes to the end of the key space, and yet counts as an empty interval
             # here.  etcd's interval tree treats it as the key NUL.
             deleted.add(key, request.range_end)
@@ -245,9 +247,9 @@ def _check_overlaps(
             if len(more_puts) > len(puts):
                 puts, more_puts = more_puts, puts
             puts |= more_puts
-            if len(more_deleted.starts) > len(deleted.starts):
+            if len(more_deleted) > len(deleted):
                 deleted, more_deleted = more_deleted, deleted
-            for start, stop in zip(more_deleted.starts, more_deleted.stops, strict=True):
+            for start, stop in more_deleted:
                 if not next(checked) % SLICE_OPERATIONS:
                     yield
                 deleted.add(start, stop)
@@ -256,16 +258,14 @@ def _check_overlaps(
     return puts, deleted
 
 
-def _refuse_shared_keys(
-    keys: set[bytes], puts: set[bytes], deleted: _DeletedIntervals
-) -> Slices[None]:
+def _refuse_shared_keys(keys: set[bytes], puts: set[bytes], deleted: RangeSet) -> Slices[None]:
     """Raise DuplicateKey if one of `keys` is put or deleted elsewhere."""
     if not keys.isdisjoint(puts):
         raise DuplicateKey
-    if not deleted.starts:
+    if not deleted:
         return
     for number, key in enumerate(keys, 1):
-        if deleted.covers(key):
+        if key in deleted:
             raise DuplicateKey
         if not number % SLICE_OPERATIONS:
             yield
