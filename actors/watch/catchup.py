@@ -159,7 +159,10 @@ class CatchUp:
         outcome.served += self._round
         now = store.revision
         limit = self._limit
-        changes = store.events(self._at, now, limit, self._sub)
+        # A revision that was begun is finished alone.  Otherwise nothing would be sent for as long
+        # as each read fills its limit with one revision, which large values do.
+        last = self._at if self._sub else now
+        changes = store.events(self._at, last, limit, self._sub)
         matched = self._interests.gather(changes, previous)
         matches = sum([len(interest.events) for interest in matched])
         self._adapt(max([_size(changes), MATCH_BYTES * matches, *map(_gathered, matched)]))
@@ -175,7 +178,7 @@ class CatchUp:
                 self.remove(watcher)
                 outcome.blocked.append(watcher)
             interest.clear()
-        self._at = changes[-1].main + 1 if changes else now + 1
+        self._at = changes[-1].main + 1 if changes else last + 1
         for watcher in self._round:
             watcher.next_revision = max(watcher.next_revision, self._at)
         self._steps_left -= 1
