@@ -13,11 +13,32 @@ from dataclasses import dataclass, field
 import pytest
 
 from tests.actors.watch.world import Client, World, parse
-from trioetcd.actors.watch.watcher import Stream
+from trioetcd.actors.mvcc import change_feed
+from trioetcd.actors.watch import catchup, hub
+from trioetcd.actors.watch.watcher import State, Stream
 from trioetcd.wire.pb import etcdserverpb
 
 Change = tuple[int, bytes, bytes | None, bytes | None]  # revision, key, value, value before
 KEYS = [b"a", b"ab", b"b", b"ba", b"c", b"d"]
+LIMITS = {  # small values, which a run may use instead of the real one
+    (change_feed, "LIMIT_BYTES"): [300, 1500],
+    (change_feed, "FEW_KEYS"): [0, 2],
+    (change_feed, "FEW_CHANGES"): [0, 2],
+    (change_feed, "FEW_BYTES"): [28],
+    (hub, "BATCH_BYTES"): [50],
+    (hub, "SHARED_BYTES"): [50],
+    (hub, "SHARED_FRAMES"): [1],
+    (hub, "MATCHED_PER_TURN"): [2],
+    (hub, "PLACED_PER_TURN"): [1],
+    (hub, "OFFERS_PER_TURN"): [1],
+    (catchup, "CHANGES_PER_STEP"): [1, 3],
+    (catchup, "STEP_BYTES"): [50],
+    (catchup, "RESPONSE_BYTES"): [10, 50],
+    (catchup, "STEPS_PER_ROUND"): [1],
+    (catchup, "WATCHERS_PER_ROUND"): [2],
+    (catchup, "LOOKED_UP_WATCHERS"): [1],
+}
+QUICK_SEEDS = 40
 
 
 @dataclass
@@ -33,6 +54,7 @@ class Expected:
     compacted: int = 0
     canceled: bool = False
     announced: bool = False
+    complete: int = 0  # the last revision of its last whole response
 
     def wants(self, change: Change) -> bool:
         revision, key, value, _ = change
@@ -47,33 +69,10 @@ class Expected:
 class Run:
     def __init__(self, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
         self.rng = random.Random(seed)
-        monkeypatch.setattr(
-            "trioetcd.actors.mvcc.change_feed.LIMIT_BYTES", self.rng.choice([1500, 1 << 25])
-        )
-        monkeypatch.setattr("trioetcd.actors.watch.hub.BATCH_BYTES", self.rng.choice([50, 1 << 20]))
-        monkeypatch.setattr(
-            "trioetcd.actors.watch.hub.MATCHED_PER_TURN", self.rng.choice([2, 1000])
-        )
-        monkeypatch.setattr("trioetcd.actors.watch.hub.PLACED_PER_TURN", self.rng.choice([1, 1000]))
-        monkeypatch.setattr("trioetcd.actors.watch.hub.OFFERS_PER_TURN", self.rng.choice([1, 500]))
-        monkeypatch.setattr(
-            "trioetcd.actors.watch.catchup.CHANGES_PER_STEP", self.rng.choice([1, 3, 1000])
-        )
-        monkeypatch.setattr(
-            "trioetcd.actors.watch.catchup.STEPS_PER_ROUND", self.rng.choice([1, 8])
-        )
-        monkeypatch.setattr(
-            "trioetcd.actors.watch.catchup.WATCHERS_PER_ROUND", self.rng.choice([2, 512])
-        )
-        monkeypatch.setattr(
-            "trioetcd.actors.watch.catchup.LOOKED_UP_WATCHERS", self.rng.choice([1, 50])
-        )
-        monkeypatch.setattr(
-            "trioetcd.actors.mvcc.change_feed.FEW_KEYS", self.rng.choice([0, 2, 1000])
-        )
-        monkeypatch.setattr(
-            "trioetcd.actors.mvcc.change_feed.FEW_CHANGES", self.rng.choice([0, 2, 16])
-        )
+        for (module, name), values in LIMITS.items():
+            monkeypatch.setattr(module, name, self.rng.choice([*values, getattr(module, name)]))
+        monkeypatch.setattr(catchup, "FEW_BYTES", change_feed.FEW_BYTES)
+        self.events = 0  # that clients have read
         self.world = World(fragment_bytes=self.rng.choice([60, 1 << 30]))
         self.history: list[Change] = []
         self.now_values: dict[bytes, bytes] = {}
@@ -93,9 +92,18 @@ class Run:
             (2, self.compact),
             (3, self.progress),
             (3, self.tick),
+            (1, lambda: self.world.watches.restore(self.world.store)),
         ]
         weights = [weight for weight, _ in actions]
         self.rng.choices([action for _, action in actions], weights)[0]()
+        self.check_states()
+
+    def check_states(self) -> None:
+        watches = self.world.watches
+        states = [one.state for stream in self.streams for one in stream.watchers.values()]
+        assert watches.watchers == len(states) - states.count(State.COMPACTED)
+        assert watches.slow_watchers == states.count(State.BEHIND) + states.count(State.BLOCKED)
+        assert self.world.store.feed.is_active == (State.SYNCED in states or State.FUTURE in states)
 
     def write(self) -> None:
         store = self.world.store
@@ -212,9 +220,14 @@ class Run:
         watch = watches[response.watch_id]
         if response.canceled:
             watch.compacted = response.compact_revision
+            assert not 0 < watch.compacted <= max(watch.start, watch.complete + 1)
             assert watch.compacted or watch.canceled
             return
         assert not watch.compacted
+        assert response.events[0].kv.mod_revision > watch.complete, "a revision is split"
+        if not response.fragment:
+            watch.complete = response.events[-1].kv.mod_revision
+        self.events += len(response.events)
         for event in response.events:
             value = None if event.type else event.kv.value
             before = event.prev_kv.value if event.HasField("prev_kv") else None
@@ -253,8 +266,10 @@ class Run:
                 assert got == (before if watch.prev_kv else None)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", range(150))
+@pytest.mark.parametrize(
+    "seed",
+    [pytest.param(seed, marks=[pytest.mark.slow] * (seed >= QUICK_SEEDS)) for seed in range(150)],
+)
 def test_every_watch_receives_exactly_its_changes(seed, monkeypatch):
     run = Run(seed, monkeypatch)
     for _ in range(run.rng.randrange(50, 400)):
@@ -271,6 +286,7 @@ def test_every_watch_receives_exactly_its_changes(seed, monkeypatch):
         run.check(watch)
     for stream in list(run.streams):
         run.world.watches.close(stream)
+    assert run.world.watches.events_total == run.events
     assert run.world.watches.watchers == 0
     assert run.world.watches.slow_watchers == 0
     assert not run.world.store.feed.is_active
