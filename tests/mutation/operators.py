@@ -136,7 +136,13 @@ class Neighbours:
             match node:
                 case cst.Call():
                     excluded.add(node.func)
-                case cst.AssignTarget() | cst.AnnAssign() | cst.For() | cst.CompFor():
+                case (
+                    cst.AssignTarget()
+                    | cst.AnnAssign()
+                    | cst.For()
+                    | cst.CompFor()
+                    | cst.NamedExpr()
+                ):
                     excluded.update(dict(_walk(node.target, node)))
                 case cst.Attribute():
                     if isinstance(node.value, cst.Attribute):
