@@ -8,8 +8,10 @@ from functools import partial
 import pytest
 
 from tests.actors.auth.world import HASH, Rows, add, auth_store, enabled, grant, now, simple_tokens
-from trioetcd.actors.auth.access_checks import AccessChecks
+from trioetcd.actors.auth.access_checks import MAX_CACHED, AccessChecks
+from trioetcd.actors.auth.permissions import KeyRanges
 from trioetcd.actors.auth.store import READ, ROOT, WRITE, AuthStore
+from trioetcd.actors.auth.tokens import Principal
 from trioetcd.actors.cluster.versions import FIRST_FORMAT, LONG_NAMES
 from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.actors.mvcc.txn_request import decode_txn, txn_of
@@ -87,6 +89,42 @@ def test_an_operation_needs_the_same_rights_wherever_it_stands(kind, fields, rig
                     "write-x",
                     "write-z",
                 }
+
+
+def test_a_cached_permission_holds_for_no_other_user_or_lease_and_the_cache_is_bounded():
+    store, leases = enabled(), LeaseTable(Rows(), min_ttl=1)
+    add(store, "bob")
+    for lease in range(1, MAX_CACHED + 9):
+        leases.grant(lease, 60)
+    leases.attach(1, b"b")
+    leases.attach(2, b"secret")
+    checks, alice = AccessChecks(store, leases), now(store, "alice")
+    checks.lease_write(alice, 1)
+    assert raises(PermissionDenied, checks.lease_write, alice, 2)
+    assert raises(PermissionDenied, checks.lease_write, now(store, "bob"), 1)
+    checks.lease_write(Principal(ROOT, store.revision - 1), 2)
+    checks.lease_read(alice, range(3, MAX_CACHED + 9))
+    assert len(checks._permitted) <= MAX_CACHED
+
+
+def test_permissions_for_single_keys_cover_a_lease_with_these_keys():
+    store = enabled()
+    for key in (b"1", b"3"):
+        grant(store, "r", WRITE, key)
+    store.require_all(now(store, "alice"), [b"1", b"3"], write=True)
+    assert raises(PermissionDenied, store.require_read, now(store, ""), b"a")
+
+
+def test_an_invalid_range_from_an_earlier_release_is_stored_and_permits_nothing():
+    store, permission = enabled(), {"key": b"z", "range_end": b"y"}
+    request = etcdserverpb.AuthRoleGrantPermissionRequest(name="r", perm=permission)
+    store.grant_permission(request, any_range=True)
+    assert store.permissions_of("r")[-1] == request.perm
+    assert raises(PermissionDenied, store.require_read, now(store, "alice"), b"z")
+
+
+def test_ranges_with_the_same_start_are_merged_even_if_one_has_no_end():
+    assert KeyRanges([(b"a", b"b"), (b"a", b"\0")]).cover(b"z", b"")
 
 
 def change_password(store: AuthStore, name: str) -> None:

@@ -320,3 +320,25 @@ def test_renewed_leases_share_their_wake_ups_and_delay_no_expiry():
         wake_ups[now] = queue.due(now)
     assert {now: due for now, due in wake_ups.items() if due} == {10.5: [500]}
     assert len(wake_ups) <= 12
+    assert len({*queue.due(15.0), *queue.due(16.0)}) == len(queue) == 1000
+
+
+def test_a_former_leader_keeps_no_deadline_and_no_limit_of_its_last_window():
+    queue = primary(checkpoint_interval=1.0)
+    for lease in range(1, EXPIRIES_PER_WINDOW + 1):
+        grant(queue, lease, ttl=10 if lease == 1 else 9, now=5.0)
+    assert queue.next_expiry == 14.0
+    queue.due(15.0)
+    queue.demote()
+    queue.extend([2], 15.0)
+    checkpoint(queue, 1, 5, now=15.0)
+    assert (queue.leases()[:2], queue.next_checkpoint) == ([1, 2], NEVER)
+    queue.promote(20.0, 0.0)
+    assert (queue.next_expiry, queue.due(25.0)) == (25.0, [1])
+
+
+@pytest.mark.parametrize(("ttl", "now", "next_checkpoint"), [(2, 2.0, NEVER), (1, 0.5, 1.0)])
+def test_neither_nothing_nor_a_whole_ttl_is_written_as_a_checkpoint(ttl, now, next_checkpoint):
+    queue = primary(checkpoint_interval=0.5)
+    grant(queue, 7, ttl, now=0.0)
+    assert (queue.due_checkpoints(now), queue.next_checkpoint) == ([], next_checkpoint)

@@ -218,7 +218,9 @@ def test_merged_changes_have_the_effect_of_their_parts():
     for _ in range(300):
         table = LeaseTable(Rows(), min_ttl=1)
         one_by_one: dict[int, tuple[int, int]] = {}
-        merged = LeaseChanges()
+        table.grant(1, 60)
+        tell(one_by_one, table.take_changes())
+        at_once, merged = dict(one_by_one), LeaseChanges()
         for _ in range(rng.randrange(1, 6)):
             for _ in range(rng.randrange(6)):
                 lease_id = rng.randrange(1, 4)
@@ -231,7 +233,6 @@ def test_merged_changes_have_the_effect_of_their_parts():
             changes = table.take_changes() or LeaseChanges()
             tell(one_by_one, changes)
             merged = changes.after(merged)
-        at_once: dict[int, tuple[int, int]] = {}
         tell(at_once, merged)
         truth = {i: (ttl, remaining) for i, ttl, remaining in table.leases()}
         assert one_by_one == truth
@@ -240,7 +241,16 @@ def test_merged_changes_have_the_effect_of_their_parts():
 
 @pytest.mark.parametrize(
     ("election_ticks", "heartbeat_ms", "seconds"),
-    [(10, 100, 2), (5, 100, 1), (20, 100, 3), (10, 10, 1), (11, 100, 2), (500, 100, 75)],
+    [
+        (10, 100, 2),
+        (5, 100, 1),
+        (20, 100, 3),
+        (10, 10, 1),
+        (11, 100, 2),
+        (500, 100, 75),
+        (7, 100, 1),
+        (5, 143, 2),
+    ],
 )
 def test_the_minimum_ttl_is_one_and_a_half_elections(election_ticks, heartbeat_ms, seconds):
     assert min_ttl(election_ticks, heartbeat_ms) == seconds
@@ -250,7 +260,8 @@ def test_grants_and_revocations_are_counted_and_ttls_by_powers_of_two(table):
     for lease_id, ttl in enumerate((2, 3, 4, 5, 1 << 23, (1 << 23) + 1, MAX_TTL), start=1):
         table.grant(lease_id, ttl)
     table.revoke(1)
-    assert (table.granted_total, table.revoked_total) == (7, 1)
+    table.revoke(2)
+    assert (table.granted_total, table.revoked_total, table.ttl_counts[-1]) == (7, 2, 2)
     assert table.ttl_total == 2 + 3 + 4 + 5 + (1 << 24) + 1 + MAX_TTL
     counts = {bucket: count for bucket, count in enumerate(table.ttl_counts) if count}
     assert counts == {1: 1, 2: 2, 3: 1, 23: 1, 24: 2}

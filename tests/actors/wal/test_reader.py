@@ -7,15 +7,17 @@ and `M` are the metadata of two members, `!` damages a record, and `|` begins a 
 
 from __future__ import annotations
 
+import errno
 import random
+from types import SimpleNamespace
 
 import pytest
 
 from tests.actors.wal.logs import DIRECTORY, METADATA, entry
 from trioetcd.actors.raft.types import HardState
-from trioetcd.actors.wal import reader
+from trioetcd.actors.wal import reader, segments
 from trioetcd.actors.wal.disk import write_file
-from trioetcd.actors.wal.log_end import LogEnd
+from trioetcd.actors.wal.log_end import LogEnd, write_end
 from trioetcd.actors.wal.records import Encoder, Kind, SnapshotRecord, frame
 from trioetcd.actors.wal.remainder import Remainder
 from trioetcd.actors.wal.segments import (
@@ -255,3 +257,79 @@ def test_only_a_gap_among_the_needed_segments_matters():
 def test_only_the_very_beginning_of_a_later_segment_marks_an_abandoned_log():
     ends = [LogEnd(sequence, offset) for sequence in range(3) for offset in range(2)]
     assert [end for end in ends if end.is_abandonment] == [(1, 0), (2, 0)]
+
+
+def test_the_recorded_end_has_a_fixed_format_and_is_overwritten_without_a_new_file(monkeypatch):
+    disk = disk_with("m")
+    write_end(disk, "member/end", b"id", LogEnd(1, 1))
+    monkeypatch.setattr(disk, "rename", None)
+    write_end(disk, "member/end", b"id", LogEnd(2, 3))
+    assert disk.peek("member/end").hex() == "0200000000000000" + "0300000000000000" + "9337f585"
+
+
+def test_the_names_of_segments_are_hexadecimal():
+    assert segments.segments([Segment(26, 27).name, "0.tmp"]) == [Segment(26, 27)]
+
+
+def test_a_segment_must_end_with_its_records_and_continue_its_predecessor():
+    for number, change in (
+        (0, lambda data: data + bytes(SECTOR_BYTES) + b"\1"),
+        (1, lambda data: Encoder(5).crc_record()),
+        (1, lambda data: data[:8]),
+        (1, lambda data: b""),
+    ):
+        disk, path = disk_with("m | m"), f"{DIRECTORY}/{Segment(number, 100 * number).name}"
+        disk.poke(path, change(disk.peek(path)))
+        with pytest.raises(LogCorrupt) as raised:
+            reader.read_log(disk, DIRECTORY, position("0:0"))
+        assert raised.value.path == path
+    with pytest.raises(LogCorrupt, match=Segment(1, 100).name):
+        reader.read_log(disk_with("m | !m"), DIRECTORY, position("0:0"))
+
+
+@pytest.mark.parametrize("chunk_bytes", [1, 100, 1 << 20])
+def test_a_record_is_torn_wherever_a_missing_sector_meets_it(chunk_bytes, monkeypatch):
+    monkeypatch.setattr(segments, "CHUNK_BYTES", chunk_bytes)
+    disk = disk_with("")
+    for size in range(360, 440, 8):
+        frames = [(encoder := Encoder()).crc_record(), encoded(encoder, "m")]
+        encoder.entries([entry(1, 1, b"x" * size), entry(2, 1, b"x" * 1500)], frames)
+        for at in (SECTOR_BYTES, 2 * SECTOR_BYTES):
+            torn = bytearray(b"".join(frames))
+            torn[at : at + SECTOR_BYTES] = bytes(SECTOR_BYTES)
+            disk.poke(FIRST, bytes(torn))
+            assert reader.read_log(disk, DIRECTORY, position("0:0")).last_index <= 1
+
+
+@pytest.mark.parametrize(("number", "error"), [(errno.EIO, LogCorrupt), (errno.ENOMEM, OSError)])
+def test_only_an_unreadable_sector_is_damage_and_the_file_is_closed(number, error, monkeypatch):
+    def read(offset: int, count: int) -> bytes:
+        raise OSError(number, "cannot read")
+
+    disk, closed = disk_with("m"), []
+    file = SimpleNamespace(size=64, read=read, close=lambda: closed.append(True))
+    monkeypatch.setattr(disk, "open", lambda path: file)
+    with pytest.raises(error):
+        reader.read_log(disk, DIRECTORY, position("0:0"))
+    assert closed == [True]
+    if error is LogCorrupt:
+        assert reader.read_past_damage(disk, DIRECTORY, METADATA, position("0:0")) is None
+
+
+def test_intact_records_take_the_fast_path_in_every_chunk(monkeypatch):
+    disk, encoder, slow, check = disk_with(""), Encoder(), [], segments.SegmentScan._check
+    frames = [encoder.crc_record(), encoded(encoder, "m")]
+    encoder.entries([entry(index, 1, b"x" * index) for index in range(1, 40)], frames)
+    disk.poke(FIRST, b"".join(frames) + bytes(100))
+    monkeypatch.setattr(segments, "CHUNK_BYTES", 1500)
+    monkeypatch.setattr(
+        segments.SegmentScan, "_check", lambda *args: slow.append(1) or check(*args)
+    )
+    contents = reader.read_log(disk, DIRECTORY, position("0:0"))
+    assert (contents.last_index, contents.cut_off, len(slow)) == (39, b"", 2)
+
+
+def test_a_remainder_leaves_out_the_preallocated_zeros():
+    disk = disk_with("")
+    disk.poke(FIRST, bytes(104) + b"\1" + b"X" * 31 + bytes(999))
+    assert Remainder(disk, FIRST, 104).data == b"\1" + b"X" * 31 + bytes(16)

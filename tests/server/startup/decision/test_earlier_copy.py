@@ -18,6 +18,7 @@ from trioetcd.server.startup.decision.rules import decide
 from trioetcd.server.startup.disk_state import Condition, DiskState
 from trioetcd.server.startup.plan import Action, Plan
 from trioetcd.server.startup.survey import Response, Survey
+from trioetcd.wire.replica_ids import replica_id
 
 CLUSTER, ORIGIN, SETTINGS = 9, Origin(0, 42, is_settled=True), NodeSettings()
 VOTERS = tuple(
@@ -34,7 +35,13 @@ def report(member: int, voters: int = 3, **fields) -> Response:
 
 
 def plan_of(
-    own: int, last_entry, responses: dict[int, Response], voters=3, learners=(), seconds=0
+    own: int,
+    last_entry,
+    responses: dict[int, Response],
+    voters=3,
+    learners=(),
+    seconds=0,
+    settings=SETTINGS,
 ) -> Plan:
     disk = DiskState(
         Condition.LOG_INCOMPLETE,
@@ -47,7 +54,7 @@ def plan_of(
     )
     by_url = {f"http://m{peer}": one for peer, one in responses.items() if peer != own}
     return decide(
-        SETTINGS, disk, Survey(by_url, is_complete=True, seconds=seconds), is_embedded=False
+        settings, disk, Survey(by_url, is_complete=True, seconds=seconds), is_embedded=False
     )
 
 
@@ -152,3 +159,31 @@ def test_copies_wait_for_a_learner_that_has_run():
     assert "waits for m4" in plan_of(1, LATE, others, learners=[learner]).reason
     unstarted = learner.with_attributes("", ())
     assert plan_of(1, LATE, others, learners=[unstarted]).action is Action.RESUME
+
+
+def test_copies_wait_for_a_voter_that_has_never_run_but_not_for_a_replica():
+    others = {peer: report(peer, voters=4) for peer in (2, 3)}
+    unstarted = VOTERS[3].with_attributes("", ())
+    assert "waits for 4" in plan_of(1, LATE, others, learners=[unstarted]).reason
+    replica = replace(VOTERS[3], id=replica_id(1), is_learner=True)
+    assert (
+        plan_of(1, LATE, {2: report(2), 3: report(3)}, learners=[replica]).action is Action.RESUME
+    )
+
+
+def test_the_lobby_of_one_empty_member_does_not_speak_for_another_member():
+    responses = {2: report(2, 5), 3: report(3, 5), 4: Response(ClusterView(0))}
+    assert "waits for m5" in plan_of(1, LATE, responses, voters=5).reason
+
+
+def test_an_abstainer_holds_nothing_up_with_its_member_list_or_with_an_equally_late_log():
+    abstainer = report(2, voters=0, token=7, last_entry=LATE)
+    assert plan_of(1, EARLY, {2: abstainer, 3: report(3, last_entry=LATE)}).action is Action.RESUME
+
+
+def test_the_wait_for_a_leaders_followers_grows_with_the_election_timeout():
+    slow = NodeSettings(election_timeout=5)
+    responses = {3: report(3, leader=3, is_copy=False)}
+    assert [
+        bool(plan_of(1, LATE, responses, seconds=at, settings=slow).lost_log) for at in (11, 12)
+    ] == [False, True]
