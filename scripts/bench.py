@@ -1,11 +1,11 @@
-"""Measure trioetcd against Go etcd; see `--help`, also after `sweep`, `fleet` and `clients`."""
+"""Measure trioetcd against Go etcd; see `--help`, also after sweep, fleet, clients or report."""
 
 import sys
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from scripts.bench import compare, fleet, sweep
+from scripts.bench import compare, fleet, report, sweep
 from scripts.bench.clients import compare as clients
 
 if __name__ == "__main__":
@@ -15,5 +15,7 @@ if __name__ == "__main__":
         fleet.main(sys.argv[2:])
     elif sys.argv[1:2] == ["clients"]:
         clients.main(sys.argv[2:])
+    elif sys.argv[1:2] == ["report"]:
+        report.main(sys.argv[2:])
     else:
         compare.main()
