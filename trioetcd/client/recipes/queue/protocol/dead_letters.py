@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from trioetcd.client.errors import shown
 from trioetcd.client.recipes.queue.protocol.keys import (
@@ -29,7 +29,7 @@ class DeadLetter:
     priority: int  # The item's priority.  It is 0 unless the queue is a priority queue.
     # When the item became a dead letter, in seconds since 1970 by the worker's clock.  It is None
     # if the worker ran a release before 0.7.
-    time: float | None = None
+    time: float | None = field(default=None, compare=False)
 
     @property
     def text(self) -> str:
