@@ -7,15 +7,15 @@ Source: etcd server/storage/wal/wal.go (ReadAll, ValidSnapshotEntries); Raft the
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from itertools import islice, zip_longest
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from google.protobuf.message import DecodeError
 
-from trioetcd.actors.raft.types import ConfChangeMalformed, Entry, HardState
+from trioetcd.actors.raft.types import Entry, HardState
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.log_end import LogEnd
 from trioetcd.actors.wal.records import (
@@ -39,6 +39,8 @@ from trioetcd.actors.wal.segments import (
 
 RECENT_BYTES = 16 << 20  # of applied entries whose data are kept, for followers that lack them
 MAX_DAMAGED_PLACES = 16  # that `read_past_damage` skips; each costs a pass over a segment
+
+T = TypeVar("T")
 
 
 class SnapshotUnknown(SegmentsBroken):
@@ -134,21 +136,23 @@ def _behind(disk: Disk, found: list[Segment], damage: LogCorrupt) -> _Start | No
 
 def snapshot_records(disk: Disk, directory: str) -> list[SnapshotRecord]:
     """The snapshots that the readable parts of the log record, the newest first."""
-    records = map(parse_snapshot, _readable(disk, directory, Kind.SNAPSHOT))
+    records = _readable(disk, directory, Kind.SNAPSHOT, parse_snapshot)
     return sorted(records, key=lambda record: -record.index)
 
 
 def read_metadata(disk: Disk, directory: str) -> bytes | None:
     """The metadata of a log that may be damaged, from the newest segment that has them."""
-    with closing(_readable(disk, directory, Kind.METADATA)) as found:  # it holds a file open
+    with closing(_readable(disk, directory, Kind.METADATA, bytes)) as found:  # it has a file open
         return next(found, None)
 
 
-def _readable(disk: Disk, directory: str, wanted: Kind) -> Generator[bytes, None, None]:
-    """Yield the data of one kind of record, from each segment up to its damage, newest first."""
+def _readable(
+    disk: Disk, directory: str, wanted: Kind, parse: Callable[[bytes], T]
+) -> Generator[T, None, None]:
+    """Yield the records of one kind, from each segment up to its damage, newest first."""
     for segment in reversed(segments(disk.list(directory))):
         with suppress(LogCorrupt), _scan(disk, f"{directory}/{segment.name}", None, True) as scan:
-            yield from (data for kind, _, data in scan.records() if kind == wanted)
+            yield from (parse(data) for kind, _, data in scan.records() if kind == wanted)
 
 
 def _segments(disk: Disk, directory: str) -> list[Segment]:
@@ -204,7 +208,7 @@ def _scan(disk: Disk, path: str, chain: int | None, is_last: bool) -> Iterator[S
         yield scan
     except _ImpossibleRecord as error:
         raise LogCorrupt(path, scan.offset, str(error)) from error
-    except (DecodeError, ConfChangeMalformed) as error:
+    except (DecodeError, ValueError) as error:
         raise LogCorrupt(path, scan.offset, f"a malformed record ({error})") from error
     finally:
         scan.close()

@@ -18,7 +18,7 @@ from tests.actors.wal.logs import (
     write,
 )
 from trioetcd.actors.raft.types import Entry, HardState
-from trioetcd.actors.wal.reader import LogContents
+from trioetcd.actors.wal.reader import LogContents, snapshot_records
 from trioetcd.actors.wal.records import FRAME, Encoder, Kind, SnapshotRecord
 from trioetcd.actors.wal.segments import SECTOR_BYTES, LogCorrupt
 from trioetcd.testing.disk import SimulatedDisk
@@ -285,3 +285,15 @@ def test_a_snapshot_record_is_checked_too(disk: SimulatedDisk):
     with pytest.raises(LogCorrupt) as caught:
         read(disk)
     assert caught.value.offset == start
+
+
+@pytest.mark.parametrize("kind", [Kind.STATE, Kind.SNAPSHOT])
+@pytest.mark.parametrize("data", [b"\xff", b"\x22\x01\xff", b"\x22\x02\xff\xff"])
+def test_a_record_with_a_wrong_type_raises_nothing_but_log_corrupt(
+    disk: SimulatedDisk, kind: Kind, data: bytes
+):
+    """No checksum covers the type, so one flipped bit makes a hard state of an entry."""
+    raw_log(disk, WHOSE, (Kind.SNAPSHOT, b"\x08\x07\x10\x01"), (kind, data))
+    assert snapshot_records(disk, DIRECTORY)[0] == SnapshotRecord(7, 1)
+    contents = try_to_read(disk)
+    assert isinstance(contents, LogCorrupt) or (kind, contents.entries) == (Kind.SNAPSHOT, [])
