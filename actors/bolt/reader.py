@@ -256,6 +256,8 @@ def _leaf(node: bytes, where: str, page: int) -> _Leaf:
     ends = list(map(add, middles, value_sizes))
     if count and (min(starts) < table or max(ends) > len(node) or not all(key_sizes)):
         raise BoltCorrupt(f"{where}: one of its {count} rows is out of bounds or has no key")
+    if table + sum(key_sizes) + sum(value_sizes) > len(node):  # each would get a copy of the page
+        raise BoltCorrupt(f"{where}: its {count} rows overlap")
     rows = [
         (node[start:middle], node[middle:end])
         for start, middle, end in zip(starts, middles, ends, strict=True)
@@ -280,11 +282,15 @@ def _children(node: bytes, page: int) -> list[tuple[bytes, int]]:
     if not count or table > len(node):
         raise BoltCorrupt(f"page {page}: a branch cannot have {count} children")
     found: list[tuple[bytes, int]] = []
+    used = table
     for element in range(HEADER.size, table, ELEMENT_BYTES):
         position, key_bytes, child = struct.unpack_from("<IIQ", node, element)
         start = element + position
         if start < table or start + key_bytes > len(node):
             raise BoltCorrupt(f"page {page}: child {len(found)} of {count} is out of bounds")
+        used += key_bytes
+        if used > len(node):
+            raise BoltCorrupt(f"page {page}: its {count} keys overlap")
         found.append((node[start : start + key_bytes], child))
     return found
 

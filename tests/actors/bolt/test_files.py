@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import struct
 from collections.abc import Iterator
 
 import pytest
@@ -11,7 +12,9 @@ from hypothesis import strategies as st
 
 from tests.actors.bolt.files import Bytes, Rows, read, write
 from trioetcd.actors.bolt.pages import (
+    BRANCH,
     HEADER,
+    LEAF,
     META_BYTES,
     PAGE_BYTES,
     Meta,
@@ -237,3 +240,15 @@ def test_a_step_of_the_layout_reads_few_rows_and_few_large_ones(
     assert sum(steps) == count
     assert max(steps) <= most
     assert sum(map(len, writer.pages())) == writer.size
+
+
+@pytest.mark.parametrize("kind", [LEAF, BRANCH])
+def test_elements_that_share_their_bytes_are_refused_before_they_are_copied(kind: int):
+    """Otherwise a page of two megabytes could take 64 GB of memory."""
+    page = HEADER.pack(2, kind, 100, 0)
+    for number in range(100):
+        key = 16 * (100 - number), 2000 + number  # its position and size
+        page += struct.pack("<4I", *((1, *key, 16) if kind == LEAF else (*key, 3, 0)))
+    meta = encode_meta(0, Meta(PAGE_BYTES, 2, 0, 3, 1))
+    with pytest.raises(BoltCorrupt, match=r"page 2: its 100 \w+ overlap"):
+        BoltReader(Bytes(meta * 2 + page.ljust(PAGE_BYTES, b"k")))
