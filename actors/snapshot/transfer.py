@@ -14,7 +14,15 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain
 from typing import Protocol
 
-from trioetcd.actors.backend.buckets import ALL, CONF_STATE, CONSISTENT_INDEX, KEY, META, TERM
+from trioetcd.actors.backend.buckets import (
+    ALL,
+    CONF_STATE,
+    CONSISTENT_INDEX,
+    KEY,
+    MAX_KEY_BYTES,
+    META,
+    TERM,
+)
 from trioetcd.actors.backend.engine import Engine, MapFull, Row, Snapshot
 from trioetcd.actors.cluster.member import conf_state_from_json
 from trioetcd.actors.raft.types import SnapshotMetadata
@@ -122,6 +130,7 @@ class RowWriter:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._begun = False
+        self._last_keys = dict.fromkeys(ALL, b"")
 
     def write(self, chunk: bytes) -> None:
         """Store the rows of a chunk.
@@ -143,9 +152,12 @@ class RowWriter:
                 end = at + key_bytes + value_bytes
                 if end > len(chunk):
                     raise SnapshotBroken("a chunk ends inside a row")
-                rows.setdefault(bucket, []).append(
-                    (chunk[at : at + key_bytes], chunk[at + key_bytes : end])
-                )
+                key = chunk[at : at + key_bytes]
+                # The digest comes last, so damage reaches the engine, which relies on both rules.
+                if key <= self._last_keys[bucket] or key_bytes > MAX_KEY_BYTES:
+                    raise SnapshotBroken(f"a key in bucket {bucket!r} is out of order, or too long")
+                self._last_keys[bucket] = key
+                rows.setdefault(bucket, []).append((key, chunk[at + key_bytes : end]))
                 at = end
         except (ValueError, IndexError) as error:
             raise SnapshotBroken(f"a chunk is no list of rows: {error}") from error
