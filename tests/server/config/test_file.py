@@ -258,3 +258,36 @@ def test_a_flag_and_its_experimental_twin_are_refused_in_a_file_too():
 
 def test_dates_are_still_dates_elsewhere():
     assert not isinstance(yaml.safe_load("2026-11-24"), str)
+
+
+def doubling(form: str) -> str:
+    """Twenty values, each of which has two aliases to the one before."""
+    lines = [f"a{n + 1}: &a{n + 1} " + form % f"*a{n}, *a{n}" for n in range(20)]
+    return "\n".join(["a0: &a0 {a: b}", *lines, "log-outputs: *a20"])
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("name: 0x_", "invalid int, line 1, column 7"),
+        ("name: !!float ''", "invalid float"),
+        ("name: !!bool maybe", "invalid bool"),
+        ("name: !!timestamp now", "invalid timestamp"),
+        (r'data-dir: "C:\U99999999"', "escape"),
+        ("- " * 5000, "nested too deeply"),
+        *((f"max-wals: {base}" + "7" * 5000, "whole number") for base in ("", "0x", "0o")),
+        ("grpc-keepalive-timeout: " + "9" * 400, "whole nanoseconds"),
+        (doubling("[%s]"), "aliases expand"),
+        (doubling("{<<: [%s]}"), "aliases expand"),
+        ("log-outputs: &a [*a]", "aliases expand"),
+    ],
+    ids=lambda text: text[:30],
+)
+def test_yaml_that_pyyaml_cannot_handle_is_refused_with_its_cause(text: str, cause: str):
+    with pytest.raises(ConfigError, match=cause):
+        values(text)
+
+
+def test_aliases_and_merges_repeat_settings():
+    text = "client-transport-security: &tls {cert-file: a}\npeer-transport-security: {<<: *tls}"
+    assert values(text) == {"cert-file": "a", "peer-cert-file": "a"}
