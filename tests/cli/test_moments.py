@@ -3,7 +3,7 @@
 import pytest
 
 from trioetcd.cli.errors import Misused
-from trioetcd.cli.moments import Ago, At, parse_time
+from trioetcd.cli.moments import Ago, At, format_time, parse_time
 
 NOON = At(1767355200.0)
 
@@ -64,3 +64,8 @@ REFUSED = {
 def test_text_that_could_be_misread_is_refused_with_its_cause(text, cause):
     with pytest.raises(Misused, match=cause):
         parse_time(text)
+
+
+@pytest.mark.parametrize("text", ["0001-01-01T00:00:00Z", "9999-12-31T23:59:59.999999Z"])
+def test_the_first_and_the_last_time_can_be_shown_in_a_message(text):
+    assert format_time(parse_time(text).unix_seconds) == f"{text[:19]}Z"

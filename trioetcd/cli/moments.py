@@ -17,6 +17,7 @@ from trioetcd.actors.mvcc.revision_times import AmbiguousTime
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.wire.go import parse_days
 
+_LAST_SECOND = 253_402_300_799  # of the year 9999; a float rounds its last microseconds up
 _AGO = re.compile(r"(.*)[- ]ago\s*", re.IGNORECASE)
 _DATE = "[0-9]{4}-[0-9]{2}-[0-9]{2}|[0-9]{8}"
 _TIME = re.compile(
@@ -78,8 +79,8 @@ def _unix_seconds(text: str) -> float:
 
 def format_time(unix_seconds: float) -> str:
     """A time in UTC, to the second."""
-    when = datetime.datetime.fromtimestamp(unix_seconds // 1, datetime.UTC)
-    return when.strftime("%Y-%m-%dT%H:%M:%SZ")
+    when = datetime.datetime.fromtimestamp(min(unix_seconds // 1, _LAST_SECOND), datetime.UTC)
+    return when.isoformat().replace("+00:00", "Z")
 
 
 def in_the_future(unix_seconds: float, now: float) -> CommandFailed:
