@@ -32,7 +32,7 @@ def parse(kind: type[M], data: bytes) -> M:
         message = kind()
         try:
             _fill(message, data)
-        except DecodeError:
+        except (DecodeError, RecursionError):
             raise refusal from None  # its message is more detailed
         return message
 

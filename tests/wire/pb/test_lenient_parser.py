@@ -41,3 +41,8 @@ def test_transactions_nest_as_deeply_as_etcd_accepts():
 def test_what_is_no_message_is_refused(data: bytes):
     with pytest.raises(DecodeError):
         parse(etcdserverpb.AuthUserAddRequest, data)
+
+
+def test_nesting_beyond_the_depth_of_the_stack_is_a_decode_error():
+    with pytest.raises(DecodeError):
+        parse(etcdserverpb.TxnRequest, nested(10_000))

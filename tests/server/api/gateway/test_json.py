@@ -140,3 +140,11 @@ def test_a_long_response_is_encoded_in_pieces():
         assert b"".join(pieces) == to_json(message)
         assert max(map(len, pieces)) < 200_000
     assert len(list(in_pieces(listing))) > 10
+
+
+def test_transactions_that_are_nested_too_deeply_to_convert_are_refused():
+    txn = {}
+    for _ in range(5000):
+        txn = {"success": [{"request_txn": txn}]}
+    with pytest.raises(BadJSON, match="exceeded max depth"):
+        from_json(etcdserverpb.TxnRequest, txn)

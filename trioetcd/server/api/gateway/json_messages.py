@@ -140,8 +140,11 @@ def _value_encoder(field: FieldDescriptor) -> Callable[[Any], str]:
 def from_json(kind: type[Message], value: Any) -> Slices[Message]:
     """The message in a JSON value; each element of a list is a slice.  Raises BadJSON."""
     message = kind()
-    if value is not None:
-        yield from _fill(message, value)
+    try:
+        if value is not None:
+            yield from _fill(message, value)
+    except RecursionError:  # since Python 3.12, the JSON parser goes deeper than Python code can
+        raise BadJSON("exceeded max depth") from None
     return message
 
 
