@@ -152,7 +152,8 @@ class History(NamedTuple):
 def parse_history(name: str) -> History | None:
     """Return None for a foreign folder, or one of another layout."""
     found = _HISTORY.fullmatch(name)
-    return None if found is None else History(int(found[1], 16), found[2], found[3] or "")
+    history = found and History(int(found[1], 16), found[2], found[3] or "")
+    return history if history and history.name == name else None
 
 
 def restored_from(names: Iterable[str]) -> int | None:

@@ -30,6 +30,7 @@ from trioetcd.actors.backup.layout import File, Position
 from trioetcd.actors.bolt.snapshot_file import file_pieces
 from trioetcd.actors.mvcc.revision_times import Excerpt
 from trioetcd.actors.raft.types import Entry
+from trioetcd.wire.support.json_values import expecting, float64, int64, string
 
 HEADER, ENTRIES, END, SNAPSHOT = b"H", b"E", b"Z", b"S"
 FRAME_ENTRIES = 4000  # encoded in one step, in less than a millisecond
@@ -186,12 +187,13 @@ def read_records(
 def read_coverage(pieces: Iterable[bytes], key: Key | None) -> Coverage:
     try:
         [(_, body)] = _frames(pieces)
-        fields = json.loads(_open(body, key))
-        kept_from = fields["kept_from"] and Position(*fields["kept_from"])
-        ages = {int(index): age for index, age in fields["ages"].items()}
-        return Coverage(Excerpt.from_json(fields), kept_from, ages)
-    except (ValueError, KeyError, TypeError) as error:
-        raise Damaged(f"it is malformed ({error!r})") from error
+        with expecting("a coverage file"):
+            fields = json.loads(_open(body, key))
+            kept_from = None if fields["kept_from"] is None else _position(fields["kept_from"])
+            ages = {int(index): float64(age) for index, age in fields["ages"].items()}
+            return Coverage(Excerpt.from_json(fields), kept_from, ages)
+    except ValueError as error:
+        raise Damaged(f"it is malformed ({error})") from error
 
 
 def _bodies(frames: Iterator[tuple[bytes, bytes]]) -> Iterator[bytes]:
@@ -246,12 +248,18 @@ def _open(body: bytes, key: Key | None) -> bytes:
 
 def _decode_header(data: bytes) -> Header:
     try:
-        fields = json.loads(data)
-        start, end = Position(*fields["start"]), Position(*fields["end"])
-        times = Excerpt.from_json(fields)
-        return Header(start, end, fields["hash"], fields["min_ttl"], times)
-    except (ValueError, KeyError, TypeError) as error:
-        raise Damaged(f"a malformed header ({error!r})") from error
+        with expecting("a header"):
+            fields = json.loads(data)
+            start, end = _position(fields["start"]), _position(fields["end"])
+            hashed = None if fields["hash"] is None else int64(fields["hash"])
+            return Header(start, end, hashed, int64(fields["min_ttl"]), Excerpt.from_json(fields))
+    except ValueError as error:
+        raise Damaged(f"a malformed record ({error})") from error
+
+
+def _position(fields: list[object]) -> Position:
+    index, term, revision, time, request = fields
+    return Position(int64(index), int64(term), int64(revision), int64(time), string(request))
 
 
 def _decode_entries(data: bytes) -> list[Entry]:
@@ -261,6 +269,8 @@ def _decode_entries(data: bytes) -> list[Entry]:
         lengths = struct.unpack_from(f"<{count}I", data, lengths_at)
     except struct.error as error:
         raise Damaged(f"malformed entries ({error})") from error
+    if lengths_at + 4 * count + sum(lengths) != len(data):
+        raise Damaged("malformed entries (their lengths do not add up)")
     spans = pairwise(accumulate(lengths, initial=lengths_at + 4 * count))
     rows = zip(data[_ENTRIES.size : lengths_at], range(first, first + count), spans, strict=True)
     return [_new(Entry, (kind, term, index, data[start:end])) for kind, index, (start, end) in rows]

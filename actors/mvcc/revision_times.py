@@ -24,6 +24,8 @@ from collections.abc import Callable, Iterator
 from itertools import pairwise
 from typing import Any, NamedTuple
 
+from trioetcd.wire.support.json_values import float64, int64, string
+
 MAX_MARKS = 100_000  # 2.4 MB; enough for a day of writes in every second
 FINE_SECONDS = 0.01  # changes within this time share a mark
 FINE_MARKS = 3000  # at least so many of the latest marks stay fine; older ones are one a second
@@ -343,11 +345,23 @@ class Excerpt(NamedTuple):
 
     @classmethod
     def from_json(cls, fields: dict[str, Any]) -> Excerpt:
-        """Raises KeyError or TypeError if `to_json` has not made the fields."""
-        times, gaps = fields["times"], fields.get("gaps")
-        return cls(**times)._replace(
-            marks=[Mark(*mark) for mark in times["marks"]],
-            settings=[Setting(*setting) for setting in times["settings"]],
-            gaps=None if gaps is None else [Gap(*gap) for gap in gaps],
-            covered=fields.get("covered"),
+        """The inverse of `to_json`.  Call it in a block of `json_values.expecting`."""
+        times, gaps = cls(**fields["times"]), fields.get("gaps")
+        if not times.settings:
+            raise ValueError("the wall clock is missing")
+        began, ended, covered = (
+            None if time is None else float64(time)
+            for time in (times.began, times.ended, fields.get("covered"))
+        )
+        return cls(
+            string(times.run),
+            int64(times.after),
+            int64(times.through),
+            began,
+            ended,
+            float64(times.taken),
+            [Mark(float64(at), int64(index), int64(main)) for at, index, main in times.marks],
+            [Setting(*map(float64, setting)) for setting in times.settings],
+            None if gaps is None else [Gap(*map(float64, gap)) for gap in gaps],
+            covered,
         )

@@ -1,15 +1,18 @@
 """The bytes of log files, and key files."""
 
 import random
+from contextlib import suppress
 
 import pytest
 
+from tests.wrong_json import wrong_json
 from trioetcd.actors.backup import records
+from trioetcd.actors.backup.archived_times import ArchivedTimes, Stamped
 from trioetcd.actors.backup.destination import BackupError
 from trioetcd.actors.backup.encryption import Key, read_key
-from trioetcd.actors.backup.layout import LOG, File, Position
+from trioetcd.actors.backup.layout import LOG, File, Position, parse_history
 from trioetcd.actors.backup.records import Damaged, Frame, Header, pack, read_records, record_frames
-from trioetcd.actors.mvcc.revision_times import RevisionTimes
+from trioetcd.actors.mvcc.revision_times import Gap, Mark, RevisionTimes
 from trioetcd.actors.raft.types import Entry
 
 START, END = Position(4, 1, 1, 0, "a" * 12), Position(24, 3, 9, 1, "b" * 12)
@@ -94,3 +97,44 @@ def test_a_file_that_is_no_key_is_refused(contents, message, tmp_path):
     (tmp_path / "key").write_bytes(contents)
     with pytest.raises(BackupError, match=message):
         read_key(tmp_path / "key")
+
+
+TIMES = HEADER.times._replace(marks=[Mark(1.0, 24, 9)], gaps=[Gap(0.5, 1.0)], covered=2.0)
+
+
+def assert_usable(times):
+    readings, _ = ArchivedTimes([Stamped(times, 2.0)] * 2, 3.0).readings(2.0)
+    assert readings
+
+
+def test_a_header_with_values_of_wrong_types_is_damaged_or_usable():
+    first, *others = record_frames(HEADER._replace(times=TIMES), [ENTRIES])
+    for data in wrong_json(first.data):
+        with suppress(Damaged):
+            [(header, entries)] = read(pack([first._replace(data=data), *others], None), None)
+            assert (type(header.min_ttl), entries) == (int, ENTRIES)
+            assert_usable(header.times)
+
+
+def test_a_coverage_file_with_values_of_wrong_types_is_damaged_or_usable():
+    frame = records.coverage_frame(records.Coverage(TIMES, START, {4: 1.5}))
+    for data in wrong_json(frame.data):
+        with suppress(Damaged):
+            times, kept_from, ages = records.read_coverage(
+                [pack([Frame(frame.kind, data)], None)], None
+            )
+            assert kept_from is None or kept_from.order < END.order
+            assert sum(ages.values()) < 2
+            assert_usable(times)
+
+
+@pytest.mark.parametrize("ending", [b"", b"tt"])
+def test_entries_must_fill_their_frame_exactly(ending):
+    *frames, last, end = record_frames(HEADER, [ENTRIES])
+    with pytest.raises(Damaged, match="lengths do not add up"):
+        read(pack([*frames, last._replace(data=last.data[:-1] + ending), end], None), None)
+
+
+def test_a_folder_is_a_history_only_under_its_exact_name():
+    assert parse_history("v1-a-00000000-plain").cluster_id == 10
+    assert parse_history("v1-0a-00000000-plain") is None
