@@ -154,6 +154,8 @@ def _decode_entries(
     end = lengths_at + 4 * count
     if end > len(data):
         raise MalformedMessage("more entries than bytes")
+    if first + count > 1 << 64:
+        raise MalformedMessage("an index has more than 64 bits")
     lengths = unpack_from(f"<{count}I", data, lengths_at)
     index, step = first, 1 if first else 0
     entries: list[Entry] = []

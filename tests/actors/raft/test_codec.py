@@ -147,3 +147,9 @@ def test_a_heartbeat_is_small_and_entries_cost_four_bytes_each():
         MessageType.APPEND, 1, 2, 3, entries=[Entry(0, 3, i, b"x" * 10) for i in range(1, 1001)]
     )
     assert len(encode(append)) < len(encode(heartbeat)) + 1000 * 14 + 20
+
+
+def test_indexes_that_grow_beyond_64_bits_are_refused():
+    entries = [Entry(0, 1, (1 << 64) - 1, b""), Entry(0, 1, 1 << 64, b"")]
+    with pytest.raises(MalformedMessage, match="more than 64 bits"):
+        decode(encode(Message(MessageType.APPEND, 1, entries=entries)))

@@ -25,6 +25,7 @@ from trioetcd.wire.grpc.metadata import Metadata
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.pb.varint import decode as decode_varint
 from trioetcd.wire.pb.varint import encode_length
+from trioetcd.wire.support.json_values import uint64
 from trioetcd.wire.version import ETCD_VERSION
 
 _SERVICE = "/trioetcd.Peer"
@@ -93,12 +94,14 @@ class Introduction(NamedTuple):
         """Raises Refused if the call does not introduce itself."""
         try:
             cluster, sender, to = (
-                int(metadata[name.decode()][0], 16) for name in (_CLUSTER, _FROM, _TO)
+                uint64(int(metadata[name.decode()][0], 16)) for name in (_CLUSTER, _FROM, _TO)
             )
             urls = metadata[_URLS.decode()][0].decode()
             version = metadata[_VERSION.decode()][0].decode()
             named = metadata.get(_FORMAT.decode())
             known = int(named[0]) if named else FIRST_FORMAT
+            if not 0 <= known < 1 << 32:  # `voter_formats.py` could not report it
+                raise ValueError(known)
             standing = b"".join(metadata.get(_STANDING.decode(), ()))
             listed = tuple(filter(None, urls.split(",")))
             return cls(cluster, sender, to, listed, version, known, standing)

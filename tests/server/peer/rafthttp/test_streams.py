@@ -93,3 +93,10 @@ def test_message_types_that_etcd_lacks_are_not_sent():
 def test_malformed_messages_are_refused(data: bytes):
     with pytest.raises(BadMessage):
         list(AppendReader(ONE, TWO).feed(data))
+
+
+@pytest.mark.parametrize("kind", [8, 9, 15, 16])  # heartbeats, read indexes, and their replies
+def test_a_context_that_no_reply_could_repeat_is_refused(kind: int):
+    message = raftpb.Message(type=kind, context=b"123456789", entries=[{"Data": b"123456789"}])
+    with pytest.raises(BadMessage, match="more than 8 bytes"):
+        from_etcd(message)

@@ -182,6 +182,8 @@ def from_etcd(message: raftpb.Message) -> Message:
         converted.entries = [
             Entry(one.Type, one.Term, one.Index, one.Data) for one in message.entries
         ]
+    if converted.context >> 8 * _CONTEXT_BYTES:  # the reply could not repeat it
+        raise BadMessage(f"a context of more than {_CONTEXT_BYTES} bytes")
     if kind is MessageType.SNAPSHOT:
         converted.snapshot = _snapshot(message.snapshot)
     return converted
