@@ -15,6 +15,7 @@ from google.protobuf.message import DecodeError
 
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.lenient_parser import parse
+from trioetcd.wire.support.json_values import expecting, string, strings
 
 VERSION_PATH = "/0/version"
 _ATTRIBUTES = re.compile(r"/0/members/([0-9a-f]+)/attributes")
@@ -75,14 +76,15 @@ def apply_v2(request: etcdserverpb.Request, members: Members) -> None:
     """Apply a v2 request about members or the version.
 
     Raises:
-        ValueError: it is about v2 keys, which trioetcd does not store.
+        ValueError: it is malformed, or about v2 keys, which trioetcd does not store.
     """
     attributes = _ATTRIBUTES.fullmatch(request.Path)
     if request.Method == "PUT" and request.Path == VERSION_PATH:
         members.set_version(request.Val)
     elif request.Method == "PUT" and attributes is not None:
-        shown = json.loads(request.Val)
-        urls = list(shown.get("clientURLs") or [])
-        members.update_attributes(int(attributes[1], 16), shown.get("name", ""), urls)
+        with expecting("the attributes of a member"):
+            shown = json.loads(request.Val)
+            name, urls = string(shown.get("name")), list(strings(shown.get("clientURLs")))
+        members.update_attributes(int(attributes[1], 16), name, urls)
     elif request.Method not in _CHANGES_NOTHING:
         raise ValueError(f"a request of the v2 API: {request.Method} {request.Path}")

@@ -14,6 +14,7 @@ from typing import Any
 from trioetcd.actors.raft.types import ConfState
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.replica_ids import has_replica_mark
+from trioetcd.wire.support.json_values import expecting, string, strings, uint64
 
 # URLs at which nothing listens.  A voter without client URLs publishes them, because etcd and all
 # releases conclude from the client URLs whether a member has run.
@@ -77,15 +78,18 @@ class Member:
         Raises:
             ValueError: the data is not the JSON of a member.
         """
-        fields = json.loads(data)
-        if not isinstance(fields, dict):
-            raise ValueError("a member must be a JSON object")
+        with expecting("a member"):
+            return cls.from_fields(json.loads(data))
+
+    @classmethod
+    def from_fields(cls, fields: dict[str, Any]) -> Member:
+        """Like `from_json`, for parsed JSON.  Call it in a block of `expecting`."""
         return cls(
-            int(fields["id"]),
-            tuple(fields.get("peerURLs") or ()),
+            uint64(fields["id"]),
+            strings(fields.get("peerURLs")),
             bool(fields.get("isLearner", False)),
-            fields.get("name", ""),
-            tuple(fields.get("clientURLs") or ()),
+            string(fields.get("name")),
+            strings(fields.get("clientURLs")),
         )
 
     @classmethod
@@ -135,14 +139,15 @@ def conf_state_from_json(data: bytes) -> ConfState:
     Raises:
         ValueError: the data is not such JSON.
     """
-    fields = json.loads(data)
-    return ConfState(
-        tuple(fields.get("voters") or ()),
-        tuple(fields.get("learners") or ()),
-        tuple(fields.get("voters_outgoing") or ()),
-        tuple(fields.get("learners_next") or ()),
-        bool(fields.get("auto_leave", False)),
-    )
+    with expecting("a configuration"):
+        fields = json.loads(data)
+        return ConfState(
+            tuple(map(uint64, fields.get("voters") or ())),
+            tuple(map(uint64, fields.get("learners") or ())),
+            tuple(map(uint64, fields.get("voters_outgoing") or ())),
+            tuple(map(uint64, fields.get("learners_next") or ())),
+            bool(fields.get("auto_leave", False)),
+        )
 
 
 def _go_json(fields: dict[str, Any]) -> bytes:

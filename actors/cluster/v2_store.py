@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from trioetcd.actors.cluster.member import Member, format_id
+from trioetcd.wire.support.json_values import expecting, string, uint64
 
 _NEVER = "0001-01-01T00:00:00Z"
 _MEMBERS, _REMOVED, _VERSION = "members", "removed_members", "version"
@@ -62,22 +63,19 @@ def read_v2_store(data: bytes) -> V2Store:
         HasV2Keys: it holds keys or users of the v2 API.
         ValueError: the data is not the JSON of a v2 store.
     """
-    try:
+    with expecting("a v2 store"):
         root = json.loads(data)["Root"]["Children"] or {}
-        for kind in (_KEYS, _USERS):
-            if (root.get(kind) or {}).get("Children"):
-                raise HasV2Keys(f"/{kind}")
-        cluster = (root.get("0") or {}).get("Children") or {}
+        with_keys = [kind for kind in (_KEYS, _USERS) if _children(root, kind)]
+        cluster = _children(root, "0")
         members = _children(cluster, _MEMBERS)
-        return V2Store(
+        store = V2Store(
             tuple(_member(int(name, 16), node["Children"]) for name, node in members.items()),
-            tuple(int(name, 16) for name in _children(cluster, _REMOVED)),
-            (cluster.get(_VERSION) or {}).get("Value", ""),
+            tuple(uint64(int(name, 16)) for name in _children(cluster, _REMOVED)),
+            string((cluster.get(_VERSION) or {}).get("Value")),
         )
-    except HasV2Keys:
-        raise
-    except (KeyError, TypeError, AttributeError, ValueError) as error:
-        raise ValueError(f"not a v2 store: {error!r}") from error
+    if with_keys:
+        raise HasV2Keys(f"/{with_keys[0]}")
+    return store
 
 
 class _NodeBuilder:
@@ -122,13 +120,7 @@ def _members(tree: _NodeBuilder, members: Iterable[Member]) -> dict[str, Any]:
 def _member(member_id: int, children: dict[str, Any]) -> Member:
     raft = json.loads(children["raftAttributes"]["Value"])
     attributes = json.loads((children.get("attributes") or {}).get("Value") or "{}")
-    return Member(
-        member_id,
-        tuple(raft.get("peerURLs") or ()),
-        bool(raft.get("isLearner", False)),
-        attributes.get("name", ""),
-        tuple(attributes.get("clientURLs") or ()),
-    )
+    return Member.from_fields({**attributes, **raft, "id": member_id})
 
 
 def _children(node: dict[str, Any], name: str) -> dict[str, Any]:

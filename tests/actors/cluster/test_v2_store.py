@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests.wrong_json import wrong_json
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.v2_store import HasV2Keys, V2Store, read_v2_store, write_v2_store
 
@@ -34,3 +35,13 @@ def test_keys_and_users_of_the_v2_api_are_refused_by_name(folder: str):
 def test_a_malformed_v2_store_raises_value_error(data: bytes):
     with pytest.raises(ValueError, match="not a v2 store"):
         read_v2_store(data)
+
+
+def test_a_store_with_values_of_wrong_types_is_refused_or_usable():
+    for data in wrong_json(write_v2_store(MEMBERS[:1], (0xC,), "3.5.0")):
+        try:
+            store = read_v2_store(data)
+        except ValueError:
+            continue
+        assert store.version in ("3.5.0", "")
+        assert all(Member.from_message(one.to_message()) == one for one in store.members)

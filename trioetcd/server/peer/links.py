@@ -30,6 +30,7 @@ from trioetcd.server.peer.traffic import Traffic, TrafficBook
 from trioetcd.wire.errors import BadURL, Refused, Status
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.replica_ids import has_replica_mark
+from trioetcd.wire.support.json_values import expecting, string
 from trioetcd.wire.support.tasks import background_tasks
 
 if TYPE_CHECKING:
@@ -378,12 +379,13 @@ class MemberKinds:
 
         for url in urls:
             with trio.move_on_after(2 * self._settings.timeouts.request):  # two requests
-                with suppress(*BROKEN, BadURL, ValueError, KeyError, TypeError):
+                with suppress(*BROKEN, BadURL, ValueError):
                     response = await self.dialer.request(url, "GET", "/raft/probing")
                     if response.status != 200 or FORMAT_HEADER in response.headers:
                         return ""
                     response = await self.dialer.request(url, "GET", "/version")
-                    release: str = json.loads(response.body)["etcdserver"]
+                    with expecting("a version"):
+                        release = string(json.loads(response.body)["etcdserver"])
                     parse_version(release)
                     return release
         return None

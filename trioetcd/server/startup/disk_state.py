@@ -336,6 +336,6 @@ def _changes(log: Recovered) -> Iterator[tuple[int, ConfChangeSingle, bytes]]:
 
 
 def _described(member_id: NodeID, context: bytes) -> Member:
-    with suppress(ValueError, KeyError):  # some changes concern raft alone
+    with suppress(ValueError):  # some changes concern raft alone
         return replace(Member.from_json(context), id=member_id)
     return Member(member_id)

@@ -114,6 +114,7 @@ async def test_refusals_have_the_status_and_text_that_etcd_looks_for(autojump_cl
             ("GET", hashkv, b"{}", other, 412, "cluster ID mismatch"),
             ("GET", hashkv, b'{"revision":9}', {}, 400, "mvcc: required revision is a future"),
             ("GET", hashkv, b'{"revision":[]}', {}, 400, "error unmarshalling"),
+            ("GET", hashkv, b'{"revision":1e999}', {}, 400, "error unmarshalling"),
             ("GET", f"/raft/stream/message/{etcd.id:x}", b"", other, 412, "cluster ID mismatch"),
             ("POST", "/raft", misaddressed, {}, 412, "to field mismatch"),  # 403 stops the sender
             ("POST", "/raft/snapshot", b"", other, 412, "cluster ID mismatch"),

@@ -35,6 +35,7 @@ from trioetcd.wire.errors import (
 )
 from trioetcd.wire.http import BodySender, HTTPHandler, HTTPRequest, HTTPResponse
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.json_values import expecting, int64
 from trioetcd.wire.support.log import Log
 
 if TYPE_CHECKING:
@@ -286,9 +287,10 @@ class EtcdHandlers:
         if request.header(_CLUSTER_ID):  # etcd 3.4 and 3.5 send none
             self._check_cluster(request)
         try:
-            revision = int(json.loads(request.body).get("revision", 0))
+            with expecting("a request for a hash"):
+                revision = int64(json.loads(request.body).get("revision", 0))
             payload = etcdserverpb.HashKVRequest(revision=revision).SerializeToString()
-        except (ValueError, TypeError, AttributeError) as error:
+        except ValueError as error:
             raise _Refused(400, f"error unmarshalling request: {error}") from error
         try:
             found = etcdserverpb.HashKVResponse.FromString(await self._rpcs[HASH_KV](payload))

@@ -39,6 +39,7 @@ from trioetcd.wire.http1.client import Response
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import decode, encode
+from trioetcd.wire.support.json_values import expecting, int64, string, uint64
 
 
 @dataclass(frozen=True)
@@ -83,7 +84,8 @@ class EtcdRPCs:
 
     async def _version(self, request: bytes) -> bytes:
         response = await self._request("GET", "/version")
-        return str(json.loads(response.body)["etcdserver"]).encode()
+        with expecting("a version"):
+            return string(json.loads(response.body)["etcdserver"]).encode()
 
     async def _hash_kv(self, request: bytes) -> bytes:
         revision = etcdserverpb.HashKVRequest.FromString(request).revision
@@ -91,14 +93,15 @@ class EtcdRPCs:
         response = await self._request("GET", "/members/hashkv", body, b"application/json")
         if response.status != 200:
             raise Refused(Status.FAILED_PRECONDITION, _text(response))
-        found = json.loads(response.body)
-        at = found["header"].get("revision", 0)
-        return etcdserverpb.HashKVResponse(
-            header=etcdserverpb.ResponseHeader(revision=at),
-            hash=found.get("hash", 0),
-            compact_revision=found.get("compact_revision", 0),
-            hash_revision=found.get("hash_revision", revision or at),
-        ).SerializeToString()
+        with expecting("a hash"):
+            found = json.loads(response.body)
+            at = int64(found["header"].get("revision", 0))
+            return etcdserverpb.HashKVResponse(
+                header=etcdserverpb.ResponseHeader(revision=at),
+                hash=uint64(found.get("hash", 0)),
+                compact_revision=int64(found.get("compact_revision", 0)),
+                hash_revision=int64(found.get("hash_revision", revision or at)),
+            ).SerializeToString()
 
     async def _renew(self, request: bytes) -> bytes:
         response = await self._request("POST", "/leases", request)
@@ -170,11 +173,10 @@ async def ask_etcd_members(
             if probed.status != 200 or FORMAT_HEADER in probed.headers:
                 return None
             response = await dialer.request(url, "GET", "/members")
-            cluster_id = int(response.headers[b"x-etcd-cluster-id"], 16)
-            members = [
-                Member.from_json(json.dumps(one).encode()) for one in json.loads(response.body)
-            ]
-        except (*BROKEN, BadURL, ValueError, KeyError, TypeError):
+            with expecting("a member list"):
+                cluster_id = uint64(int(response.headers[b"x-etcd-cluster-id"], 16))
+                members = list(map(Member.from_fields, json.loads(response.body)))
+        except (*BROKEN, BadURL, ValueError):
             return None
         return etcdserverpb.MemberListResponse(
             header=etcdserverpb.ResponseHeader(cluster_id=cluster_id),
