@@ -12,7 +12,7 @@ from collections.abc import Callable
 from math import inf, isfinite
 from typing import Any
 
-from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.exceptions import InternalError, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
@@ -170,7 +170,7 @@ def _keys(settings: JWTSettings) -> tuple[Any, Any]:
     try:
         private = private_key_in(settings.private_key) if settings.private_key else None
         public = _public_key(settings.public_key) if settings.public_key else None
-    except (ValueError, TypeError, UnsupportedAlgorithm) as error:
+    except (ValueError, TypeError, UnsupportedAlgorithm, InternalError) as error:
         raise BadTokenOptions(f"auth: invalid key: {error}") from error
     if private is None and public is None:
         raise BadTokenOptions("auth: missing key data")

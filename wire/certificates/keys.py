@@ -8,7 +8,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import NamedTuple
 
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.exceptions import InternalError, InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, padding, rsa
 from cryptography.hazmat.primitives.serialization import load_der_private_key
@@ -98,7 +98,7 @@ def private_key_in(data: bytes) -> PrivateKey:
             raise ValueError("the key is encrypted")
         try:
             key = load_der_private_key(block.der, None)
-        except (ValueError, TypeError, UnsupportedAlgorithm) as error:
+        except (ValueError, TypeError, UnsupportedAlgorithm, InternalError) as error:
             raise ValueError("the key cannot be parsed") from error
         if not isinstance(key, PrivateKey):
             raise ValueError("the key is neither RSA, nor ECDSA, nor Ed25519, nor Ed448")

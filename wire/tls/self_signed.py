@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.exceptions import InternalError, InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
@@ -24,7 +24,7 @@ DAYS_IN_YEAR = 365
 _PEM = serialization.Encoding.PEM
 
 
-_DAMAGE = InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion
+_DAMAGE = InternalError, InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion
 
 
 def self_signed(

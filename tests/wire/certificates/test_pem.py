@@ -15,11 +15,13 @@ from cryptography.hazmat.primitives import serialization
 
 from tests.prerequisites import require_program
 from tests.wire.ca_files import Authority
+from tests.wire.certificates import forge
 from tests.wire.certificates.forge import authority, key_pem
 from tests.wire.tls.handshakes import presented_certificate
 from trioetcd.actors.auth.jwt_tokens import JWTTokens
 from trioetcd.actors.auth.tokens import JWTSettings
 from trioetcd.wire.certificates.certificate import certificates_in
+from trioetcd.wire.certificates.keys import private_key_in
 from trioetcd.wire.certificates.pem import flaw_of
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError, TLSSettings
@@ -166,3 +168,12 @@ def test_a_client_gets_the_same_error(tmp_path, settings: TLSSettings):
     rewritten(settings.trusted_ca_file, FLAWED["indented"][0])
     with pytest.raises(TLSError, match="has spaces before -----BEGIN"):
         ClientTLS(TLSSettings(trusted_ca_file=settings.trusted_ca_file), NullLog())
+
+
+@pytest.mark.parametrize("algorithm", [110, 111, 112, 113])  # X25519, X448, Ed25519, Ed448
+def test_a_private_key_of_the_wrong_length_cannot_be_parsed(algorithm: int):
+    """`cryptography` reports it as an internal error of OpenSSL."""
+    kind, secret = forge.sequence(forge.oid(f"1.3.101.{algorithm}")), forge.tagged(4, bytes(8))
+    der = forge.sequence(forge.integer(0), kind, forge.tagged(4, secret))
+    with pytest.raises(ValueError, match="the key cannot be parsed"):
+        private_key_in(forge.pem("PRIVATE KEY", der))
