@@ -139,6 +139,8 @@ class FastPath(UnaryResponses):
                 if head is None:  # plain HTTP, or a fault in the headers
                     self._decoder.put_back(classified)
                     break
+                # Stored at once: if a later frame raises, the GOAWAY must include this stream.
+                highest = h2.highest_inbound_stream_id = stream
                 deadline = head.timeout
                 if deadline is not None:
                     deadline += now
@@ -150,7 +152,6 @@ class FastPath(UnaryResponses):
                     h2.adopt(stream, self._inbound, self._outbound, has_ended=False)
                     StreamingCall(streams, stream, head, deadline).start()
                 head.counts.started += 1
-                highest = stream
                 streams_left -= 1
             elif kind:
                 if first != _WINDOW_UPDATE or not self._open_window(stream, buffer, at):
@@ -181,7 +182,6 @@ class FastPath(UnaryResponses):
                     break
                 calls_left -= 1  # it may have become a call
             at = stop
-        h2.highest_inbound_stream_id = highest
         streams.registry.received_bytes += message_bytes
         self._bypassed += message_bytes + calls * PREFIX_BYTES
         if self._bypassed >= self._lazy_bytes:

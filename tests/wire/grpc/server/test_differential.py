@@ -299,3 +299,11 @@ async def test_headers_on_a_reset_stream_of_plain_http_reset_only_that_stream(au
     frames = raw(4, 0, 0), raw(1, 4, 1, fields), raw(3, 0, 1, bytes(4)), raw(1, 5, 1, fields)
     _, goaways, (responses, _) = await outcome([PREFACE + b"".join(frames)], fast_path=True)
     assert (goaways, responses[1].reset) == ([], 5)
+
+
+@pytest.mark.parametrize("path", [HELD, STREAM])
+async def test_the_goaway_for_a_bad_header_block_includes_earlier_streams(path, autojump_clock):
+    wire = PREFACE + raw(4, 0, 0) + call(1, path=path) + raw(1, 4, 3, b"\x80")
+    for fast_path in (True, False):
+        _, goaways, _ = await outcome([wire], fast_path=fast_path)
+        assert goaways == [(9, 1)]  # COMPRESSION_ERROR
