@@ -133,6 +133,8 @@ install_from_conda_forge || skip "those packages, which could not be installed w
 # Unlike uv, pip follows the machine's pip configuration, which may offer the smaller CPU build.
 .venv/bin/pip install -q --disable-pip-version-check --no-compile "$TORCH" ||
     skip "$TORCH, which could not be installed."
+.venv/bin/uv pip install -q --python .venv -r tests/fuzz/requirements.txt ||
+    skip "atheris, which could not be installed. It has no wheel for some platforms and Pythons."
 # Some tests run members as a user who may not write bytecode.
 .venv/bin/python -m compileall -q trioetcd actors wire
 

@@ -27,7 +27,8 @@ LIBRARY=(tests/client tests/compat tests/blocking/test_{client,handles,programs}
 [ "${1:-}" != short ] || set -- "${SHORT[@]}" "${LIBRARY[@]}" "${@:2}"
 [ $# -gt 0 ] || set -- tests --ignore=tests/interop --ignore=tests/perf --ignore=tests/system \
     --ignore=tests/promises/test_releases.py --ignore=tests/server/api/observe/test_tracing.py \
-    --ignore=tests/sim --ignore=tests/cli/ctl/ui --ignore=tests/architecture --ignore=tests/examples
+    --ignore=tests/sim --ignore=tests/cli/ctl/ui --ignore=tests/architecture --ignore=tests/examples \
+    --ignore=tests/fuzz
 
 if [ "$which" = lowest ]; then
     PYTHON=${PYTHON:-python3}
