@@ -9,7 +9,6 @@ from __future__ import annotations
 import gzip
 import random
 from collections.abc import Iterator
-from unittest.mock import patch
 
 import hpack
 import trio
@@ -19,7 +18,6 @@ from tests.fuzz.inputs import Choice, join, split, take
 from tests.wire.grpc.server import test_differential as server
 from tests.wire.hostile import peer
 from tests.wire.http2 import test_client_differential as client
-from trioetcd.wire.grpc.client import calls
 from trioetcd.wire.http2 import headers
 from trioetcd.wire.http2.client_connection import ClientConnection
 from trioetcd.wire.http2.client_fast_path import FastClientConnection
@@ -82,14 +80,8 @@ def check_server(data: bytes) -> None:
 
 
 def check_client(data: bytes) -> None:
-    def finished(log: list, call: calls.ClientUnaryCall) -> None:
-        log.append((call.stream_id, call.answer, repr(call._error)))
-
     steps = [("receive", peer.settings()), *steps_of(data)]
-    with patch.object(calls, "reschedule", finished):
-        fast, alone = (
-            client.outcome(kind, steps) for kind in (FastClientConnection, ClientConnection)
-        )
+    fast, alone = (client.outcome(kind, steps) for kind in (FastClientConnection, ClientConnection))
     assert fast == alone, (fast, alone)
 
 

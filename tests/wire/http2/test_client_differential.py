@@ -10,6 +10,7 @@ import inspect
 import random
 from collections.abc import Iterator
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import hpack
 import pytest
@@ -141,15 +142,12 @@ class Recorder(ClientStream[ResponseHeaders]):
     was_reset = was_lost = data
 
 
-@pytest.fixture(autouse=True)
-def _log_unary_calls(monkeypatch: pytest.MonkeyPatch) -> None:
-    def finished(log: list, call: calls.ClientUnaryCall) -> None:
-        error = call._error
-        log.append((call.stream_id, call.answer, repr(error), getattr(error, "maybe_sent", None)))
-
-    monkeypatch.setattr(calls, "reschedule", finished)
+def log_unary_call(log: list, call: calls.ClientUnaryCall) -> None:
+    error = call._error
+    log.append((call.stream_id, call.answer, repr(error), getattr(error, "maybe_sent", None)))
 
 
+@patch.object(calls, "reschedule", log_unary_call)
 def outcome(kind: type[ClientConnection], steps: list[tuple]) -> list:
     made, log = kind(ResponseHeaders), []
     host = SimpleNamespace(receive_bytes=20_000, cancel=made.reset, give_back=made.give_back)
