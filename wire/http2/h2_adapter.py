@@ -97,6 +97,9 @@ class H2Endpoint(H2Connection):
         if not self.has_settings and (kind != Type.SETTINGS or data[4] & Flag.ACK):
             raise ConnectionFault(Code.PROTOCOL_ERROR, "the first frame is not SETTINGS")
         self.has_settings = True
+        if kind == Type.CONTINUATION and not self.is_in_header_block:  # §6.10
+            # h2 would close the stream without an event, and then raise when its call responds.
+            raise ConnectionFault(Code.PROTOCOL_ERROR, "CONTINUATION without HEADERS")
         if kind == _ALTSVC:
             data = data[:3] + _UNKNOWN + data[4:]
         elif kind == Type.WINDOW_UPDATE and len(payload) == 4:

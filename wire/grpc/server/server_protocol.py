@@ -215,9 +215,9 @@ class ServerProtocol:
             case events.StreamEnded() if stream and not stream.ended:
                 stream.receive_data(b"", 0, True)
             case events.StreamReset() if stream:
+                stream.close()  # before `spend` may raise: h2 can send nothing on this stream
                 if not event.remote_reset:
                     streams.resets.spend()
-                stream.close()
             case events.WindowUpdated():
                 streams.send_queue.window_opened(event.stream_id)
             case _:

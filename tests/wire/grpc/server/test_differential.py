@@ -27,11 +27,13 @@ from tests.wire.hostile.peer import (
     message,
     raw,
     request_fields,
+    settings,
     window_update,
 )
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
-from trioetcd.wire.http2.limits import KeepAlive, Limits
+from trioetcd.wire.http2.frames import Code, ConnectionFault
+from trioetcd.wire.http2.limits import KeepAlive, Limits, ResetBudget
 
 LANE, HELD, STREAM, PAGE = "/test.Echo/Batch", "/test.Echo/Held", "/test.Echo/Bidi", "/health"
 SEEDS = 80  # connections of each wildness; 10 ms each
@@ -307,3 +309,23 @@ async def test_the_goaway_for_a_bad_header_block_includes_earlier_streams(path, 
     for fast_path in (True, False):
         _, goaways, _ = await outcome([wire], fast_path=fast_path)
         assert goaways == [(9, 1)]  # COMPRESSION_ERROR
+
+
+@pytest.mark.parametrize("fast_path", [False, True])
+@pytest.mark.parametrize("is_flood", [False, True])
+@pytest.mark.parametrize("kind", range(11))
+async def test_no_frame_makes_the_response_to_an_open_call_raise(
+    kind: int, is_flood: bool, fast_path: bool, monkeypatch, autojump_clock
+):
+    """The task that responds serves all clients, so an exception there would stop the member."""
+
+    def spend(_: object) -> None:
+        raise ConnectionFault(Code.ENHANCE_YOUR_CALM, "too many resets")
+
+    if is_flood:
+        monkeypatch.setattr(ResetBudget, "spend", spend)
+    # After a change of the table's size, the fast path leaves the next response to h2.
+    opening = PREFACE + settings((1, 0)) + call(1, b"", HELD)
+    wrong = raw(kind, 4, 1, b"\xff" * 4)
+    [(_, _, is_closed)], goaways, seen = await outcome([opening, wrong], fast_path=fast_path)
+    assert is_closed or goaways or seen[0][1].status == Status.NOT_FOUND
