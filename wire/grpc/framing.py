@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import struct
 import zlib
+from collections.abc import Sequence
 
 from trioetcd.wire.errors import Refused, Status
 
@@ -30,6 +31,7 @@ class MessageReader:
 
     def __init__(self, limit: int, encoding: bytes = b"identity") -> None:
         """`limit` is the largest message allowed, in bytes, compressed or not."""
+        self.before_error: Sequence[bytes] = ()  # the messages that a failed `feed` had completed
         self._limit = limit
         self._encoding = encoding
         self._buffer = bytearray()
@@ -49,18 +51,22 @@ class MessageReader:
         if not buffer and 0 <= size <= self._limit and PREFIX.unpack_from(data) == (0, size):
             return [data[PREFIX_BYTES:]]  # the usual case: one whole message
         buffer += data
-        messages = []
+        messages: list[bytes] = []
         at = 0
-        while len(buffer) - at >= PREFIX_BYTES:
-            flag, size = PREFIX.unpack_from(buffer, at)
-            if size > self._limit:
-                raise too_large(size, self._limit)
-            if len(buffer) - at - PREFIX_BYTES < size:
-                break
-            start = at + PREFIX_BYTES
-            at = start + size
-            message = bytes(buffer[start:at])
-            messages.append(decompress(flag, message, self._encoding, self._limit))
+        try:
+            while len(buffer) - at >= PREFIX_BYTES:
+                flag, size = PREFIX.unpack_from(buffer, at)
+                if size > self._limit:
+                    raise too_large(size, self._limit)
+                if len(buffer) - at - PREFIX_BYTES < size:
+                    break
+                start = at + PREFIX_BYTES
+                at = start + size
+                message = bytes(buffer[start:at])
+                messages.append(decompress(flag, message, self._encoding, self._limit))
+        except Refused:
+            self.before_error = messages
+            raise
         del buffer[:at]
         return messages
 

@@ -197,11 +197,14 @@ class FastPath(UnaryResponses):
         stream = self._streams.by_id.get(stream_id)
         if stream is None:
             return at
-        payloads, size, end, ends = [], len(buffer), at, 0
+        payloads: list[bytes | memoryview] = []
+        size, end, ends = len(buffer), at, 0
         while not ends and size - end >= HEADER_BYTES:
             first, flags, number = _header_at(buffer, end)
             start, count = end + HEADER_BYTES, first >> 8
             if first & 0xFF or number != stream_id or flags & ~_END_STREAM:
+                break
+            if len(payloads) == 1 and not stream.takes_joined_frames():
                 break
             if not (count or flags) or count > MAX_FRAME_BYTES or start + count > size:
                 break

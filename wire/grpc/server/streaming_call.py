@@ -252,12 +252,13 @@ class StreamingCall(Stream):
             return
         self._owed += window_bytes
         size = 0  # of the messages, which may have been compressed
+        fault = None
         try:
             messages = self._reader.feed(data)
             if self._streams.admission.is_full and (self._messages or self._reader.buffered):
                 raise BUFFER_FULL
-        except EtcdError as fault:
-            self._fault, messages = fault, []
+        except EtcdError as error:
+            fault, messages = error, list(self._reader.before_error)
         if messages:
             self._messages += messages
             self._unanswered += len(messages)
@@ -268,6 +269,7 @@ class StreamingCall(Stream):
                 consumer, flush = self._consumer
                 self._streams.flushes.append(flush)
                 self._deliver(consumer)
+        self._fault = self._fault or fault  # only now, because it stops the delivery
         if self.ended and self._reader.buffered and self._fault is None:
             self._fault = Refused(Status.INTERNAL, "unexpected EOF")
         if self._scope is None:

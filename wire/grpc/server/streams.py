@@ -179,6 +179,10 @@ class Stream:
 
     # -- The request
 
+    def takes_joined_frames(self) -> bool:
+        """Whether the next DATA frames have the same effect together as one after the other."""
+        return self._remaining is None
+
     def receive_data(self, data: bytes, window_bytes: int, ends: bool) -> None:
         """Handle DATA, or the end of the request; with its padding it took `window_bytes`."""
         if self._remaining is not None:

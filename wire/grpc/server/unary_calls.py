@@ -84,6 +84,10 @@ class UnaryStream(BufferedStream):
         self._expected = PREFIX_BYTES
         self._is_counted = False  # as handled, in the metrics
 
+    def takes_joined_frames(self) -> bool:
+        # The frame with the prefix may get the call refused.
+        return self._kept >= PREFIX_BYTES and super().takes_joined_frames()
+
     def _feed(self, data: bytes, window_bytes: int) -> None:
         try:
             self._add_to_message(data)

@@ -329,3 +329,20 @@ async def test_no_frame_makes_the_response_to_an_open_call_raise(
     wrong = raw(kind, 4, 1, b"\xff" * 4)
     [(_, _, is_closed)], goaways, seen = await outcome([opening, wrong], fast_path=fast_path)
     assert is_closed or goaways or seen[0][1].status == Status.NOT_FOUND
+
+
+@pytest.mark.parametrize("path", [LANE, STREAM])
+@pytest.mark.parametrize("length", [(), ((b"content-length", b"7"),)])
+@pytest.mark.parametrize("broken", [b"\0\xff\xff\xff\xff", b"\1\0\0\0\0"])
+@pytest.mark.parametrize("before", [0, 1])
+async def test_a_broken_message_has_the_same_effect_in_joined_frames(
+    path: str, length: tuple, broken: bytes, before: int, autojump_clock
+):
+    frames = [raw(1, 4, 1, block(request_fields(path, *length)))]
+    frames += [data(1, body, end=False) for body in [message(b"x")] * before + [broken]]
+    wire = PREFACE + settings() + b"".join(frames) + data(1, message(b"y"))
+    fast = await outcome([wire], fast_path=True)
+    assert fast == await outcome([wire], fast_path=False)
+    if path == STREAM and not length:
+        _, _, (responses, _) = fast
+        assert responses[1].body == message(b"x") * before
