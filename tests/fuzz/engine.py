@@ -25,11 +25,14 @@ from pathlib import Path
 from types import FunctionType
 from typing import NoReturn
 
-from tests.fuzz.inputs import retyped, stretched
+import atheris
+
+from tests.fuzz.inputs import SEPARATOR, rearranged, retyped, stretched
 from tests.fuzz.targets import Target, load
 
 MAX_INPUT_BYTES = 8 << 10
-MUTATIONS = {stretched: 0.001, retyped: 0.05}  # with the share of the inputs that get each one
+STRETCHED, RETYPED, REARRANGED = 0.001, 0.05, 0.4  # shares of the inputs; see `inputs.py`
+FROM_SEEDS = 0.2  # the share that starts again from a seed, because most of the corpus is invalid
 MAX_CPU_SECONDS = 5.0  # for one input; instrumented code is about ten times slower
 MAX_GROWTH_BYTES = 64 << 20  # by which one input may raise the peak memory of the process
 MAX_PROCESS_BYTES = 2 << 30  # beyond this, an allocation fails instead of harming the machine
@@ -82,6 +85,7 @@ class Run:
         self, target: Target, folder: Path, seed: int, seconds: float, executions: float
     ) -> None:
         self._target = target
+        self._seeds = list(target.seeds())
         self._folder = folder
         self._seed = seed
         self._max_seconds = seconds
@@ -92,8 +96,6 @@ class Run:
         self._digest = 0  # of all inputs, which shows whether two runs were the same
 
     def start(self) -> NoReturn:
-        import atheris
-
         corpus = self._folder / "corpus"
         corpus.mkdir(parents=True, exist_ok=True)
         (self._folder / "findings").mkdir(exist_ok=True)
@@ -110,6 +112,7 @@ class Run:
             "seed": self._seed,
             "seed_inputs": ",".join(seeds),  # the order of a folder's files would vary
             "max_len": MAX_INPUT_BYTES,
+            "len_control": 100,  # short inputs first; a custom mutator turns this default off
             "reload": 0,
             "handle_int": 0,
             "handle_term": 0,
@@ -118,14 +121,14 @@ class Run:
             "entropic_scale_per_exec_time": int(self._max_executions == float("inf")),
         }
         flags = [f"-{name}={value}" for name, value in options.items()]
-        atheris.Setup(["fuzz", *flags, str(corpus)], self._execute)
+        atheris.Setup(["fuzz", *flags, str(corpus)], self._execute, custom_mutator=self._mutate)
         atheris.Fuzz()
         raise AssertionError("libFuzzer has returned")
 
     def _write_seeds(self) -> list[str]:
         (self._folder / "seeds").mkdir(exist_ok=True)
         paths = []
-        for number, data in enumerate(self._target.seeds()):
+        for number, data in enumerate(self._seeds):
             path = self._folder / "seeds" / str(number)
             path.write_bytes(data)
             paths.append(str(path))
@@ -143,15 +146,23 @@ class Run:
     def stop(self, *_: object) -> None:
         self._max_seconds = 0
 
+    def _mutate(self, data: bytes, max_bytes: int, seed: int) -> bytes:
+        if self._chance.random() < FROM_SEEDS:
+            data = self._chance.choice(self._seeds)[:max_bytes]
+        if SEPARATOR in data and self._chance.random() < REARRANGED:
+            return rearranged(data, self._chance)[:max_bytes]
+        if data and self._chance.random() < RETYPED:
+            return retyped(data, self._chance)[:max_bytes]
+        return atheris.Mutate(data, max_bytes)
+
     def _execute(self, data: bytes) -> None:
         if self._executions <= 0:
             self._started = time.process_time()
         self._executions += 1
         self._digest = zlib.crc32(data, self._digest)
         self._check(data)
-        for mutate, share in MUTATIONS.items():
-            if data and self._chance.random() < share:
-                self._check(mutate(data, self._chance))
+        if data and self._chance.random() < STRETCHED:  # too slow to be kept in the corpus
+            self._check(stretched(data, self._chance))
         seconds = time.process_time() - self._started
         if seconds >= self._max_seconds or self._executions >= self._max_executions:
             self._exit(seconds)

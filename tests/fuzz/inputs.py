@@ -108,3 +108,21 @@ def retyped(data: bytes, chance: random.Random) -> bytes:
     if value is None:
         return data
     return data[: value.start(1)] + chance.choice(_ODD_VALUES) + data[value.end(1) :]
+
+
+def rearranged(data: bytes, chance: random.Random) -> bytes:
+    """Copy, move or drop a whole part, or change one of its first bytes, which say what it is."""
+    parts = split(data)
+    at, other = chance.randrange(len(parts)), chance.randint(1, len(parts))
+    match chance.randrange(6):
+        case 0:
+            parts.insert(other, parts[at])
+        case 1:
+            parts.insert(other, parts.pop(at))
+        case 2:
+            del parts[at]
+        case _:
+            part = bytearray(parts[at] or b"\0")
+            part[chance.randrange(min(len(part), 6))] ^= chance.choice((1, 1, 2, 3, 4, 8, 9, 32))
+            parts[at] = bytes(part)
+    return join(parts)

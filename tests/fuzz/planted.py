@@ -10,9 +10,10 @@ import pkgutil
 import sys
 import textwrap
 from pathlib import Path
+from types import SimpleNamespace
 from typing import NamedTuple
 
-from tests.fuzz import engine, targets
+from tests.fuzz import targets
 
 MAX_SECONDS = 120  # far more than needed, because each change of the code leads to other inputs
 
@@ -47,22 +48,36 @@ BUGS = {
     "scanner-accepts-any-escape": Bug(
         "gateway", "server.api.gateway.json_text:_Scanner._escape", "kind not in _ESCAPES", "False"
     ),
-    "year-of-a-certificate-in-wrong-century": Bug(
-        "certificates", "wire.certificates.asn1:time", "year >= 50", "year >= 30"
+    "identifiers-begin-with-any-number": Bug(
+        "certificates", "wire.certificates.asn1:_oid", "min(arcs[0] // 40, 2)", "arcs[0] // 40"
     ),
 }
 
 
-class UntilFirstFinding(engine.Run):
-    def record(self, data: bytes, error: BaseException) -> None:
-        super().record(data, error)
-        self.stop()
+def fuzz_with(bug: Bug, folder: Path) -> None:
+    from tests.fuzz.engine import Run  # only here, because it needs atheris
+
+    class UntilFirstFinding(Run):
+        def record(self, data: bytes, error: BaseException) -> None:
+            super().record(data, error)
+            self.stop()
+
+    target = targets.load(bug.target)
+    bug.plant()
+    # To save time, the fuzzer starts only from the shortest seeds that reach the function.
+    seeds = sorted((seed for seed in target.seeds() if reaches_bug(target, seed)), key=len)[:2]
+    narrowed = SimpleNamespace(MODULES=target.MODULES, check=target.check, seeds=lambda: seeds)
+    UntilFirstFinding(narrowed, folder, 1, MAX_SECONDS, sys.maxsize).start()
+
+
+def reaches_bug(target: targets.Target, seed: bytes) -> bool:
+    """Raises if the seed shows the bug without any mutation."""
+    files = set()
+    sys.settrace(lambda frame, *_: files.add(frame.f_code.co_filename))
+    target.check(seed)
+    sys.settrace(None)
+    return "planted.py" in files
 
 
 if __name__ == "__main__":
-    bug, folder = BUGS[sys.argv[1]], Path(sys.argv[2])
-    target = targets.load(bug.target)
-    bug.plant()
-    for seed in target.seeds():
-        target.check(seed)
-    UntilFirstFinding(target, folder, 1, MAX_SECONDS, sys.maxsize).start()
+    fuzz_with(BUGS[sys.argv[1]], Path(sys.argv[2]))

@@ -99,7 +99,6 @@ def check(data):
         b"x" * 2 * engine.MAX_GROWTH_BYTES
 
 engine.MAX_CPU_SECONDS = 1
-engine.MUTATIONS = {}
 engine.Run(sys.modules[__name__], pathlib.Path(sys.argv[1]), 1, 60, 2).start()
 """
 

@@ -67,7 +67,7 @@ def steps_of(data: bytes) -> Iterator[tuple]:
 
 def check_server(data: bytes) -> None:
     chunks = [step[1] for step in steps_of(data) if step[0] == "receive"]
-    chunks[0] = PREFACE + chunks[0]
+    chunks[0] = PREFACE + peer.settings() + chunks[0]
 
     async def compare() -> None:
         outcomes = []
@@ -121,17 +121,24 @@ def parts_of(frames: bytes) -> Iterator[bytes]:
 
 
 def seeds() -> Iterator[bytes]:
+    for path in (peer.ECHO, peer.HELD, peer.STREAM):
+        block = hpack.Encoder().encode([(":method", "POST"), (":path", path), client.HEAD[1]])
+        call = peer.raw(1, 4, 1, block) + peer.data(1, peer.message(b""))
+        yield check.seed(check_server, join(parts_of(call)))
     for seed in range(30):
         generator = server.Generator(random.Random(seed), wildness=0.1)
         first, second = (b"".join(generator.frame() for _ in range(3)) for _ in range(2))
-        parts = [*parts_of(peer.settings() + first), bytes([DELIVER, seed]), *parts_of(second)]
+        parts = [*parts_of(first), bytes([DELIVER, seed]), *parts_of(second)]
         yield check.seed(check_server, join(parts))
     extra = (b"grpc-timeout", b"50m"), (b"grpc-encoding", b"gzip"), (b"a-bin", b"YQ")
     fields = tuple(peer.request_fields(peer.ECHO, *extra))
     compressed = b"\1" + peer.message(gzip.compress(b"x", mtime=0))[1:]
     call = peer.raw(1, 4, 1, headers.encode(fields)) + peer.data(1, compressed)
-    yield check.seed(check_server, join(parts_of(peer.settings() + call + peer.call(3))))
+    yield check.seed(check_server, join(parts_of(call + peer.call(3))))
 
+    beginning = peer.raw(1, 4, 1, headers.encode(client.HEAD)) + peer.raw(0, 0, 1, bytes(5))
+    for action in (OPEN, OPEN_STREAM):
+        yield check.seed(check_client, join([bytes([action, 0, 1]), *parts_of(beginning)]))
     for seed in range(20):
         script = client.Script(seed)
         script.newest, script.wildness = 7, 0
