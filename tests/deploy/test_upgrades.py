@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from tests.deploy.api_server import CHART, Release, api_server
-from tests.deploy.commands import PATIENCE, background
+from tests.deploy.commands import PATIENCE, Failed, background
 from tests.interop.misfortunes import until
 from tests.prerequisites import require_program
 from tests.promises.history import unpack
@@ -154,12 +154,28 @@ def test_release_0_6_is_upgraded_with_a_sick_pod_and_rolled_back(cluster, server
     assert cluster.api("persistentvolumeclaims")["items"] == claims
 
 
-def test_a_parent_chart_with_two_clusters_is_upgraded(cluster, tmp_path):
-    shutil.copytree(CHART, tmp_path / "charts/trioetcd")
-    aliases = ("etcd", "locks")
+def parent_chart(folder, *aliases):
+    shutil.copytree(CHART, folder / "charts/trioetcd", dirs_exist_ok=True)
     uses = [{"name": "trioetcd", "version": "*", "alias": alias} for alias in aliases]
     parent = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": uses}
-    (tmp_path / "Chart.yaml").write_text(yaml.safe_dump(parent))
+    (folder / "Chart.yaml").write_text(yaml.safe_dump(parent))
+    return folder
+
+
+def test_no_alias_takes_over_the_services_of_another(cluster, tmp_path):
+    with pytest.raises(Failed, match="its own fullnameOverride"):
+        cluster.helm("install", "shop", parent_chart(tmp_path, "etcd", "locks"))
+    cluster.helm("install", "shop", parent_chart(tmp_path, "etcd"))
+    services = cluster.api("services")["items"]
+    for aliases in (["etcd", "locks"], ["locks"]):
+        with pytest.raises(Failed, match="its own fullnameOverride"):
+            cluster.helm("upgrade", "shop", parent_chart(tmp_path, *aliases))
+    assert cluster.api("services")["items"] == services
+
+
+def test_a_parent_chart_with_two_clusters_is_upgraded(cluster, tmp_path):
+    aliases = ("etcd", "locks")
+    parent_chart(tmp_path, *aliases)
     names = [f"--set={alias}.fullnameOverride={alias}" for alias in aliases]
     cluster.helm("install", "shop", tmp_path, *names)
     until("the pods", lambda: len(cluster.api("pods")["items"]) == 6, PATIENCE, cluster.log)

@@ -38,6 +38,13 @@
 {{- fail "The alert rules need metrics.podMonitor.enabled=true." }}
 {{- end }}
 
+{{- /* Under two aliases, one copy would take over the other's Services.  All copies share .Release. */}}
+{{- $owner := get .Release (print "trioetcd/" $name) }}
+{{- if and $owner (ne $owner .Template.BasePath) }}
+{{- fail (printf "This release uses the chart twice under the name %s. Give the new cluster its own fullnameOverride. A cluster that is already installed must keep its name." $name) }}
+{{- end }}
+{{- $_ := set .Release (print "trioetcd/" $name) .Template.BasePath }}
+
 {{- /* `helm template` finds no resources, and so skips most of the remaining checks. */}}
 {{- $running := dict }}
 {{- $foreign := "" }}
@@ -48,6 +55,8 @@
 {{- if or (ne .metadata.name $name) (ne $domain $.Values.clusterDomain) }}
 {{- fail (printf "The members' addresses cannot change: keep fullnameOverride=%s and clusterDomain=%s, or restore a backup into a new release." .metadata.name $domain) }}
 {{- end }}
+{{- else if and $domain (eq .metadata.name $name) }}
+{{- fail (printf "The StatefulSet %s belongs to another alias or release. Keep the alias of an installed cluster, and give a new cluster its own fullnameOverride." $name) }}
 {{- else if and (not $domain) (eq (dig "labels" "app.kubernetes.io/name" "" .metadata) "etcd") (eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name) }}
 {{- $foreign = .metadata.name }}
 {{- end }}
