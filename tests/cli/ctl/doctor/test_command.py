@@ -110,6 +110,21 @@ async def test_missing_or_wrong_credentials_are_reported(terminal):
 
 
 @pytest.mark.slow
+async def test_a_login_without_a_quorum_is_not_blamed_on_the_survivor(autojump_clock):
+    async with open_cluster(3) as cluster:
+        terminal = Terminal(cluster._network.host("terminal"))
+        endpoint = "--endpoints=http://member0:2379"
+        for line in ("user add root:x", "auth enable"):
+            assert (await terminal.run(endpoint, *line.split())).status == 0
+        await cluster.stop(cluster[1])
+        await cluster.stop(cluster[2])
+        await trio.sleep(5)
+        done = await terminal.run(endpoint, "--user=root:x", "doctor")
+        assert done.status == 2
+        assert "it is running, but has no quorum" in done.out
+
+
+@pytest.mark.slow
 async def test_a_member_is_examined_through_a_unix_socket(tmp_path):
     async with open_node(listen=[f"unix://{tmp_path}/socket"]):
         done = await Terminal(None).run("--endpoints", f"unix:{tmp_path}/socket", "doctor")

@@ -14,7 +14,12 @@ from trioetcd.cli.ctl.doctor import backup, disk_space, histories, peers, replic
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, name_of
 from trioetcd.cli.ctl.doctor.mixed_cluster import mixed
 from trioetcd.cli.ctl.member_http import STARTING
-from trioetcd.cli.ctl.monitor.cluster_facts import HIDDEN_BY_PROXY, ClusterFacts, MemberFacts
+from trioetcd.cli.ctl.monitor.cluster_facts import (
+    HIDDEN_BY_PROXY,
+    NO_LOGIN,
+    ClusterFacts,
+    MemberFacts,
+)
 from trioetcd.cli.ctl.monitor.prometheus import quantile
 from trioetcd.wire.errors import (
     AuthFailed,
@@ -112,6 +117,8 @@ def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
             fix = ("# it is running, but TLS fails: check --cacert, --cert and --key",)
         elif one.error in _STRANGERS:
             fix = ("# it is running, but rejects this user: check --user and --password",)
+        elif one.error == NO_LOGIN:
+            fix = ("# it is running, but has no quorum: start or reconnect the other members",)
         elif not facts.has_leader:
             fix += ("# if it logs `no leader yet`, it is waiting for the members named there",)
         elif one.member_id and not (cannot_commit or histories.have_split(facts)):

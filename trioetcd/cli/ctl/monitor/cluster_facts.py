@@ -16,14 +16,25 @@ from trioetcd.cli.ctl.monitor.client_stats import ClientStats, clients_of
 from trioetcd.cli.ctl.monitor.prometheus import Samples, parse
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
-from trioetcd.wire.errors import Compacted, EtcdError, LogIncomplete, MemberDamaged, OtherHistory
+from trioetcd.wire.errors import (
+    Compacted,
+    DeadlineExceeded,
+    EtcdError,
+    LogIncomplete,
+    MemberDamaged,
+    NoLeader,
+    OtherHistory,
+    RequestTimeout,
+)
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.fan_out import ask_all
 
 PROBE_KEY = b"\0trioetcd ctl: nobody's key"
 GO = "etcd_server_go_version"  # a metric that only etcd has
 HIDDEN_BY_PROXY = "a gRPC proxy lists itself instead of the members"
+NO_LOGIN = "it has no leader, and a login needs one"
 ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
+_TIMEOUTS = DeadlineExceeded.text, RequestTimeout.text, NoLeader.text
 
 Statuses = dict[str, etcdserverpb.StatusResponse]  # by endpoint, the first to answer first
 
@@ -243,6 +254,8 @@ async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
         one.error = status
         if one.error in (OtherHistory.text, MemberDamaged.text, LogIncomplete.text):
             await _ask_metrics(session, one)  # they have its origin and its disks
+        elif one.error in _TIMEOUTS and await _is_leaderless(session, one.endpoint, facts):
+            one.error = NO_LOGIN  # the status itself needs no leader
         return
     one.status, one.member_id = status, one.member_id or status.header.member_id
     with suppress(EtcdError, CommandFailed):
@@ -258,6 +271,16 @@ async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
         await _ask_alarms(session, one, facts)
     await _ask_metrics(session, one)
     await _ask_clients(session, one)
+
+
+async def _is_leaderless(session: Session, endpoint: str, facts: ClusterFacts) -> bool:
+    """Whether the member runs without a leader, according to its metrics, which need no login."""
+    if await _unreachable_reason(session, endpoint, facts):
+        return False
+    with suppress(CommandFailed):
+        page = await fetch_page(session, endpoint, "/metrics")
+        return page.status == 200 and parse(page.text).get("etcd_server_has_leader") == 0
+    return False
 
 
 async def _ask_metrics(session: Session, one: MemberFacts) -> None:
