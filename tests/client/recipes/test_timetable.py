@@ -123,6 +123,7 @@ def test_an_interval_accepts_timedeltas():
         ({"cron": "0 3 * * MON 2027-2030"}, "sixth field.*year"),
         ({"cron": "0 3 * * * 30"}, "begin with the second"),
         ({"cron": "0 3 * * MON 0"}, "begin with the second"),
+        ({"cron": "0 3 * * MON *"}, "year, remove it"),
         ({"cron": "'0 3 * * *"}, "quotation mark"),
         ({"cron": "0 12 * * ? *"}, "AWS"),
         ({"cron": "0 12 ? * MON *"}, "AWS"),

@@ -94,7 +94,7 @@ def order_hint(expression: str) -> str:
         return ""
     return (
         ".  Six fields begin with the second, and end with the weekday.  If the sixth field is "
-        "meant as seconds, as in croniter, move it to the front"
+        "meant as the year, remove it.  If it is the second, as in croniter, move it to the front"
     )
 
 
