@@ -40,7 +40,9 @@ def parse_arguments() -> argparse.Namespace:
     add = parser.add_argument
     add("targets", nargs="*", help=f"any of {', '.join(targets.NAMES)} (default: all)")
     add("--seconds", type=float, default=600, help="CPU time for each target (default: 600)")
-    add("--executions", type=int, default=math.inf, help="stop a target after this many inputs")
+    add(
+        "--executions", type=int, default=math.inf, help="make a repeatable run of this many inputs"
+    )
     add("--seed", type=int, default=random.randrange(1, 1 << 31), help="(default: random)")
     add("--folder", type=Path, default="build/fuzz", help="for all results (default: build/fuzz)")
     add("--replay", type=Path, nargs="+", metavar="FILE", help="only check these inputs")

@@ -117,8 +117,9 @@ class Run:
             "handle_int": 0,
             "handle_term": 0,
             "artifact_prefix": f"{self._folder}/findings/",  # for a crash of native code
-            # Preferring quick inputs finds more, but the run cannot be repeated.
-            "entropic_scale_per_exec_time": int(self._max_executions == float("inf")),
+            # This schedule prefers quick inputs that reach rare code, but it is not repeatable.
+            "entropic": int(self._max_executions == float("inf")),
+            "entropic_scale_per_exec_time": 1,
         }
         flags = [f"-{name}={value}" for name, value in options.items()]
         atheris.Setup(["fuzz", *flags, str(corpus)], self._execute, custom_mutator=self._mutate)
