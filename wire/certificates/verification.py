@@ -93,10 +93,7 @@ def verify_chain(
     Raises:
         CertificateRejected: there is no such chain.
     """
-    try:
-        return _ChainSearch(sent, roots, now).best_chain(purpose, host)
-    except Malformed as error:
-        raise CertificateRejected(f"x509: malformed certificate: {error}") from error
+    return _ChainSearch(sent, roots, now).best_chain(purpose, host)
 
 
 def deprecations_of(certificate: Certificate, *, is_root: bool) -> list[Deprecation]:
