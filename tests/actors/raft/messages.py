@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from random import Random
+
 from tests.actors.raft.cluster import Cluster
+from trioetcd.actors.raft.core.config import Config
+from trioetcd.actors.raft.core.raft import Raft
 from trioetcd.actors.raft.types import (
     ConfChange,
     ConfChangeType,
+    ConfState,
     Entry,
     HardState,
     Message,
@@ -60,6 +65,19 @@ def led_in_term_8(voters: int = 3, **settings) -> Cluster:
     give_log(cluster, 1, "")
     cluster.elect(1)
     return cluster
+
+
+def just_elected(conf_state: ConfState, entries=()) -> Raft:
+    """Member 1 on its own, as the leader of term 8 that has not sent or written anything yet."""
+    config = Config(node_id=1, pre_vote=False, check_quorum=False)
+    raft = Raft.restore(
+        config, Random(1), 0, hard_state=HardState(7), entries=entries, conf_state=conf_state
+    )
+    raft.campaign(0)
+    raft.persisted(raft.ready().write.receipt, 0)
+    for voter in conf_state.voters:
+        raft.step(Message(MessageType.VOTE_REPLY, 1, voter, term=8), 0)
+    return raft
 
 
 def wake(cluster: Cluster, node: int, at: float) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import product
+
 import pytest
 
 from tests.actors.raft.cluster import as_long_as
@@ -9,6 +11,7 @@ from tests.actors.raft.messages import (
     T,
     add,
     commit,
+    just_elected,
     led_by_1,
     led_in_term_8,
     remove,
@@ -25,6 +28,7 @@ from trioetcd.actors.raft.types import (
     ConfChangeTransition,
     ConfChangeType,
     ConfChangeV2,
+    ConfState,
     DeclineReason,
     Entry,
     Message,
@@ -117,7 +121,6 @@ def test_each_suspension_postpones_the_quorum_check_by_one_heartbeat():
     start = cluster.now
     wake(cluster, 1, start + 1.5)  # late
     wake(cluster, 1, start + 1.75)  # counts the responses to its election
-    wake(cluster, 1, start + 2.5)
     wake(cluster, 1, start + 3.25)  # late again
     assert cluster[1].leading_term == 1
     wake(cluster, 1, start + 3.5)
@@ -157,6 +160,7 @@ def test_a_sole_leader_resigns_in_its_term_exactly_if_its_disk_is_full(has_room)
 @pytest.mark.parametrize("is_target_removed", [False, True])
 def test_a_leader_that_may_not_lead_stays_only_while_its_transfer_lasts(is_target_removed):
     cluster = led_in_term_8(heartbeat_interval=0.25)
+    cluster.run(2)
     cluster.crash(3)
     if is_target_removed:
         cluster.propose_conf_change(1, remove(3))
@@ -184,6 +188,23 @@ def test_a_leader_whose_removal_was_refused_when_applied_accepts_proposals_again
 
 
 # -- Quorums while the membership changes
+
+
+@pytest.mark.parametrize("others", range(5))
+def test_an_entry_is_committed_exactly_when_a_majority_of_the_voters_has_it(others):
+    members = range(1, others + 2)
+    for learners, stored in product(range(others + 1), product((False, True), repeat=len(members))):
+        voters = (1, *members[1 + learners :])
+        raft = just_elected(
+            ConfState(voters, tuple(members[1 : 1 + learners])), [Entry(0, 7, 1, b"")]
+        )
+        assert raft.status().peers[1].match == 1
+        receipt, holders = raft.ready().write.receipt, {one for one in members if stored[one - 1]}
+        if 1 in holders:
+            raft.persisted(receipt, 0)
+        for sender in holders - {1}:
+            raft.step(Message(MessageType.APPEND_REPLY, 1, sender, term=8, index=2), 0)
+        assert (raft.log.committed == 2) == (2 * len(holders & set(voters)) > len(voters))
 
 
 def test_a_new_voter_has_until_the_second_quorum_check_to_respond():
@@ -250,7 +271,7 @@ def test_a_forwarded_change_that_can_never_be_appended_is_declined(data: bytes):
     assert (reply.to, reply.context, reply.hint) == (2, 9, DeclineReason.NOT_LEGAL)
 
 
-@pytest.mark.parametrize(("sizes", "kept"), [((5, 5, 1), 2), ((20, 1), 1)])
+@pytest.mark.parametrize(("sizes", "kept"), [((5, 5, 1), 2), ((20, 1), 1), ((0, 20), 1)])
 def test_a_forwarded_proposal_is_either_deferred_or_declined(sizes: tuple[int, ...], kept: int):
     """The follower repeats a declined proposal, so doing both would apply it twice."""
     cluster = led_by_1(1, learners=[2], max_unapplied_bytes=1, max_uncommitted_bytes=10)

@@ -76,7 +76,7 @@ def test_the_entries_after_an_older_snapshot_are_kept_and_applied_again():
     raft.has_state = True
     ready = raft.ready()
     assert (ready.write.snapshot, ready.committed) == (older.snapshot, [])
-    assert not raft.may_campaign
+    assert (raft.may_campaign, raft.status().applied) == (False, index - 1)
 
     raft.persisted(ready.write.receipt, cluster.now)
     raft.applied(index)

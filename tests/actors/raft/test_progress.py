@@ -18,6 +18,11 @@ def replicating(match: int = 5) -> Progress:
     return follower
 
 
+def test_nothing_is_assumed_of_a_new_follower():
+    new = progress()
+    assert not any((new.match, new.commit, new.applied, new.kept_from, new.is_idle))
+
+
 def test_a_probe_waits_for_its_answer():
     follower = progress()
     assert follower.may_send

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from tests.actors.raft.cluster import Cluster
-from tests.actors.raft.messages import T, led_by_1, led_in_term_8
+from tests.actors.raft.messages import T, led_by_1, led_in_term_8, step
 from tests.actors.raft.simulation import Schedule
 from trioetcd.actors.raft.core.errors import NoLeader
-from trioetcd.actors.raft.types import ConfChange, ConfChangeType
+from trioetcd.actors.raft.types import ConfChange, ConfChangeType, Message, MessageType
 from trioetcd.wire.replica_ids import replica_id
 
 REPLICA = replica_id(1)
@@ -50,8 +50,10 @@ def test_the_leader_is_asked_next_if_a_follower_becomes_unreachable_between_read
     assert is_answered(cluster)
 
 
-def test_a_partitioned_replica_forgets_the_leader_and_refuses_reads():
+@pytest.mark.parametrize("last", [MessageType.HEARTBEAT, MessageType.TIMEOUT_NOW])
+def test_a_partitioned_replica_forgets_the_leader_and_refuses_reads(last):
     cluster = warmed_up()
+    step(cluster, Message(last, REPLICA, 1, term=8))
     cluster.partition([1, 2, 3])
     cluster.run(2 * T)
     with pytest.raises(NoLeader):
@@ -155,6 +157,7 @@ def test_former_voters_give_no_read_index():
 
 def test_a_read_is_answered_once_and_the_leader_is_asked_once():
     cluster = warmed_up()
+    assert is_answered(cluster)
     raft = cluster[REPLICA]
     raft.applied(raft.log.applied)
     assert raft.ready() is None

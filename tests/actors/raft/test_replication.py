@@ -297,3 +297,45 @@ def test_the_commit_index_of_a_rare_write_goes_out_with_the_last_acknowledgement
         cluster.write(node)
         cluster.settle()
     assert (cluster[2].log.committed == index) == is_written
+
+
+def test_a_new_leader_expects_entries_that_will_carry_its_first_commit_index():
+    cluster = led_in_term_8(commit_delay=0.01)
+    assert [cluster[node].log.committed for node in (1, 2)] == [1, 0]
+
+
+def test_a_probe_is_answered_even_if_the_follower_lacks_nothing():
+    cluster = led_in_term_8()
+    cluster[1].report_unreachable(3)
+    cluster.run(0.1)
+    assert peer_3(cluster).state is REPLICATE
+
+
+def test_after_a_failed_snapshot_a_new_member_is_probed_from_the_beginning():
+    cluster = led_in_term_8(2, skips_history=lambda peer: peer == 3)
+    cluster.propose_conf_change(1, add(3))
+    cluster.settle()
+    reply(cluster, reject=True, index=1)
+    cluster[1].report_snapshot(3, cluster.now, arrived=False)
+    assert peer_3(cluster).next == 1
+
+
+@pytest.mark.parametrize("is_applied", [False, True])
+def test_no_history_is_skipped_for_a_member_that_is_ahead_of_the_snapshot_or_silent(is_applied):
+    cluster = led_in_term_8(skips_history=(skipping := set()).__contains__)
+    skipping.add(3)
+    cluster.auto, raft = is_applied, cluster[1]
+    commit(cluster, b"a")
+    cluster.write(3)
+    cluster.settle()
+    cluster.crash(3)
+    cluster.propose_conf_change(1, ConfChange(ConfChangeType.ADD_LEARNER, REPLICA))
+    commit(cluster, b"b")
+    for node in (2, 1):
+        cluster.write(node)
+        cluster.settle()
+    raft.report_unreachable(3)
+    raft.step(Message(MessageType.HEARTBEAT_REPLY, 1, 3, term=8), cluster.now)
+    if is_applied:
+        raft.wake(cluster.now + 1)  # the quorum check forgets that reply
+    assert MessageType.SNAPSHOT not in {message.type for message in raft.ready().messages}

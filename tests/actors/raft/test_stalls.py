@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from tests.actors.raft.messages import commit, led_in_term_8
+from tests.actors.raft.messages import add, commit, just_elected, led_in_term_8
 from trioetcd.actors.raft.core.leader import (
     STUCK_APPLY_TIMEOUTS,
     STUCK_COMMIT_TIMEOUTS,
     STUCK_DISK_TIMEOUTS,
     STUCK_SEND_TIMEOUTS,
 )
-from trioetcd.actors.raft.types import IDLE, Message, MessageType
+from trioetcd.actors.raft.types import IDLE, ConfState, Message, MessageType
 
 LEARNER = 9
 START = 4  # the last index that all members have applied
@@ -59,6 +59,27 @@ def test_a_leader_whose_disk_hangs(stored_by, expected):
     leader = Leadership()
     leader.append(*stored_by)
     assert leader.hand_over() == expected
+
+
+def test_a_leader_that_cannot_store_its_very_first_entry_hands_over():
+    leader = Leadership()
+    leader.raft, leader.now = just_elected(ConfState((1, 2, 3))), 0
+    leader.append(2, 3)
+    assert leader.hand_over() == (STUCK_DISK_TIMEOUTS, 3)
+
+
+def test_a_write_without_entries_also_shows_that_the_disk_works():
+    leader = Leadership()
+    raft = leader.raft
+    index = raft.propose_conf_change(add(LEARNER), leader.now)
+    raft.persisted(raft.ready().write.receipt, leader.now)
+    leader.replies([2], MessageType.APPEND_REPLY, index=index)
+    receipts = iter([0, raft.ready().write.receipt])  # of the commit index
+    leader.append(2, 3)
+    assert leader.hand_over(lambda: raft.persisted(next(receipts, 0), 0)) == (
+        STUCK_DISK_TIMEOUTS + 1,
+        3,
+    )
 
 
 def test_a_leader_whose_disk_is_always_one_write_behind_stays():
