@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.actors.watch.world import World
+from trioetcd.actors.mvcc import change_feed
 from trioetcd.actors.watch.watcher import Stream
 
 
@@ -29,3 +32,56 @@ def test_a_watch_at_the_compact_revision_outlives_an_older_one_in_its_round(worl
     world.compact(3)
     assert world.responses(older)[-1].compact_revision == 3
     assert events(world, newer) == [(3, 0), (4, 0)]
+
+
+def test_a_closed_stream_does_not_keep_the_next_one_from_being_served(world):
+    closed, other = world.client(), world.client()
+    closed.is_closed = True
+    world.watches.serve([(closed, "no"), (other, "no")], 0)
+    assert [len(world.lines(one)) for one in (closed, other)] == [0, 1]
+
+
+def test_progress_follows_the_store_while_nothing_is_watched(world):
+    stream = world.client()
+    world.put(b"a")
+    world.settle()
+    world.watches.progress(stream)
+    assert world.lines(stream) == ["2 #-1"]
+
+
+@pytest.mark.parametrize("cause", ["overflow", "snapshot"])
+def test_changes_that_are_read_from_the_store_do_not_come_from_the_feed_too(
+    world, monkeypatch, cause
+):
+    monkeypatch.setattr(change_feed, "LIMIT_BYTES", 1000)
+    stream = world.client()
+    world.watch(stream, b"b", start_revision=4)
+    world.put((b"a", bytes(2000 if cause == "overflow" else 1)), b"b")
+    if cause == "snapshot":
+        world.watches.restore(world.store)
+    else:
+        world.settle()
+    world.put(b"b")
+    assert world.lines(stream)[1:] == ["4 #0 +b=v@4"]
+
+
+def test_nothing_compacted_is_sent_even_before_its_rows_are_removed(world):
+    world.compact(world.put(b"a", b"a"), clean=False)
+    stream = world.client()
+    world.watch(stream, b"a", start_revision=3, prev_kv=True)
+    assert world.lines(stream)[1:] == ["3 #0 +a=v@3"]
+    world.watch(stream, b"a", start_revision=2, progress_notify=True)
+    assert world.responses(stream)[-1].canceled
+    world.watches.send_progress(1000)
+    assert world.lines(stream) == []
+
+
+def test_a_stream_gets_nothing_until_its_blocked_watchers_may_continue(world):
+    stream = world.client(limit=2)
+    world.watch(stream, b"a")
+    world.watch(stream, b"b", progress_notify=True)
+    world.put(b"a")
+    assert len(world.lines(stream)) == 2  # which empties the sink
+    world.watches.send_progress(1000)
+    world.put(b"b")
+    assert world.lines(stream) == []

@@ -6,7 +6,7 @@ import pytest
 
 from tests.actors.watch.world import World
 from trioetcd.actors.mvcc import change_feed
-from trioetcd.actors.watch import catchup, hub
+from trioetcd.actors.watch import catchup, hub, shared_pieces
 
 
 def watching(world: World, *starts: int, key: bytes = b"a", **fields):
@@ -186,3 +186,60 @@ def test_revisions_that_each_fill_a_read_are_sent_one_by_one_and_do_not_pile_up(
         sent.append(sum(sizes(stream)))
     assert sum(sent) == 30
     assert max(sent) <= 3
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+def test_lookups_that_have_finished_a_watcher_are_a_step_of_their_own(world, limit, is_full):
+    limit(change_feed, FEW_CHANGES=1)
+    world.put(b"a", b"a")
+    reader, other = watching(world, 2), watching(world, 3)
+    other.sink.limit = 0 if is_full else 1
+    assert steps(world, reader, other) == ["AB", "A"]
+
+
+def test_a_lookup_that_fills_its_bytes_exactly_is_continued(world, limit):
+    for module in (catchup, change_feed):
+        limit(module, FEW_BYTES=12)
+    world.put(b"a", b"a")
+    assert world.lines(watching(world, 2)) == ["2 #0 +a=v@2", "3 #0 +a=v@3"]
+
+
+@pytest.mark.parametrize("starts", [(2, 2), (2, 3)])
+def test_sinks_that_fill_up_at_different_events_lose_none(world, limit, without_index, starts):
+    limit(catchup, RESPONSE_BYTES=40)
+    world.put(b"a", *[(b"a", bytes(20))] * 4)
+    streams = [watching(world, start) for start in starts]
+    streams[0].sink.limit, streams[1].sink.limit = 1, 2
+    world.settle()
+    for stream, start in zip(streams, starts, strict=True):
+        stream.sink.limit = 9
+        world.watches.unblock(stream)
+        world.settle()
+        assert sizes(stream) == [1] * (7 - start)
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+@pytest.mark.parametrize(("spare", "expected"), [(0, [1, 1]), (1, [2])])
+def test_fragments_begin_at_their_limit_and_only_on_request(limit, is_shared, spare, expected):
+    limit(hub, SHARED_BYTES=1 if is_shared else 99)
+    world = World(fragment_bytes=4 + 2 + 2 * 16 + spare)  # the header, the id and the events
+    streams = [watching(world, 0, watch_id=5, fragment=wish) for wish in (True, False)]
+    world.put(b"a", b"a")
+    world.settle()
+    assert (list(map(sizes, streams)), world.watches.events_total) == ([expected, [2]], 4)
+
+
+@pytest.mark.parametrize("start", [1, 0])
+def test_no_piece_is_kept_once_it_is_sent(world, start):
+    stream = watching(world, start)
+    world.put((b"a", bytes(shared_pieces.PIECE_BYTES)))
+    assert (len(world.responses(stream)), world.watches._pieces._known) == (1, {})
+
+
+def test_only_a_few_frames_are_kept_for_sharing(world, limit):
+    limit(hub, SHARED_FRAMES=2)
+    streams = [watching(world, 0, watch_id=number) for number in (1, 2, 1, 3, 1)]
+    world.put(b"a")
+    world.settle()
+    first, *later = (stream.sink.frames[0] for stream in streams[::2])
+    assert [frame is first for frame in later] == [True, False]

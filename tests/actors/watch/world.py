@@ -5,6 +5,8 @@ from __future__ import annotations
 import random
 from collections.abc import Iterable
 
+from google.protobuf.unknown_fields import UnknownFieldSet
+
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.lease.table import LeaseTable
@@ -30,7 +32,9 @@ def parse(frame: bytes) -> etcdserverpb.WatchResponse:
     size = int.from_bytes(frame[1:PREFIX_BYTES], "big")
     assert frame[0] == 0
     assert len(frame) == PREFIX_BYTES + size
-    return etcdserverpb.WatchResponse.FromString(frame[PREFIX_BYTES:])
+    response = etcdserverpb.WatchResponse.FromString(frame[PREFIX_BYTES:])
+    assert not UnknownFieldSet(response)
+    return response
 
 
 def shown(response: etcdserverpb.WatchResponse) -> str:

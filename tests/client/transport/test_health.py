@@ -223,7 +223,7 @@ def test_a_stalled_endpoint_stays_so_until_it_responds():
     remedies(health, [], at=10, seconds=2)
     assert health.condition is Condition.STALLED
     health.probe_ended(12, None)
-    assert (health.condition, bool(health.reason)) == (Condition.SLOW, True)
+    assert (health.condition, "2 s" in health.reason) == (Condition.SLOW, True)
 
 
 def test_slowness_never_ends_writes_and_is_forgotten_after_a_minute():
@@ -231,3 +231,26 @@ def test_slowness_never_ends_writes_and_is_forgotten_after_a_minute():
     remedies(health, [], seconds=2)
     health.probe_ended(2, None)
     assert [health.remedy(now, [probed(50)]) for now in (61.9, 62)] == [WAIT, END_READS]
+
+
+def test_a_refusal_before_any_probe_has_a_remedy_and_a_closed_stream_needs_no_probe():
+    health = Health()
+    health.stream_opened(0)
+    health.streams -= 1
+    assert health.probe_due == inf
+    health.note_error(1, errors.NoLeader())
+    assert health.remedy(1, []) is RECONNECT
+
+
+def test_one_second_is_no_verdict_but_such_an_endpoint_gets_no_work_from_a_stalled_one():
+    other, health = probed(1.5), Health()
+    remedies(other, [], at=2, seconds=1)
+    assert other.is_serving
+    assert remedies(health, [other, Health()], seconds=4) == [WAIT] * 4
+
+
+def test_a_stalled_endpoint_loses_its_writes_however_recent_its_trouble_is():
+    health = Health()
+    health.probe_sent(0)
+    health.probe_overdue(4, 4, False)
+    assert health.remedy(4.5, [probed(4)]) is END_ALL

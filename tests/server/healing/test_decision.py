@@ -19,6 +19,7 @@ from trioetcd.server.healing.decision.facts import Own, Peer
 from trioetcd.server.healing.decision.histories import why_to_refuse_clients
 from trioetcd.server.healing.decision.rules import Occasion
 from trioetcd.server.healing.decision.verdict import ACCEPTED, Action, Question, Verdict
+from trioetcd.server.healing.decision.voters import is_later_state
 from trioetcd.server.healing.standing import Standing
 from trioetcd.server.peer.protocol import (
     ForcedOut,
@@ -235,6 +236,11 @@ def test_clients_are_refused_if_half_of_the_voters_are_rivals(size, needed):
         (own((1,)), (member(1), member(2, is_moved=True), member(3)), False),
         (own((1,)), (member(2),), False),
         (own(never_run=[2]), (member(2),), True),
+        (own(never_run=[2]), (member(2, has_run=False),), False),
+        (own((1,)), (member(1), member(3)), False),
+        (own(()), (member(1), member(2)), True),
+        (replace(own((1,)), urls=ELSEWHERE), (member(1), member(2)), True),
+        (own((1, 3), never_run=[1, 3], connected={3}), (member(1), member(2), member(3)), False),
         (own(), (member(2), member(4), member(5)), False),
     ],
 )
@@ -431,6 +437,7 @@ SITUATIONS = {
     "survivor of a force": (own(), peer(says={"era": FORCED_ERA}), {}),
     "copy that is alone": (LED, peer(2, (2,)), {OPENING: "other-leader"}),
     "copy with a leader": (LED, peer(2, (1, 2), says={"leader": 1}), {OPENING: "other-leader"}),
+    "leader that is alone": (own(active_leader=2), peer(2, (2,)), {}),
     "behind, same leader": (LED, peer(2, (2, 3), says={"leader": 3}), {}),
     "behind, no leader": (LED, peer(2, (2, 3)), {}),
     "behind, no voter yet": (LED, peer(2, (1, 3), says={"leader": 1}), {}),
@@ -449,3 +456,32 @@ def test_a_rule_applies_on_its_occasions_and_on_no_others(situation):
 
 def test_a_peer_that_objects_to_this_history_is_a_rival():
     assert judge(own(), peer(objection=Objection.OTHER_HISTORY), REFUSAL).rule == "other-history"
+
+
+def test_a_rival_that_has_removed_this_member_counts_only_at_its_listed_address():
+    rival = peer(urls=ELSEWHERE, says={"origin": FOREIGN}, view=view(member(2, is_moved=True)))
+    assert judge(own(never_run=[2]), rival, CALL).rule == "other-history"
+
+
+def test_a_member_is_outvoted_by_its_only_voter_but_not_without_voters():
+    rivals = {2: rival_verdict(own())}
+    assert [
+        bool(why_to_refuse_clients(own(voters), rivals, is_led=True)) for voters in ((2,), ())
+    ] == [True, False]
+
+
+def test_a_later_state_has_more_voters_and_no_force_in_between():
+    others = standing(GROWN), standing((1, 2, 3)), standing(GROWN, era=FORCED_ERA)
+    assert [is_later_state(own(), theirs) for theirs in others] == [True, False, False]
+
+
+def test_the_testimony_is_about_this_members_own_id():
+    def verdict(listed: ClusterView, has_snapshot: bool) -> Verdict:
+        me = replace(own((), says=NEW, is_voter=False, has_snapshot=has_snapshot), id=5)
+        return judge(
+            me, peer(testimony=facts.Testimony(listed, {3: having_seen(3, 5)}, True)), STREAM
+        )
+
+    assert "member 5 " in verdict(having_seen(2), False).reason
+    assert verdict(having_seen(2), True).action is Action.ASK
+    assert verdict(having_seen(5), True).rule == "kept-restore"

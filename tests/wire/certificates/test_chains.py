@@ -162,6 +162,10 @@ def test_a_uri_without_a_domain_is_deprecated_only_below_name_constraints():
     assert deprecation.certificate.der == sample.sent.der
 
 
+def test_a_deprecated_intermediate_is_reported_once():
+    assert len(verify(below(serial=-1)()).deprecations) == 1
+
+
 def test_roots_are_listed_without_repetitions():
     one, namesake, other = (Certificate(f.authority(name).der) for name in "aab")
     roots = Roots([one, namesake, other, Certificate(one.der)])

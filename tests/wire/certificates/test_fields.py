@@ -8,6 +8,8 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import x25519
 
 from tests.wire.certificates import forge as f
+from tests.wire.certificates.cases import PRINCIPAL, Sample
+from tests.wire.certificates.test_verification import is_accepted
 from trioetcd.wire.certificates import asn1, names
 from trioetcd.wire.certificates.asn1 import Malformed
 from trioetcd.wire.certificates.certificate import (
@@ -23,7 +25,7 @@ from trioetcd.wire.certificates.keys import (
     parse_signature_algorithm,
     private_key_in,
 )
-from trioetcd.wire.certificates.pem import certificate_blocks, pem_blocks
+from trioetcd.wire.certificates.pem import certificate_blocks, flaw_of, pem_blocks
 from trioetcd.wire.certificates.revocation import revoked_serials
 from trioetcd.wire.certificates.verification import Purpose, deprecations_of
 
@@ -82,6 +84,7 @@ def test_a_certificate_is_valid_at_both_ends_of_its_period_and_no_longer():
         ([(f.CN, "a\nb")], "a\nb", r"a\nb"),
         ([(f.CN, "a\0".encode("utf-16-be"), f.BMP)], "a", "a"),
         ([(f.ORGANIZATION, "root"), ("2.5.4.7", "b"), (f.CN, "")], "", "O=root,2.5.4.7=b"),
+        ([(f.CN, "a\\b")], "a\\b", "a\\b"),
         ([], "", "no name"),
         ([(f.CN, b"\xff")], Malformed, "no name"),
     ],
@@ -194,6 +197,27 @@ def test_an_extension_that_only_one_release_rejects(extension, rejected_by):
     assert "3.5" * found.rejected_by_etcd_35 + "3.6" * len(found.rejected_by_etcd_36) == rejected_by
 
 
+@pytest.mark.parametrize(
+    ("extension", "is_handled"),
+    [
+        (f.names("a", critical=True), True),
+        (f.names(PRINCIPAL, critical=True), False),
+        (f.name_constraints(["a"], [PRINCIPAL]), False),
+        (f.name_constraints([PRINCIPAL], ["a"]), False),
+    ],
+    ids=range(4),
+)
+def test_a_critical_extension_must_have_names_that_are_understood(extension, is_handled):
+    assert (not Extensions(f.sequence(extension)).unhandled_critical) == is_handled
+
+
+def test_both_names_and_the_key_must_be_well_formed_even_in_an_unused_certificate():
+    odd = f.make(f.NULL, ROOT)
+    for one in (odd, f.make("a", odd), f.make("a", compressed=True)):
+        assert outcome(Certificate(one.der).parse_all) is Malformed
+        assert not is_accepted(Sample(f.make("leaf", ROOT).with_others(one), [ROOT]))
+
+
 def test_a_file_yields_only_its_well_formed_certificates():
     before, algorithm, after = ROOT.der.rpartition(f.Signer(ROOT.key).algorithm)
     two_algorithms = before + algorithm[:-1] + b"\3" + after
@@ -240,7 +264,7 @@ def test_the_limits_of_public_keys():
     ):
         assert outcome(parse_public_key, info) is Malformed
     assert parse_public_key(rsa_info(modulus, 2**31 - 1)).key_size == 1024
-    assert parse_public_key(rsa_info(modulus, 2**31 + 1)) is None
+    assert parse_public_key(rsa_info(1, 2**31 + 1)) is None
 
 
 @pytest.mark.parametrize(
@@ -301,6 +325,8 @@ def test_unusual_parameters_make_a_signature_algorithm_unsupported():
         short_salt,
     ):
         assert algorithm(parameters) is None
+    no_mask = f.tagged(0xA0, f.sequence(f.oid("1.2"))), f.tagged(0xA1, f.sequence(f.oid("1.2")))
+    assert algorithm(f.sequence(*no_mask, f.tagged(0xA2, f.integer(32)))) is None
     assert algorithm(f.NULL, "1.3.101.112") is None
 
 
@@ -318,6 +344,10 @@ def test_a_private_key_that_cannot_be_used_is_rejected_with_the_cause():
     ):
         with pytest.raises(ValueError, match=cause):
             private_key_in(data)
+
+
+def test_uneven_indentation_is_recognized():
+    assert "spaces" in flaw_of(b" " + ROOT.pem.replace(b"\n", b"\n  "))
 
 
 def test_a_damaged_block_hides_no_later_one():
@@ -350,6 +380,7 @@ def test_a_revocation_list_needs_only_its_first_three_fields():
         outcome(revoked_serials, signer.signed(f.sequence(*fields[:size]))) for size in range(5)
     ]
     assert found == [Malformed] * 3 + [set(), {7}]
+    assert outcome(revoked_serials, signer.signed(f.sequence(f.NULL * 3))) is Malformed
     assert {outcome(revoked_serials, der) for der in (b"", f.NULL, signer.signed(f.NULL))} == {
         Malformed
     }
@@ -400,7 +431,14 @@ def test_only_the_signature_of_a_root_is_exempt_from_deprecation():
         assert reason in deprecation_warning(one)
         assert bool(deprecation_warning(one, is_root=True)) == (one is not weak)
     assert deprecation_warning(Certificate(f.make("root", digest="SHA1").der)) == ""
-    assert deprecation_warning(leaf(f.names("ü"))) == ""
+    for one in (
+        leaf(f.names("ü")),
+        leaf(digest="SHA224"),
+        leaf(serial=0, version=1),
+        leaf(f.key_id(b"a")),
+    ):
+        assert deprecation_warning(one) == ""
+    assert deprecation_warning(leaf(f.key_id(b"a", critical=True)))
 
 
 def test_the_command_for_a_replacement_keeps_all_names():

@@ -201,6 +201,19 @@ def test_a_key_of_another_recipe_is_taken_with_a_warning():
     assert "q/nightly" in notice.text
 
 
+def test_without_contention_no_ticket_is_written_and_leaving_reads_no_values():
+    run = Run(TAKE, 9)
+    run.memory.line.lease_id = RIVAL
+    assert not run.until("CLAIMING").values(KEYS.tickets)
+    items, _, _ = run.until("Start").tell("stop").end().expect("LEAVING").perform().listings
+    assert [kv.value for kv in items] == [b""]
+
+
+def test_a_worker_that_stops_right_after_its_last_acknowledgement_still_tidies():
+    run = Run(WORKER, 1, RESERVE).until("BUSY").end().expect("LOOKING").tell("stop")
+    assert run.expect("LEAVING TIDYING DONE").store.keys == ()
+
+
 # -- Short jobs
 
 
@@ -225,8 +238,25 @@ def test_a_worker_stops_reading_ahead_if_jobs_are_slow_or_fail_or_items_run_out(
     gathering(2).end(seconds=0).expect("JOINING LOOKING WAITING")
 
 
-def test_an_acknowledgement_within_a_claim_needs_its_own_claim():
-    run = gathering().end().expect("CLAIMING")
+@pytest.mark.parametrize(
+    ("jobs", "step"), [(0, "CLAIMING"), (CLAIM_BATCH, "CLAIMING"), (14, "LOOKING")]
+)
+def test_the_view_of_a_claim_serves_the_next_one_if_the_acknowledgements_fit(jobs, step):
+    run = Run(WORKER, 70, slots=15).until("BUSY").end(seconds=0, jobs=14)
+    run.memory.experience.head_keys = 70
+    run.until("GATHERING").at(START + 1).end(jobs=jobs).expect(step)
+
+
+def test_only_the_jobs_of_the_latest_claim_are_waited_for():
+    run = gathering(slots=3)
+    for claim in list(run.consumer.running)[1:]:
+        run.consumer.end_job(claim, Ending.SUCCEEDED, run.now)
+    run.expect("CLAIMING")
+
+
+@pytest.mark.parametrize(("seconds", "step"), [(inf, "CLAIMING"), (0, "CLAIMING_AHEAD")])
+def test_an_acknowledgement_within_a_claim_needs_its_own_claim(seconds, step):
+    run = gathering().end(seconds=seconds).expect(step)
     run.write(op.delete_prefix(KEYS.claims))
     assert len(run.expect("LOOKING").values(KEYS.items)) == 8
 
@@ -263,6 +293,13 @@ def test_items_are_left_to_the_worker_ahead_until_the_deadline(items, is_ordered
     )
     run.write(*(op.put(b"q/%d" % n, b"") for n in range(items)))
     run.expect("LOOKING WAITING").at(50).expect("LOOKING REMOVING")
+
+
+def test_at_its_deadline_a_consumer_still_prefers_its_own_share():
+    run = Run(GET, 0, RIVALS_TICKET, deadline=50).until("WAITING").at(50)
+    run.memory.line.has_rivals = True
+    run.write(op.put(b"q/1", b"1"), op.put(b"q/2", b"2"))
+    assert run.until("Deliver").action.value == b"2"
 
 
 def test_a_worker_that_sees_the_line_advance_renews_it():
@@ -391,7 +428,36 @@ def test_an_abandoned_consumer_owes_nothing():
     assert not Run(WORKER, 1).until("BUSY").end().tell("abandon").consumer.owes(1)
 
 
+def test_a_worker_replaces_its_lease_before_it_waits_and_may_then_owe_for_both():
+    run = Run(WORKER, 1, slots=2).until("WAITING").expect("LOOKING").tell("lose_lease")
+    run.expect("LEASING").write(op.put(b"q/new", b""))
+    consumer = run.until("CLAIMING").end(Ending.CUT_OFF).consumer
+    assert [consumer.owes(lease) for lease in (1, consumer.lease_id)] == [True, True]
+
+
 # -- Outages
+
+
+@pytest.mark.parametrize("items", [0, 1])
+def test_an_interrupted_wait_or_outcome_leaves_no_ticket_behind(items):
+    run = Run(WORKER, items, slots=2).until("WAITING").tell("stop").end()
+    if items:
+        run.expect("LEAVING")
+    assert not run.expect("LEAVING", after=Silence.INTERRUPTED).until("DONE").values(KEYS.tickets)
+
+
+def test_a_refused_acknowledgement_does_not_explain_why_an_item_is_gone():
+    run = Run(TAKE, 1).until("Start").tell("stop").end().expect("LEAVING")
+    run.expect("BackOff", after=errors.NoLeader()).write(
+        op.delete(FIRST), op.delete(claim_key(FIRST))
+    )
+    run.expect("LEAVING Fail", after=Silence.INTERRUPTED)
+
+
+def test_a_client_that_has_reached_the_queue_before_waits_for_its_servers():
+    run = Run(GET, 0).expect("LOOKING")
+    run.memory.has_responded = True
+    assert run.expect("BackOff", after=NO_ANSWER).action.rounds == 0
 
 
 @pytest.mark.parametrize("has_arrived", [False, True])
@@ -440,6 +506,7 @@ def test_the_pauses_grow_until_a_server_responds_and_need_a_first_response():
         (lambda run: run.until("LEASING"), 0),
         (lambda run: run.until("CLAIMING"), DOUBT_SECONDS),
         (lambda run: run.until("CLAIMING").expect("BackOff LOOKING", NO_ANSWER), DOUBT_SECONDS),
+        (lambda run: run.until("BUSY").end().expect("LOOKING JOINING"), DOUBT_SECONDS),
     ],
 )
 def test_only_a_claim_in_doubt_extends_the_deadline(prepare, seconds):
@@ -449,6 +516,7 @@ def test_only_a_claim_in_doubt_extends_the_deadline(prepare, seconds):
 
 def test_a_lease_that_has_expired_is_replaced():
     gone = errors.LeaseNotFound()
+    gathering().end(seconds=0).expect("CLAIMING_AHEAD").expect("LOOKING", after=gone)
     Run(WORKER, 1).until("CLAIMING").expect("DropLease LEASING", after=gone)
     Run(GET, 0).expect("LOOKING JOINING LOOKING").expect("LOOKING JOINING", after=gone)
 
@@ -474,6 +542,8 @@ def test_a_full_quota_is_waited_out_only_if_other_workers_use_the_space(rival, i
     if rival:
         assert run.expect("WAITING").action.next_due == WALL + FULL_QUOTA_SECONDS
         run.expect("LOOKING CLAIMING").expect("CHECKING", after=FULL)
+        run.write(op.put(KEYS.tickets + b"late", b"1", lease_id=RIVAL))
+        run.tell("stop").expect("DONE")
     else:
         assert run.expect("Fail").action.error is FULL
 
@@ -502,6 +572,12 @@ def test_a_consumer_waits_without_a_ticket_that_was_refused_and_asks_again_later
     )
     assert not run.expect("WAITING").values(KEYS.tickets)
     assert run.until("WAITING").values(KEYS.tickets)
+
+
+def test_a_consumer_whose_claim_is_denied_gives_up_its_ticket():
+    run = Run(TAKE, 0).until("WAITING")
+    run.write(op.put(FIRST, b""))
+    assert not run.until("CLAIMING").expect("LOOKING CLAIMING", after=DENIED).values(KEYS.tickets)
 
 
 def test_a_refusal_is_reported_when_there_is_nothing_smaller_to_ask_for():

@@ -139,7 +139,7 @@ WITHOUT_DATA = {
     ],
     "existing cluster": [
         (Survey(), "asking"),
-        (heard(), "cannot-join"),
+        (heard(seconds=1), "cannot-join"),
         (heard(DOWN, lists(), seconds=JOIN_SECONDS), "missing-members", DOWN.error),
         (heard(DOWN, seconds=JOIN_SECONDS + 1), "cannot-join"),
         (heard(lists(ADDED, B)), "cannot-join", "member count is unequal"),
@@ -268,6 +268,7 @@ LISTED = lists(REPLICA, B, check=ACCEPTED)
         (heard(DOWN, callers=(AT_B,)), "intact"),
         (heard(DOWN, callers=(AT_B,), is_complete=False), "asking"),
         (heard(lists(REPLICA, B), callers=(AT_B,)), "asking"),
+        (heard(lists(B, check=REMOVED)), "replica-returns"),
         (heard(LISTED, lists(C, check=REMOVED)), "replica-returns"),
         (heard(lists(B, check=REMOVED), is_complete=False, seconds=60), "asking"),
         (heard(lists(MOVED, check=ACCEPTED)), "replica-returns"),
@@ -295,6 +296,14 @@ def test_only_an_embedded_replica_asks_whether_to_keep_its_data(survey, rule):
 )
 def test_a_replica_is_forced_only_if_no_voter_may_be_running(example):
     check("replica, forced", OF_REPLICA, *example)
+
+
+def test_a_member_that_has_run_never_joins_under_an_id_that_only_its_flags_point_to():
+    settings = replace(
+        settings_of("existing cluster"), initial_cluster={"a": (CALLER,), "z": A.peer_urls}
+    )
+    survey = heard(lists(A, Member(5, (CALLER,))))
+    assert decide(settings, EMPTY, survey, is_embedded=False).identity == Identity(A.id, CLUSTER)
 
 
 def test_the_survey_begins_at_all_other_members_except_replicas():
