@@ -15,6 +15,7 @@ from tests.sim.test_join import by_hand, joining, outcome
 from tests.sim.test_repair import KEYS, scenario, until
 from tests.sim.test_scenarios import library
 from trioetcd.errors import OtherHistory
+from trioetcd.server.node import publication
 
 LATE_SECONDS = 10.0  # within which a late member and one other have a quorum
 
@@ -26,6 +27,41 @@ def allow_two_histories(cluster: Cluster) -> None:
 async def keys_at(cluster: Cluster, member: FaultyMember) -> set[bytes]:
     async with library(cluster, member) as client:
         return {kv.key for kv in await client.get_prefix("")}
+
+
+@pytest.mark.slow
+def test_a_power_loss_after_the_first_publication_needs_no_recovery(monkeypatch):
+    async def play(cluster: Cluster) -> None:
+        propose, attributes = publication.Publisher._propose, publication.attributes
+        leaders, victims = [], []
+
+        async def propose_late_as_leader(publisher):
+            await publisher.wait_for_leader()
+            if publisher.raft.status.is_leader:
+                leaders.append(publisher.settings.name)
+                await trio.sleep(0.2)
+            await propose(publisher)
+
+        def hang_first_follower(member_id, name, *more, **options):
+            [member] = [one for one in cluster.members if one.name == name]
+            if not (victims or name in leaders):
+                member.hang_disk(3)
+                victims.append(member)
+            return attributes(member_id, name, *more, **options)
+
+        monkeypatch.setattr(publication.Publisher, "_propose", propose_late_as_leader)
+        monkeypatch.setattr(publication, "attributes", hang_first_follower)
+        for member in cluster.members:
+            member.boot()
+        await until(lambda: len(cluster.serving) == 2)
+        [victim] = victims
+        victim.lose_power()
+        await until(lambda: not victim.is_up)
+        await victim.repair()
+        assert await outcome(victim) == ""
+        assert not healings(victim)
+
+    run_cluster(1, play, lambda rng: simple_settings(3), boot=False)
 
 
 # -- A member starts for the first time while another one is down

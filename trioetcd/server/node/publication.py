@@ -72,9 +72,23 @@ class Publisher:
         if self.membership.members.keys() != {own}:
             await self.reads.current()  # the cluster's version decides the entry's form
         await self.root_setup.secure_new_cluster()  # once a member has published, it is not new
+        await self._let_leader_publish_first()
         v2 = may_hold_3_4(self.membership, self.links)
         urls = settings.client_urls or (() if self.membership.is_replica(own) else NOWHERE)
         await self.proposals.propose(*attributes(own, settings.name, urls, v2=v2))
+
+    async def _let_leader_publish_first(self) -> None:
+        """In a new cluster, wait until this follower has a request on its disk.
+
+        The others could commit its publication before it has stored any request.  After a power
+        loss it would then look like a member that has run and lost its data.  The wait is limited,
+        because a leader of an earlier release may have no client URLs to publish.
+        """
+        status, index = self.raft.status, self.raft.status.commit_index
+        with trio.move_on_after(self.settings.election_timeout):
+            while not (status.is_leader or any(one.has_published for one in self.membership.all)):
+                await self.reads.apply_actor.wait_applied(index)
+                index += 1
 
     async def wait_for_leader(self) -> None:
         """A new member has no leader until another member connects to it."""
