@@ -24,7 +24,7 @@ CALLS = "put:1x1 put:10x1 put:10x10 range:1x1 range:10x10 txn:10x10 watch:10x10"
 SECTIONS = {
     "One member": f"bench.py {{only}} --seconds 1 {CALLS} objects:10x1 memory restart",
     "Three members": f"bench.py {{only}} --seconds 1 --members 3 {CALLS}",
-    "Every call": "bench.py sweep {only} --seconds 0.25",
+    "Every call": "bench.py sweep {only} --baseline={baseline} --seconds 0.2",
     "A greedy client": "bench.py {only} --seconds 2 greedy:none greedy:sorted greedy:puts "
     "greedy:watches",
     "A fleet that reconnects": "bench.py fleet {only} --agents 1000 --rounds 3",
@@ -36,15 +36,16 @@ SECTIONS = {
 
 def main(arguments: list[str]) -> None:
     parser = argparse.ArgumentParser("bench.py report", description=(__doc__ or "").splitlines()[0])
-    parser.parse_args(arguments)
+    parser.add_argument("--baseline", default="", help="a commit with which to compare every call")
+    baseline = parser.parse_args(arguments).baseline
     if len(EXTRA) != 1:
         parser.error("set TRIOETCD_EXTRA_ETCD to the path of the one etcd to compare with")
     [etcd] = EXTRA
     python = f"{platform.python_implementation()} {platform.python_version()}"
     print(f"trioetcd {RELEASE} on {python}, etcd {etcd}, {os.cpu_count()} cores")
-    began = time.monotonic()
+    began, only = time.monotonic(), f"--only=go-{etcd},trioetcd"
     for title, command in SECTIONS.items():
-        script, *words = shlex.split(command.format(only=f"--only=go-{etcd},trioetcd"))
+        script, *words = shlex.split(command.format(only=only, baseline=baseline))
         print(f"\n== {title}: {script} {shlex.join(words)}", flush=True)
         if subprocess.call([sys.executable, ROOT / "scripts" / script, *words], cwd=ROOT):
             raise SystemExit(f"{title}: the benchmark has failed")
