@@ -193,6 +193,7 @@ def test_only_the_role_root_of_the_user_root_is_protected():
         False,
         False,
     ]
+    assert "x" not in store._roots, "strangers could fill the cache"
     store.disable()
     store.add_role(ROOT)
     store.delete_role(ROOT)

@@ -333,3 +333,39 @@ def test_a_remainder_leaves_out_the_preallocated_zeros():
     disk = disk_with("")
     disk.poke(FIRST, bytes(104) + b"\1" + b"X" * 31 + bytes(999))
     assert Remainder(disk, FIRST, 104).data == b"\1" + b"X" * 31 + bytes(16)
+
+
+def scanned(data: bytes) -> int | None:
+    """The number of records in a last segment with these bytes, or None if it is corrupt."""
+    (disk := disk_with("")).poke(FIRST, data)
+    try:
+        return len(list(segments.SegmentScan(disk, FIRST, None, is_last=True).records()))
+    except LogCorrupt:
+        return None
+
+
+def test_damage_in_a_record_that_ends_exactly_with_its_sector_is_no_torn_end():
+    start = Encoder().crc_record()
+    records = (Encoder().record(Kind.ENTRY, b"x" * size) for size in range(470, 490))
+    whole = next(start + one for one in records if len(start + one) == SECTOR_BYTES and one[-1])
+    assert [scanned(whole), scanned(start + bytes(64))] == [2, 1]
+    for at, mask in ((1, 4), (7, 0x80), (8, 7), (99, 1)):  # the length, its flag, a tag, the data
+        damaged = bytearray(whole)
+        damaged[len(start) + at] ^= mask
+        assert scanned(bytes(damaged)) is None
+    assert [scanned(whole[: len(start) + 8] + b"?" * size) for size in (23, 24)] == [1, None]
+
+
+def test_neither_a_cut_frame_nor_the_damaged_record_vouches_for_anything():
+    disk, damaged = disk_with("m e1:1 e2:1"), len(Encoder().crc_record())
+    assert Remainder(disk, FIRST, damaged).next_intact()[0] == len(disk_with("m e1:1").peek(FIRST))
+    disk.poke(FIRST, frame(b"\x08\x03\x10\x01" + bytes(20))[:12])
+    assert list(Remainder(disk, FIRST, 0).frames()) == []
+
+
+def test_no_data_are_left_out_behind_damage(monkeypatch):
+    monkeypatch.setattr(reader, "RECENT_BYTES", 0)
+    contents = reader.read_past_damage(
+        disk_with("!m m e1:1 c1:1"), DIRECTORY, METADATA, position("0:0")
+    )
+    assert contents.entries == [entry(1, 1, b"data")]

@@ -153,8 +153,10 @@ def test_a_round_reads_more_at_once_until_a_step_has_too_many_matches(
     assert sizes(streams[0])[:4] == expected
 
 
-def test_a_revision_that_exceeds_the_bytes_of_a_read_is_sent_whole(world, without_index):
-    world.put_together([b"a1", b"a2", b"a3"], bytes(catchup.SLICE_BYTES // 2))
+@pytest.mark.parametrize("excess", [0, 1])
+def test_a_revision_that_exceeds_the_bytes_of_a_read_is_sent_whole(world, without_index, excess):
+    world.put_together([b"a1", b"a2", b"a3"], bytes(catchup.SLICE_BYTES // 2 - 14 + excess))
+    assert len(world.store.row_at(b"a1", 2)) == catchup.SLICE_BYTES // 2 + excess
     assert [len(one.events) for one in world.responses(watching(world, 2, range_end=b"b"))] == [3]
 
 

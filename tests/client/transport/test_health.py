@@ -254,3 +254,13 @@ def test_a_stalled_endpoint_loses_its_writes_however_recent_its_trouble_is():
     health.probe_sent(0)
     health.probe_overdue(4, 4, False)
     assert health.remedy(4.5, [probed(4)]) is END_ALL
+
+
+def test_each_probe_of_a_slow_endpoint_is_compared_by_its_own_wait():
+    health, other = Health(), Health()
+    remedies(health, [], seconds=2)
+    other.probe_sent(2)
+    other.probe_ended(2.25, None)
+    assert health.is_outdone_by(other, 3)
+    health.probe_sent(3)
+    assert not health.is_outdone_by(other, 3)
