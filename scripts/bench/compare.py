@@ -43,8 +43,9 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
-from scripts.bench import greedy, lag, large  # noqa: E402
+from scripts.bench import greedy, large  # noqa: E402
 from scripts.bench.beside import HEADLINE, measure_beside  # noqa: E402
+from scripts.bench.clients import lag  # noqa: E402
 from scripts.bench.servers import (  # noqa: E402
     PLAIN,
     Server,
