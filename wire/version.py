@@ -6,6 +6,6 @@ dots.  The flag `--reported-version` overrides it.
 
 from __future__ import annotations
 
-RELEASE = "0.6.0"  # as in pyproject.toml; reading the package's metadata would slow every startup
+RELEASE = "0.7.0"  # as in pyproject.toml; reading the package's metadata would slow every startup
 ETCD_VERSION = "3.6.0"
 STORAGE_VERSION = "3.6.0"

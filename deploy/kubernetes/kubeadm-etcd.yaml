@@ -17,7 +17,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: etcd
-      image: trioetcd:0.6.0
+      image: trioetcd:0.7.0
       command:
         - etcd
         - --name=control-1

@@ -61,7 +61,7 @@ spec:
                   matchLabels: {app: etcd}
       containers:
         - name: etcd
-          image: trioetcd:0.6.0
+          image: trioetcd:0.7.0
           env:
             - name: POD
               valueFrom:
