@@ -2,6 +2,7 @@
 
 import json
 import random
+from dataclasses import make_dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from typing import Annotated
 
@@ -10,6 +11,7 @@ import pydantic
 import pytest
 
 from tests.client.recipes.test_settings_parser import dataclass_of, each_kind, error_of, parse
+from trioetcd.client.errors import InvalidSettings
 from trioetcd.client.recipes.settings_parser import parse_settings
 
 MOMENT = datetime(2030, 1, 2, 15, 4, tzinfo=UTC)
@@ -158,3 +160,9 @@ def test_durations_from_python_are_read_exactly():
         pause = timedelta(microseconds=rng.randrange(10**digits))
         for value in (pause, -pause):
             assert parse(kind, {"pause": str(value)}).pause == value
+
+
+def test_json_that_utf8_cannot_encode_is_reported_with_its_field():
+    kind = make_dataclass("Config", [("token", bytes)])
+    with pytest.raises(InvalidSettings, match=r"Config\.token: .* half of a surrogate pair"):
+        parse_settings(kind, {"": rb'{"token": "\ud800"}'}, "app/")

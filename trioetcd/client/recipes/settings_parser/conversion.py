@@ -121,7 +121,10 @@ class _Conversion:
         if hint is Any:
             return entry.untyped()
         if hint is bytes:
-            return entry.text().encode()
+            try:
+                return entry.text().encode()
+            except UnicodeEncodeError:
+                raise Unreadable("its JSON has half of a surrogate pair") from None
         if self.keeps_text:
             is_converted = kind is Literal
         else:
