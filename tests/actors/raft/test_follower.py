@@ -104,6 +104,14 @@ def test_a_heartbeat_is_answered_with_the_followers_progress_and_whether_it_wait
     assert reply(index) == (applied, index, spare_bytes == 0, 0)
 
 
+def test_a_snapshot_from_before_the_last_compaction_changes_nothing():
+    cluster = led_in_term_8()
+    late = cluster.members[1].machine.snapshot()
+    cluster.compact(2, index := commit(cluster, b"a"))
+    step(cluster, Message(MessageType.SNAPSHOT, 2, 1, term=8, snapshot=late))
+    assert [reply.index for reply in cluster.network] == [index]
+
+
 def test_a_snapshot_message_without_a_snapshot_is_ignored():
     cluster = led_by_1()
     step(cluster, Message(MessageType.SNAPSHOT, 2, 1, term=1))

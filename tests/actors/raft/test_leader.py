@@ -121,9 +121,10 @@ def test_each_suspension_postpones_the_quorum_check_by_one_heartbeat():
     start = cluster.now
     wake(cluster, 1, start + 1.5)  # late
     wake(cluster, 1, start + 1.75)  # counts the responses to its election
-    wake(cluster, 1, start + 3.25)  # late again
+    wake(cluster, 1, start + 2.5)  # too early for the next check
+    wake(cluster, 1, start + 3.125)  # late again
     assert cluster[1].leading_term == 1
-    wake(cluster, 1, start + 3.5)
+    wake(cluster, 1, start + 3.375)
     assert cluster[1].leading_term == 0
 
 

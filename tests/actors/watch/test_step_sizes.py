@@ -91,6 +91,16 @@ def test_responses_are_as_large_as_their_limit_allows(world, limit, module, name
     ]
 
 
+def test_the_events_before_a_watchers_start_do_not_count_towards_its_limit(
+    world, limit, without_index
+):
+    limit(catchup, RESPONSE_BYTES=3 * 16)
+    world.put(*[b"a"] * 4)
+    streams = [watching(world, start) for start in (2, 3)]
+    world.settle()
+    assert list(map(sizes, streams)) == [[3, 1], [3]]
+
+
 def test_only_the_last_part_of_a_history_has_the_stores_revision(world, limit):
     limit(catchup, RESPONSE_BYTES=1)
     world.put(b"a", b"a", b"b")

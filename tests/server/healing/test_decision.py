@@ -456,6 +456,9 @@ def test_a_rule_applies_on_its_occasions_and_on_no_others(situation):
 
 def test_a_peer_that_objects_to_this_history_is_a_rival():
     assert judge(own(), peer(objection=Objection.OTHER_HISTORY), REFUSAL).rule == "other-history"
+    older = peer(objection=Objection.OTHER_HISTORY, view=view(member(1), member(2)))
+    rivals = {2: judge(own((1,)), older, REFUSAL)}
+    assert "2" in why_to_refuse_clients(own((1,)), rivals, is_led=True)
 
 
 def test_a_rival_that_has_removed_this_member_counts_only_at_its_listed_address():

@@ -22,7 +22,7 @@ from trioetcd.wire.certificates import asn1
         ("KEY_USAGE", "03 03 00 00ff", {8}),
         ("KEY_USAGE", "03 01 00", set()),
         ("KEY_USAGE", "03 02 00 01", {7}),
-        ("RAW", "9f818001 00", b"\x9f\x81\x80\1\0"),
+        ("RAW", "9f818005 00", b"\x9f\x81\x80\5\0"),
         ("RAW", "05 88" + "00" * 8, b"\x05\x88" + bytes(8)),
         ("BASIC_CONSTRAINTS", "30 03 020105", {"is_ca": None, "path_length": 5}),
         ("BASIC_CONSTRAINTS", "30 03 010100", {"is_ca": False, "path_length": None}),

@@ -5,7 +5,16 @@ from __future__ import annotations
 import pytest
 
 from tests.wire.certificates import forge as f
-from tests.wire.certificates.cases import CA, PAST, Sample, below, leaf, of_a_leaf, root
+from tests.wire.certificates.cases import (
+    CA,
+    PAST,
+    Sample,
+    below,
+    leaf,
+    of_a_leaf,
+    of_a_namesake,
+    root,
+)
 from tests.wire.certificates.test_verification import is_accepted, verify
 from trioetcd.wire.certificates import verification
 from trioetcd.wire.certificates.certificate import Certificate
@@ -125,6 +134,7 @@ def test_a_ca_may_sign_its_own_next_key_and_each_signature_counts_once(monkeypat
         (leaf(f.extension("1.2.3", f.NULL, True)), "1.2.3"),
         (leaf(san=f.names("ü")), "ASCII"),
         (of_a_leaf, "no CA"),
+        (of_a_namesake, "unknown authority"),
         (below(f.name_constraints(["b"]), own=[f.names("A.org")]), "A.org"),
         (below(f.name_constraints(["b"]), own=[f.names("a..b")]), "a..b"),
         (below(f.name_constraints(["uri:b"]), own=[f.names("uri:s://a/")]), "s://a/"),

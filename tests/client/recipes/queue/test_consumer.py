@@ -247,6 +247,11 @@ def test_the_view_of_a_claim_serves_the_next_one_if_the_acknowledgements_fit(job
     run.until("GATHERING").at(START + 1).end(jobs=jobs).expect(step)
 
 
+def test_a_claim_carries_no_more_acknowledgements_than_fit():
+    run = Run(WORKER, 20, slots=15).until("BUSY").end().expect("LOOKING").end(jobs=14)
+    assert len(run.expect("CLAIMING Start").values(KEYS.items)) == 19 - CLAIM_BATCH
+
+
 def test_only_the_jobs_of_the_latest_claim_are_waited_for():
     run = gathering(slots=3)
     for claim in list(run.consumer.running)[1:]:
@@ -392,7 +397,7 @@ def test_a_deleted_claim_is_reported_if_a_caller_waits_and_else_acknowledged_lat
     if kind is TAKE and has_lease:
         error = run.expect("LEAVING Fail").action.error
         assert (type(error), error.lease_id) == (errors.LeaseLost, 1)
-        assert FIRST.decode() in str(error)
+        assert error.key == claim_key(FIRST)
         assert run.expect("DONE").values(FIRST)
     else:
         assert not run.expect("LEAVING LEAVING DONE").values(FIRST)
@@ -578,6 +583,18 @@ def test_a_consumer_whose_claim_is_denied_gives_up_its_ticket():
     run = Run(TAKE, 0).until("WAITING")
     run.write(op.put(FIRST, b""))
     assert not run.until("CLAIMING").expect("LOOKING CLAIMING", after=DENIED).values(KEYS.tickets)
+
+
+def test_after_a_refusal_an_outcome_never_travels_with_a_claim():
+    run = Run(WORKER, 4, slots=2).until("BUSY").end().until("CLAIMING")
+    run.expect("LOOKING", after=FULL).end().expect("WRITING")
+
+
+def test_a_dead_letter_that_is_refused_again_keeps_a_valid_record():
+    dead = op.put(attempt_key(FIRST), Attempt(1, 0, True, fatal_error="boom").encode())
+    run = Run(TAKE, 1, dead, max_attempts=1).expect("LOOKING LOOKING LOOKING")
+    run.expect("WRITING", after=FULL).expect("WRITING LOOKING", after=FULL)
+    assert (run.record.number, run.record.fatal_error) == (1, "boom")
 
 
 def test_a_refusal_is_reported_when_there_is_nothing_smaller_to_ask_for():
