@@ -1328,8 +1328,7 @@ class ScheduleControl:
 class Settings(Generic[T]):
     """The result of `Client.settings`, whose `current` object is replaced when the keys change.
 
-    Invariant: `current` is what the keys were at one revision, the fallback, or its parent's
-    after a fork.
+    Invariant: `current` was parsed from the keys of a single revision, unless it is the fallback.
     """
     def changes(self) -> Iterator[T]:
         """Iterate over each new valid settings object, until the block ends.
