@@ -173,6 +173,7 @@ def test_members_that_are_short_of_cpu_keep_their_links(seed, pause):
             for member in cluster.members:
                 nursery.start_soon(starve, cluster, member)
         assert disconnections(cluster) == before
-        assert pause > 1.3 or longest_gap(times) < 10
+        # Writes go on during this minute, but an election can take a dozen pauses.
+        assert pause > 1.3 or longest_gap(times) < 20
 
     run_scenario(seed, play)
