@@ -21,8 +21,9 @@ they could not clean up.  The lock does not protect those calls, just as in a sh
 
 Each event records a fact that is never taken back, and each answer follows from the facts alone.
 So a loss is not used up by reporting it, and a bridge that is interrupted between an event and its
-action loses nothing: Trio's side gets the same answer later.  For the same reason two threads can
-share the state without a lock, which a signal handler could otherwise find held.
+action loses nothing: Trio's side finds the fact later, and acts on it.  Two threads share the state
+without a lock, which a signal handler could otherwise find held.  `end` therefore sets `_has_ended`
+last, so that the other thread never sees a finished body without its error.
 
 Pure: callers pass the time.  docs/guarantees.md has the contract.
 """
@@ -89,7 +90,7 @@ class BlockState:
             self.lost_at = now
 
     def cancel(self, cancellation: BaseException) -> None:
-        """The host has interrupted the statement: while entering, in the body, or while exiting."""
+        """The host has interrupted the statement.  Its body has ended, or has not begun."""
         self.cancellation = cancellation
 
     def end(self, error: BaseException | None) -> None:
@@ -123,7 +124,10 @@ class BlockState:
         return task is Activity.WORKING or self._is_overdue(now)
 
     def refuses(self, caller: Activity, others: Iterable[Activity], now: float) -> bool:
-        """Whether a call must not be sent.  A helper may be calling for any of the `others`."""
+        """Whether a call must not be sent.  `others` are the activities of the block's other tasks.
+
+        A HELPING task may call for any of them, so it is refused if any is still WORKING.
+        """
         if self.lost_at is None:
             return False
         suspects = others if caller is Activity.HELPING else [caller]
@@ -139,8 +143,8 @@ class BlockState:
     def release(self) -> Release | None:
         """None while the manager must stay open, so that no lock is released under a running body.
 
-        Only closing the client ends the manager earlier.  The lease then counts as lost, and is
-        left to expire.
+        There are two exceptions.  If the client closes, the lease counts as lost, and is left to
+        expire.  And a failed manager may have nothing to release; see `_exits_early`.
         """
         if self.is_closed or self.cancellation is not None:
             return Release.ABANDON

@@ -13,7 +13,8 @@ example, when a follower's disk hangs:
     3 s   The endpoint is SLOW.  If another one serves, new calls, reads and streams go there.
     5 s   It is STALLED.  If another endpoint serves, the put is given up.  Otherwise a second
           connection is tried, which a load balancer may give to another member.
-    7 s   Even without an alternative, streams end, so that their owners know of the outage.
+    7 s   Even without an alternative, reads and streams end, so that their owners know of the
+          outage.  If the member responds to nothing at all, writes end too.
 
 The endpoint is used again once it answers a probe in time.
 

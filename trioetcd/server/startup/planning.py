@@ -146,8 +146,9 @@ class Planner:
 
         - An embedded read replica may have to discard its data and join again.  It sends its own
           standing to the voters, which check that the cluster has all of those data.
-        - A voter whose files were rolled back to an earlier copy asks all members.  If most voters
-          were rolled back, no leader can help them, and the latest copies have to resume.
+        - A voter whose files were rolled back to an earlier copy asks all members how far their
+          logs go.  It normally recovers from a leader.  If most voters were rolled back, there is
+          no leader, so the voters with the latest copies start with the data that they have.
         """
         state = self._state
         if state.identity is None or not peer.responder:

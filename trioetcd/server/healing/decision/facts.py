@@ -14,7 +14,8 @@ from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.standing import Standing
 from trioetcd.server.peer.protocol import Objection
 
-# For a peer that has sent no standing.  No record of a healing makes this commit index outdated.
+# For a peer that has sent no standing.  Its real commit index is unknown, so this one is high
+# enough that `check_healing` never refuses the peer.
 _UNTOLD = Standing(Origin(), commit=1 << 64, leader=0, token=0, healed_at={})
 
 

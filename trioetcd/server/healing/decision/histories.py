@@ -119,7 +119,8 @@ def why_to_refuse_clients(own: Own, rivals: Mapping[NodeID, Verdict], *, is_led:
     voters = {voter.id for voter in own.membership.voters}
     is_outvoted = 2 * len(voters & counted.keys()) >= len(voters) > 0
     if _DISOWNED in counted.values():
-        # A cluster that was forced or restored may have kept only one of a replica's voters.
+        # After a restore or --force-new-cluster, only one of a replica's voters may be left to
+        # object.  So one objection is enough if the replica hears no leader.
         return _DISOWNED.reason if is_outvoted or not is_led else ""
     if not (is_outvoted or any(one.action is Action.STOP_SERVING for one in counted.values())):
         return ""
@@ -169,6 +170,7 @@ def _from_testimony(own: Own, peer: Peer, testimony: Testimony) -> Verdict:
         for voter, view in views.items()
         if view and view.has_seen_run(voter) and not view.has_seen_run(own.id)
     ]
+    # If any other voter has seen this member run, waiting does not lower the number of witnesses.
     needed = witnesses_needed(len(views) + 1, has_waited=has_waited and not has_run)
     if len(witnesses) < min(needed, len(views)):
         return _awaiting([voter for voter in views if voter not in witnesses])
@@ -188,7 +190,10 @@ def _awaiting(voters: list[NodeID]) -> Verdict:
 
 
 def require_origin(own: Own, peer: Peer) -> Verdict | None:
-    """Refuse a caller until `enter_history` has let it in, so that its votes do not count."""
+    """Refuse a caller, and its votes, until `enter_history` on its side has adopted this history.
+
+    A member that abstains counts no votes, and needs the caller's snapshot, so it accepts.
+    """
     found = own.relation_to(peer.standing.origin)
     if found is Relation.SAME or (found is Relation.UNPROVEN and own.abstains):
         return None

@@ -68,8 +68,8 @@ def _has_other_url_by_right(own: Own, peer: Peer) -> bool:
 
     Or the caller has not been restarted since the update, as when all members are updated first.
     It has then been the member all along, and stays it until a process responds at the new URL.
-    An old machine cannot claim that either: it has stopped for the move, and `is_moving` is only
-    kept in memory.
+    An old machine that is started again after the move cannot claim that, because a restart clears
+    `is_moving`.
     """
     theirs = peer.standing
     has_later_list = theirs.has_listed_url and theirs.commit > own.standing.commit
@@ -79,8 +79,9 @@ def _has_other_url_by_right(own: Own, peer: Peer) -> bool:
 def check_healing(own: Own, peer: Peer) -> Verdict | None:
     """Refuse a process that waits to be healed, or whose member has been healed in another one.
 
-    A leader records its commit index before it heals a member.  The healed process has reached the
-    recorded index, and no earlier process has.  docs/internals/recovery.md has the whole argument.
+    Before a leader heals a member, it records the first index that is not committed yet.  It then
+    commits an entry, and sends a snapshot.  So the healed process has reached the recorded index,
+    and no earlier process has.  docs/internals/recovery.md has the whole argument.
     """
     if peer.standing.token:  # its request to be healed
         return refuse("abstains", _ABSTAINS)

@@ -20,7 +20,8 @@ Refusing a peer is always safe, since to Raft it looks like a partition.  *Givin
 member's data with the peer's.  That is dangerous, because a copy in staging has the same ids and
 first request as production.  So a member with a quorum gives way only to its own cluster: one that
 lists it at its real address, and that `--force-new-cluster` has not split off.  Where that is in
-doubt, it merely refuses the peer.
+doubt, it merely refuses the peer.  A member also gives way if a caller that has passed all three
+checks reports that another process was healed under this member's id.
 
 Pure; `Arbiter` acts on the verdicts.  docs/internals/peers.md has all rules in one table.
 """
@@ -51,6 +52,7 @@ _OPENING = Occasion.STREAM | Occasion.SNAPSHOT
 _RAFT = Occasion.STREAM | Occasion.MESSAGES
 
 # The order matters: what a caller says about this member counts only after the caller is checked.
+# A REFUSAL has no caller, so `weigh_objection` checks the dialed peer itself.
 RULES: tuple[tuple[Occasion, Rule], ...] = (
     (Occasion.REFUSAL, histories.weigh_objection),
     (Occasion.CALL, histories.compare_replica),

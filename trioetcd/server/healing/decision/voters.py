@@ -13,9 +13,9 @@ Two different stories end with B calling A, which has never heard of B:
   serving, saves its own writes in a snapshot file, and takes over the data of B's leader.
 - A is production, and B has joined a clone of A in staging.  A has to keep serving.
 
-In the second story, the clone was started with `--force-new-cluster`, or B's cluster lists A at the
-clone's address.  The clone sees to that: it accepts no new member while it is listed at another's
-address (`clone_check.py`).  So A gives way only if neither is true, and staging cannot stop it.
+A can tell the stories apart, because a clone accepts new members only after `--force-new-cluster`,
+or once it is listed at its own address (`clone_check.py`).  A gives way only to a cluster that was
+not forced and lists A's real address.  So a clone in staging cannot take production down.
 
 Pure.
 """

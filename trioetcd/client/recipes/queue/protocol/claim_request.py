@@ -37,7 +37,10 @@ class ClaimRequest:
         return any(item.is_suspect for item in self.items)
 
     def conditions(self, *, is_ordered: bool) -> list[Condition]:
-        """The items are still free, and no other item has moved before them."""
+        """The items are unchanged and unclaimed, and no more urgent item has been written.
+
+        In an ordered queue, no claim or record has been written since the view either.
+        """
         keys, view, when = self._keys, self._view, []
         for item in self.items:
             when.append(op.key(item.key).mod_revision == item.mod_revision)

@@ -16,7 +16,7 @@ A consumer has one action outstanding at a time, and its state says which.  For 
 
 Three rules make this safe when requests are lost or late, and leases expire:
 
-1. A view is only a guess.  The claim compares everything on which the choice has relied.
+1. A view is only a guess.  The claim fails if an item has changed or has been claimed since.
 2. A claim is sent once.  Without a response it is withdrawn, so it never leads to a job.
 3. An outcome stays in the outbox until a server responds, and is written before its lease is
    revoked.  Each outcome can be repeated.
@@ -26,6 +26,10 @@ compares.  If the claim arrives later, it fails.  If it has arrived already, the
 it, and the consumer hands "a" back.  Either way, "a" is free again and no job has run.
 
 After a lost race or an outage, the consumer therefore just begins again with a new view.
+
+A *suspect* is an item whose last worker has died.  A client runs only one suspect at a time, to
+find the item that kills workers (`selection.py`).  The *reserve* is a key that keeps space for one
+claim, so that a queue whose quota is full can still be drained.
 docs/internals/queue.md has a diagram of the states.
 """
 
@@ -370,7 +374,11 @@ class Consumer:
         return self._prepare()
 
     def _lacks_ticket(self, *, has_items: bool) -> bool:
-        """Whether to write the ticket.  Only a waiting one needs the first worker's lease."""
+        """Whether to write the ticket.
+
+        A worker that is about to claim only needs the right number of items on its ticket.  One
+        that is about to wait also needs the first worker's lease, because no other is renewed.
+        """
         ticket, now = self._ticket, self._now.monotonic
         if self._thrift is not Thrift.NONE:
             return False

@@ -4,6 +4,8 @@ Each waiting worker has a ticket, which says how many items it wants.  The first
 queue, and each of the others watches the ticket before its own.  During a backlog no worker waits,
 and the tickets divide the items instead.  If A's ticket asks for two items and B stands behind it,
 B skips the first two, so their claims do not collide.  A busy worker's ticket moves to the end.
+B skips items only once its client has lost one to another consumer.  Until then, A's ticket may be
+left from a crash, and skipping would break the order.  In an ordered queue, B waits instead.
 
 All tickets share one short lease; workers that have each granted one soon agree on one of them.
 While workers wait, only the first one renews it.  If that worker is dead or frozen, all tickets

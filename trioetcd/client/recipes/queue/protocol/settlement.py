@@ -94,7 +94,7 @@ class Settlement(Outcome):
             forms.insert(0, (Place.DEAD_LETTER, Reserve.RESTORE))
         elif self.is_ordered:  # it is the next to be claimed, so its record may use up the reserve
             forms.append((Place.RECORD, Reserve.IGNORE))
-        elif not self.ended.is_suspect:  # which only a record can say
+        elif not self.ended.is_suspect:  # only a record can store that its worker has died
             if self.keys.id_keys(kv.key):
                 forms.insert(0, (Place.RETRY_KEY_ONLY, Reserve.RESTORE))
             forms.insert(0, (Place.RETRY_KEY, Reserve.RESTORE))
@@ -177,7 +177,7 @@ class Placement(Outcome):
 
     def _stay_after(self, refusal: EtcdError, now: float) -> None:
         attempt, self.refusal = self.failure.attempt, refusal
-        if is_too_large(refusal):  # its value fitted into a put, but only just
+        if is_too_large(refusal):  # it can never become a dead letter, so its job is retried
             attempt = attempt._replace(fatal_error="")
         elif attempt.fatal_error:
             attempt = attempt._replace(due=max(attempt.due, now + REFUSED_LETTER_SECONDS))
