@@ -21,6 +21,7 @@ from trioetcd.wire.certificates.asn1 import Malformed
 from trioetcd.wire.certificates.certificate import DIGITAL_SIGNATURE, Certificate, parse_certificate
 from trioetcd.wire.certificates.names import OwnerNames
 from trioetcd.wire.certificates.verification import (
+    EXPIRED,
     UNKNOWN_AUTHORITY,
     CertificateRejected,
     Deprecation,
@@ -31,7 +32,13 @@ from trioetcd.wire.certificates.verification import (
 )
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.engine import TLSEngine, defer_verification
-from trioetcd.wire.tls.errors import BAD_CERTIFICATE, UNKNOWN_CA, PeerRefused, TLSError
+from trioetcd.wire.tls.errors import (
+    BAD_CERTIFICATE,
+    CERTIFICATE_EXPIRED,
+    UNKNOWN_CA,
+    PeerRefused,
+    TLSError,
+)
 from trioetcd.wire.tls.files import (
     File,
     KeyPair,
@@ -194,7 +201,7 @@ class Endpoint:
         try:
             return verify_chain(sent, roots, now, purpose, server_name).deprecations
         except CertificateRejected as error:
-            alert = UNKNOWN_CA if str(error).startswith(UNKNOWN_AUTHORITY) else BAD_CERTIFICATE
+            alert = _alert_for(str(error))
             raise PeerRefused(f"tls: failed to verify certificate: {error}", alert) from error
 
     @cached_property
@@ -325,3 +332,10 @@ def _choose_protocol(_: SSL.Connection, offered: list[bytes]) -> bytes:
     ours = (name.encode() for name in ALPN)
     none: bytes = SSL.NO_OVERLAPPING_PROTOCOLS  # type: ignore[assignment]
     return next((name for name in ours if name in offered), none)
+
+
+def _alert_for(rejection: str) -> int:
+    """The alert with which Go's crypto/tls tells a client why its certificate is rejected."""
+    if rejection.startswith(UNKNOWN_AUTHORITY):
+        return UNKNOWN_CA
+    return CERTIFICATE_EXPIRED if rejection == EXPIRED else BAD_CERTIFICATE

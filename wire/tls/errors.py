@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from trioetcd.wire.net.network import reason
 
-BAD_CERTIFICATE, UNKNOWN_CA = 42, 48  # alerts, RFC 8446 §6
+BAD_CERTIFICATE, CERTIFICATE_EXPIRED, UNKNOWN_CA = 42, 45, 48  # alerts, RFC 8446 §6
 
 
 class TLSError(Exception):

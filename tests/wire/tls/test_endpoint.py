@@ -101,7 +101,7 @@ def test_a_rejected_peer_receives_an_alert(settings: TLSSettings, side: str, ver
     expired = f.make("expired", CA, f.names(), begins=-9 * f.DAY, ends=-f.DAY)
     assert checker.outcome(presenting(settings, expired)) == (
         f"{NOT_VERIFIED}certificate has expired or is not yet valid",
-        BAD_CERTIFICATE,
+        "remote error: tls: expired certificate",
     )
     assert checker.outcome(presenting(settings, f.make("stranger", OTHER_CA, f.names()))) == (
         f"{NOT_VERIFIED}certificate signed by unknown authority",

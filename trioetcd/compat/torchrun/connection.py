@@ -21,6 +21,7 @@ _ADVICE = {
     "unknown authority": "Give the cluster's CA as ca_cert in --rdzv-conf.",
     "certificate required": "Give ssl_cert and ssl_cert_key in --rdzv-conf.",
     "bad certificate": "Check ssl_cert and ssl_cert_key in --rdzv-conf.",
+    "expired certificate": "Renew the certificate that is given as ssl_cert in --rdzv-conf.",
     "handshake failed: EOF": "If the cluster does not use TLS, use http and no TLS files.",
     "error reading from server": "If the cluster uses TLS, give ca_cert or protocol=https.",
     errors.UserEmpty.text: "Authentication is enabled: give user in --rdzv-conf.",
