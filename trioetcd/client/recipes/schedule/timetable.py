@@ -51,7 +51,7 @@ class Cron:
     def __init__(self, expression: str, zone: tzinfo) -> None:
         """Raises ValueError, CronSimError."""
         fields = six_fields(expression)
-        parsed = CronSim(" ".join(fields), datetime.fromtimestamp(0, UTC))
+        parsed = _parse(fields)
         if next(parsed, None) is None:
             raise ValueError("it matches no date")
         self._seconds = [second * MILLISECONDS for second in sorted(parsed.seconds)]
@@ -117,6 +117,19 @@ def _of_expression(expression: str, timezone: str | tzinfo | None) -> Interval |
     except (ValueError, CronSimError) as error:
         hint = order_hint(times) if isinstance(error, CronSimError) else ""
         raise ValueError(f"{expression!r} is not a valid cron expression: {error}{hint}") from None
+
+
+def _parse(fields: list[str]) -> CronSim:
+    """Raises ValueError, CronSimError."""
+    # cronsim calls February 30 a bad day.  So the day and the month are first checked separately.
+    *time, day, month, weekday = fields
+    epoch = datetime.fromtimestamp(0, UTC)
+    for date in (day, "*"), ("*", month):
+        CronSim(" ".join([*time, *date, weekday]), epoch)
+    try:
+        return CronSim(" ".join(fields), epoch)
+    except CronSimError:
+        raise ValueError("none of its months has that many days") from None
 
 
 def _zone(timezone: str | tzinfo | None) -> tzinfo:
