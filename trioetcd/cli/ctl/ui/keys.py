@@ -15,7 +15,15 @@ import trio
 from trioetcd.cli.ctl.revisions import versions
 from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.kubernetes import kind_of
-from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, Refusal, Send, key_of, text_of
+from trioetcd.cli.ctl.ui.protocol import (
+    JSONObject,
+    Query,
+    Refusal,
+    Send,
+    key_of,
+    text_field,
+    text_of,
+)
 from trioetcd.cli.ctl.ui.value_views import compare, piece, readable, views_of
 from trioetcd.cli.formatting import printable
 from trioetcd.client import Client, KeyValue, Listing
@@ -302,13 +310,6 @@ def _key(body: JSONObject) -> bytes:
     if not name:
         raise Refusal(HTTPStatus.BAD_REQUEST, "A key cannot be empty.")
     return name
-
-
-def text_field(body: JSONObject, name: str) -> str:
-    found = body.get(name)
-    if not isinstance(found, str):
-        raise Refusal(HTTPStatus.BAD_REQUEST, f"`{name}` is missing, or is not a string")
-    return found
 
 
 def revision_field(body: JSONObject, name: str = "revision") -> int:

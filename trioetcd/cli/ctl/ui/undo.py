@@ -7,8 +7,16 @@ from http import HTTPStatus
 
 from trioetcd.cli.ctl.revisions import revision_at
 from trioetcd.cli.ctl.ui.cluster import Cluster
-from trioetcd.cli.ctl.ui.keys import excerpt, revision_field, text_field
-from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, Refusal, key_of, refusal_of, text_of
+from trioetcd.cli.ctl.ui.keys import excerpt, revision_field
+from trioetcd.cli.ctl.ui.protocol import (
+    JSONObject,
+    Query,
+    Refusal,
+    key_of,
+    refusal_of,
+    text_field,
+    text_of,
+)
 from trioetcd.cli.ctl.undo.plan import Change, Plan, Result, Selection
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.client import KeyValue
