@@ -76,8 +76,8 @@ class BoltReader:
             raise BoltCorrupt(f"meta: root page {self.meta.root} is not in the file")
         if self.meta.pages * self.meta.page_bytes > self._size:
             raise BoltCorrupt(
-                f"meta: {self.meta.pages} pages of {self.meta.page_bytes} bytes are announced, "
-                f"the file has {self._size} bytes"
+                f"meta: the file is truncated: it has {self._size} bytes, but should have "
+                f"{self.meta.pages} pages of {self.meta.page_bytes} bytes"
             )
         self._visited = bytearray(self.meta.pages)
         self._visited[:2] = b"\1\1"  # the metas

@@ -82,6 +82,11 @@ def test_a_file_without_a_digest_is_recognized():
     check_digest(signed(snapshot()))
 
 
+def test_a_truncated_file_is_called_truncated():
+    with pytest.raises(BoltCorrupt, match="the file is truncated"):
+        status_of(Bytes(snapshot()[:16384]))
+
+
 def test_the_status_counts_keys_that_are_alive():
     status = status_of(signed(snapshot()))
 
