@@ -175,7 +175,7 @@ MALFORMED = [
     '{"limit":1.5}', '{"limit":"x"}', '{"limit":""}', '{"limit":"5x"}', '{"limit":true}',
     '{"limit":"13E"}', '{"limit":"1."}', '{"limit":"-"}', '{"limit":"tr"}', '{"limit":"{"}',
     '{"limit":"1.5.5"}', '{"limit":"01"}', '{"limit":"[1"}', '{"limit":"5 5"}', "1.", "1e", "12E+x",
-    '{"limit":99999999999999999999}', '{"limit":{}}', '{"limit":1e2}', '{"limit":01}',
+    '{"limit":99999999999999999999}', '{"limit":{}}', '{"limit":1e-2}', '{"limit":01}',
     '{"sort_order":"NOPE"}', '{"sort_order":""}', '{"sort_order":"1"}', '{"sort_order":1.5}',
     '{"sort_order":true}', '{"sort_order":{}}', '{"sort_order":99999999999}',
     '{"serializable":"x"}', '{"serializable":1}', '{"key":"\x01"}', '{"key":"\\x"}',

@@ -65,6 +65,25 @@ def test_any_bytes_are_parsed_or_rejected(data: bytes):
             list(values)
 
 
+@pytest.mark.parametrize(
+    ("text", "number"),
+    [
+        *(("600.0", 600), ('"601.0"', 601), ("-5.0", -5), ("1e3", 1000), ("1.5E+3", 1500)),
+        *(("7000e-1", 700), ("9007199254740993.0", 9007199254740993)),
+    ],
+)
+def test_a_whole_number_may_be_written_as_a_float(text: str, number: int):
+    """These are the answers of etcd 3.6.14 and 3.7.1; 3.5 rejects them all."""
+    request = read(f'{{"limit":{text},"sort_order":2.0}}')
+    assert (request.limit, request.sort_order) == (number, 2)
+
+
+@pytest.mark.parametrize("text", ["1.5", "1e-1", "1e19", "1e999999999", "1.00000000000000000001"])
+def test_a_float_is_never_rounded(text: str):
+    with pytest.raises(BadJSON, match=f"cannot unmarshal number {text} into"):
+        read(f'{{"limit":{text}}}')
+
+
 def test_a_byte_that_is_no_utf_8_is_named_as_go_names_it():
     with pytest.raises(BadJSON, match=r"^invalid character 'ÿ' after object key$"):
         read_first(b'{"key"\xff:1}')

@@ -4,7 +4,7 @@ Written: field names as in the proto files, 64-bit numbers as strings, bytes as 
 name, and no zero values.  Read: both spellings of names, numbers or strings, enums by name or
 number; unknown names and nulls are skipped.
 Source: grpc-gateway runtime/marshal_jsonpb.go; golang/protobuf jsonpb (decode.go, encode.go);
-protobuf-go encoding/protojson/decode.go (unmarshalBytes), which etcd has since 3.6.
+protobuf-go encoding/protojson/decode.go (bytes and integers), which etcd has since 3.6.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import json
 import re
 from binascii import a2b_base64, b2a_base64
 from collections.abc import Callable, Iterator, Sequence
+from fractions import Fraction
 from functools import lru_cache
 from typing import Any
 
@@ -39,6 +40,7 @@ _NARROW = {
 _NO_LETTER = re.compile(r"[^A-Za-z0-9+/\r\n]|\Z")
 _BASE64 = re.compile(r"[A-Za-z0-9+/]*+={0,2}")
 _DECIMAL = re.compile("-?[1-9][0-9]{0,19}")  # the usual form of a lease id or a revision
+_SHORT_REAL = re.compile(r"[-0-9.]{1,64}([eE][-+]?[0-9]{1,3})?")  # quick to evaluate exactly
 _URL_SAFE = str.maketrans("-_", "+/")
 _NEWLINES = "\r\n"
 _ENUM = "protoreflect.EnumNumber"
@@ -208,12 +210,19 @@ def _scalar(field: FieldDescriptor, value: Any) -> Any:
 
 
 def _integer(value: Any, kind: str) -> int:
-    """A whole number, which may be in quotes; their content is then read as JSON."""
+    """A whole number, which may be in quotes; their content is then read as JSON.
+
+    It may have the form 600.0 or 6e2, as programs write it that compute with floats.
+    """
     if isinstance(value, str):
         value = int(value) if _DECIMAL.fullmatch(value) else read_only(value)
         if value is None:
             return 0
     low, high = _LIMITS[kind]
+    if isinstance(value, Real) and _SHORT_REAL.fullmatch(value.text):
+        exact = Fraction(value.text)  # a float would round a lease id
+        if exact.denominator == 1 and low <= exact <= high:
+            return exact.numerator
     if isinstance(value, bool) or not isinstance(value, int) or not low <= value <= high:
         raise _mismatch(value, kind)
     return value
