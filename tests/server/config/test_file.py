@@ -288,6 +288,16 @@ def test_yaml_that_pyyaml_cannot_handle_is_refused_with_its_cause(text: str, cau
         values(text)
 
 
+def test_an_alias_refers_to_the_latest_anchor_of_its_name():
+    text = "name: &x a\nwal-dir: *x\ninitial-cluster-token: &x b\ndata-dir: *x"
+    assert list(values(text).values()) == ["a", "a", "b", "b"]
+
+
+def test_a_syntax_error_is_one_line_without_a_caret():
+    with pytest.raises(ConfigError, match=r"\A[^\n^]*line 1, column 7: cors: \*[^\n^]*\Z"):
+        values("cors: *")
+
+
 def test_aliases_and_merges_repeat_settings():
     text = "client-transport-security: &tls {cert-file: a}\npeer-transport-security: {<<: *tls}"
     assert values(text) == {"cert-file": "a", "peer-cert-file": "a"}

@@ -96,7 +96,8 @@ def read_file(contents: str | bytes, path: str) -> Given:
     try:
         documents = read_yaml(contents)
     except yaml.YAMLError as error:
-        shown = re.sub(r' in "<\w+ string>",', ",", " ".join(str(error).split()))
+        words = re.sub(r"(?m)^ *\^$", "", str(error)).split()  # a caret needs a line of its own
+        shown = re.sub(r' in "<\w+ string>",', ",", " ".join(words))
         raise ConfigError(f"cannot parse {path}: {shown}") from error
     top = _mapping(documents[0] if documents else None, path)
     values: dict[str, Any] = {}
@@ -252,6 +253,8 @@ class _Loader(yaml.SafeLoader):
     def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
         """Limit aliases: a few lines of aliases to aliases can stand for billions of values."""
         event, before = self.peek_event(), self._expanded  # type: ignore[no-untyped-call]
+        if not isinstance(event, yaml.AliasEvent):
+            self.anchors.pop(event.anchor, None)  # YAML allows reusing a name, but PyYAML does not
         node = super().compose_node(parent, index)
         if isinstance(event, yaml.AliasEvent):
             self._expanded += self._sizes.get(node, MAX_EXPANDED)  # unknown if it contains itself
