@@ -122,6 +122,9 @@ async def test_a_login_without_a_quorum_is_not_blamed_on_the_survivor(autojump_c
         done = await terminal.run(endpoint, "--user=root:x", "doctor")
         assert done.status == 2
         assert "it is running, but has no quorum" in done.out
+        done = await terminal.run(f"{endpoint},http://member1:2379", "--user=root:x", "doctor")
+        assert "critical: http://member0:2379 is running without a quorum" in done.out
+        assert "critical: http://member1:2379 does not answer" in done.out
 
 
 @pytest.mark.slow

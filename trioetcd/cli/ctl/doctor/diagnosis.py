@@ -107,6 +107,7 @@ def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
             )
             continue
         severity = Severity.CRITICAL if is_quorum_lost else Severity.WARNING
+        state = " does not answer"  # findings with the same words are shown together
         fix: tuple[str, ...] = (f"# check the log of {name_of(one)}, and start it again",)
         if "certificate has expired" in one.error:
             fix = (
@@ -116,14 +117,16 @@ def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
         elif "tls: " in one.error:
             fix = ("# it is running, but TLS fails: check --cacert, --cert and --key",)
         elif one.error in _STRANGERS:
+            state = " does not answer this user"
             fix = ("# it is running, but rejects this user: check --user and --password",)
         elif one.error == NO_LOGIN:
+            state = " is running without a quorum"
             fix = ("# it is running, but has no quorum: start or reconnect the other members",)
         elif not facts.has_leader:
             fix += ("# if it logs `no leader yet`, it is waiting for the members named there",)
         elif one.member_id and not (cannot_commit or histories.have_split(facts)):
             fix += ("# if its data is lost:", *_rejoin_steps(one))
-        yield Finding.about(severity, ("", name_of(one), " does not answer"), one.error, fix)
+        yield Finding.about(severity, ("", name_of(one), state), one.error, fix)
     if facts.list_error not in ("", HIDDEN_BY_PROXY) and not any(
         one.error for one in facts.members
     ):

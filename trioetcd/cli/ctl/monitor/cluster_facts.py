@@ -254,7 +254,7 @@ async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
         one.error = status
         if one.error in (OtherHistory.text, MemberDamaged.text, LogIncomplete.text):
             await _ask_metrics(session, one)  # they have its origin and its disks
-        elif one.error in _TIMEOUTS and await _is_leaderless(session, one.endpoint, facts):
+        elif one.error in _TIMEOUTS and await _login_lacks_leader(session, one.endpoint, facts):
             one.error = NO_LOGIN  # the status itself needs no leader
         return
     one.status, one.member_id = status, one.member_id or status.header.member_id
@@ -273,9 +273,9 @@ async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
     await _ask_clients(session, one)
 
 
-async def _is_leaderless(session: Session, endpoint: str, facts: ClusterFacts) -> bool:
-    """Whether the member runs without a leader, according to its metrics, which need no login."""
-    if await _unreachable_reason(session, endpoint, facts):
+async def _login_lacks_leader(session: Session, endpoint: str, facts: ClusterFacts) -> bool:
+    """Whether there is a user to log in, and the member's public metrics show no leader."""
+    if not session.access.user or await _unreachable_reason(session, endpoint, facts):
         return False
     with suppress(CommandFailed):
         page = await fetch_page(session, endpoint, "/metrics")
