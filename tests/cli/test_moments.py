@@ -69,3 +69,8 @@ def test_text_that_could_be_misread_is_refused_with_its_cause(text, cause):
 @pytest.mark.parametrize("text", ["0001-01-01T00:00:00Z", "9999-12-31T23:59:59.999999Z"])
 def test_the_first_and_the_last_time_can_be_shown_in_a_message(text):
     assert format_time(parse_time(text).unix_seconds) == f"{text[:19]}Z"
+
+
+def test_a_flag_that_takes_only_times_does_not_suggest_a_revision():
+    with pytest.raises(Misused, match="'soon' is not a time such as"):
+        parse_time("soon")

@@ -38,15 +38,16 @@ class At:
     unix_seconds: float
 
 
-def parse_time(text: str) -> Ago | At:
-    """Raises Misused."""
+def parse_time(text: str, *, takes_revisions: bool = False) -> Ago | At:
+    """Raises Misused, whose message also offers a revision if the flag `takes_revisions`."""
     try:
         if found := _AGO.fullmatch(text):
             return Ago(_seconds(found[1]))
         return At(_unix_seconds(text.strip().upper()))
     except (ValueError, OverflowError) as error:
+        revision = "a revision, " if takes_revisions else ""
         raise Misused(
-            f"{text!r} is not a revision, a time such as 2026-01-02T03:04:05Z, or a duration such "
+            f"{text!r} is not {revision}a time such as 2026-01-02T03:04:05Z, or a duration such "
             f"as 5m-ago: {error}"
         ) from error
 

@@ -39,7 +39,7 @@ def parse_moment(text: str) -> int | At | Ago:
     with suppress(BadNumber):
         if (revision := parse_signed(text)) >= 0:
             return revision
-    return parse_time(text)
+    return parse_time(text, takes_revisions=True)
 
 
 async def revision_at(session: Session, moment: str) -> int:
