@@ -112,6 +112,8 @@ def test_an_interval_accepts_timedeltas():
         ({"every": 1, "timezone": "UTC"}, "needs `cron`"),
         ({"cron": "@daily", "offset": 5}, "needs `every`"),
         ({"cron": 5}, "must be a string"),
+        ({"cron": "0 3 * * Monday"}, "three letters, such as MON"),
+        ({"cron": "0 3 1 JAN-June *"}, "three letters, such as MON"),
         ({"cron": "0 24 * * *"}, "Bad hour"),
         ({"cron": "0 0 32 * *"}, "Bad day"),
         ({"cron": "0 0 30 2 *"}, "none of its months has that many days$"),

@@ -24,6 +24,7 @@ _QUOTE = "[\"'`\u2018-\u201f]"  # also the typographic ones
 _UNSUPPORTED_TERMS = {
     r"\d+W": "`W`, the nearest weekday, is supported only in `LW`",
     r"L-\d+W?": "an offset from the last day of the month, as in `L-3`, is not supported",
+    r".*[A-Z]{3}[A-KM-Z].*": "the name of a weekday or month has three letters, such as MON or JAN",
     r"H([(/].*)?": "Jenkins's `H` is not supported: choose a fixed value",
     r"\d*~\d*(/\d+)?": "a random value (`~`) would differ between workers: choose a fixed value",
 }
