@@ -2,7 +2,8 @@
 
     TRIOETCD_EXTRA_ETCD=/path/to/etcd python scripts/bench.py report
 
-It runs the other benchmarks one after another, and needs an otherwise idle machine.
+It runs the other benchmarks one after another, and needs an otherwise idle machine.  etcd's program
+`benchmark` must be next to that etcd.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from trioetcd.wire.version import RELEASE
 CALLS = "put:1x1 put:10x1 put:10x10 range:1x1 range:10x10 txn:10x10 watch:10x10"
 # Each section's script and arguments.  `{only}` stands for the option that chooses the servers.
 SECTIONS = {
-    "One member": f"bench.py {{only}} --seconds 1 {CALLS} objects:10x1 memory restart",
+    "One member": f"bench.py {{only}} --seconds 1 {CALLS} objects:10x1 new-watches memory restart",
     "Three members": f"bench.py {{only}} --seconds 1 --members 3 {CALLS}",
     "Every call": "bench.py sweep {only} --baseline={baseline} --seconds 0.2",
     "A greedy client": "bench.py {only} --seconds 2 greedy:none greedy:sorted greedy:puts "
