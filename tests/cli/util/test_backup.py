@@ -295,7 +295,7 @@ def test_an_earlier_snapshot_replaces_a_damaged_one(run, world, restore):
         (["--at=2023-11-14 22:13:25"], "time zone is missing"),
         (["--at=5"], "give --revision 5"),
         (["--at=1767355200"], "for Unix seconds, --at 2026-01-02T12:00:00Z"),
-        (["--at="], "not a revision, a time such as"),
+        (["--at="], "is not a time such as"),
         (["--at=1m-ago", "--revision=3"], "not both"),
         (["--history=nope"], "there is no history 'nope'; the archive contains:"),
         (["--history="], "it is empty"),
