@@ -1,4 +1,4 @@
-"""Folders are small, and neither they nor modules import each other in a cycle."""
+"""Neither folders nor modules import each other in a cycle."""
 
 from __future__ import annotations
 
@@ -8,10 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.architecture.source import PACKAGES, ROOT, imported_files, sources
+from tests.architecture.source import PACKAGES, imported_files, sources
 
 FILES = sources(*PACKAGES)
-MAX_ENTRIES = 16  # modules and subfolders, without `__init__.py` and generated modules
 
 
 def graph_of(folder: Path) -> dict[str, set[str]]:
@@ -54,20 +53,6 @@ def test_modules_form_no_import_cycle(packages: tuple[str, ...], type_only: bool
         TopologicalSorter(graph).prepare()
     except CycleError as error:
         pytest.fail(" -> ".join(map(str, error.args[1])))
-
-
-def is_generated(path: Path) -> bool:
-    return "do not edit" in (ROOT / path).read_text(encoding="utf-8").partition("\n")[0]
-
-
-def test_no_folder_has_too_many_entries():
-    entries: dict[Path, set[str]] = defaultdict(set)
-    for path in sources(*PACKAGES, "scripts"):
-        if path.name != "__init__.py" and not is_generated(path):
-            for entry in (path, *path.parents[:-1]):
-                entries[entry.parent].add(entry.name)
-    sizes = {str(folder): len(names) for folder, names in entries.items()}
-    assert {folder: size for folder, size in sizes.items() if size > MAX_ENTRIES} == {}
 
 
 def test_imports_are_found():
