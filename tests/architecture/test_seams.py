@@ -114,7 +114,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/moments.py": "words for a time, and back",
         "trioetcd/cli/ctl/revisions.py": "compares a member's clock with this machine's",
         "wire/support/portability.py": "the time that the system was suspended",
-        "trioetcd/cli/ctl/ui/kubernetes.py": "words for a time in an object",
+        "trioetcd/cli/ctl/output/kubernetes.py": "words for a time in an object",
         "trioetcd/cli/ctl/doctor/examination.py": "certificates end at some time from now",
         "trioetcd/cli/ctl/doctor/migrate.py": "certificates end at some time from now",
         "trioetcd/server/api/observe/slow_requests.py": "words for a time handed in",

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from itertools import zip_longest
 
 FORMATS = ("fields", "json", "protobuf", "simple", "table")
+SHOWN_VALUE = 120  # characters
 LONG = 30  # characters of a cell on one line
 # Control characters other than tab and line feed; marks, overrides and isolates of bidirectional
 # text; line and paragraph separators.
@@ -117,3 +118,9 @@ def _centred(title: str, width: int) -> str:
 def _row(cells: Sequence[str], widths: Sequence[int], bar: str) -> str:
     padded = [f" {cell:>{width}} {bar}" for cell, width in zip(cells, widths, strict=True)]
     return bar + "".join(padded)
+
+
+def shortened(value: bytes) -> str:
+    """The beginning of a value as printable text, with its size if it is longer."""
+    text = printable(value[: 4 * SHOWN_VALUE + 4])  # a character has up to four bytes
+    return text if len(text) <= SHOWN_VALUE else f"{text[:SHOWN_VALUE]}… ({len(value)} bytes)"

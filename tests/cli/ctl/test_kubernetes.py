@@ -7,8 +7,8 @@ import struct
 import pytest
 import yaml
 
-from trioetcd.cli.ctl.ui.kubernetes import Undecodable, is_kubernetes, kind_of, to_yaml
-from trioetcd.cli.ctl.ui.value_views import readable, views_of
+from trioetcd.cli.ctl.output.kubernetes import Undecodable, is_kubernetes, kind_of, to_yaml
+from trioetcd.cli.ctl.output.value_views import readable, views_of
 from trioetcd.wire.pb.varint import encode
 
 Value = int | str | bytes

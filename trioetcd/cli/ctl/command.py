@@ -72,7 +72,7 @@ CATALOG = Catalog[Run](
         "role": "commands.auth",
         "snapshot": "commands.snapshot",
         "actors": "monitor.actors",
-        "diff": "commands.history",
+        "diff": "commands.diff",
         "doctor": "doctor.examination",
         "export": "commands.export_import",
         "history": "commands.history",

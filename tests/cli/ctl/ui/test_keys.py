@@ -6,8 +6,7 @@ import pytest
 import trio
 
 from tests.cli.ctl.ui.pages import Asked, Browser, open_pages
-from trioetcd.cli.ctl.ui import keys as tree
-from trioetcd.cli.ctl.ui.value_views import (
+from trioetcd.cli.ctl.output.value_views import (
     HEX_BYTES,
     TEXT_BYTES,
     compare,
@@ -15,6 +14,7 @@ from trioetcd.cli.ctl.ui.value_views import (
     piece,
     views_of,
 )
+from trioetcd.cli.ctl.ui import keys as tree
 from trioetcd.client import put
 
 

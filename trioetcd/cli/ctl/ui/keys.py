@@ -12,9 +12,10 @@ from http import HTTPStatus
 
 import trio
 
+from trioetcd.cli.ctl.output.kubernetes import kind_of
+from trioetcd.cli.ctl.output.value_views import compare, piece, readable, views_of
 from trioetcd.cli.ctl.revisions import versions
 from trioetcd.cli.ctl.ui.cluster import Cluster
-from trioetcd.cli.ctl.ui.kubernetes import kind_of
 from trioetcd.cli.ctl.ui.protocol import (
     JSONObject,
     Query,
@@ -24,7 +25,6 @@ from trioetcd.cli.ctl.ui.protocol import (
     text_field,
     text_of,
 )
-from trioetcd.cli.ctl.ui.value_views import compare, piece, readable, views_of
 from trioetcd.cli.formatting import printable
 from trioetcd.client import Client, KeyValue, Listing
 from trioetcd.client import key as condition_on

@@ -10,7 +10,7 @@ from typing import Any
 
 from trioetcd.cli.console import ProgressBar
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.commands.history import difference_text
+from trioetcd.cli.ctl.commands.diff import difference_text
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.ctl.revisions import members_agree, own_histories, parse_moment, revision_at

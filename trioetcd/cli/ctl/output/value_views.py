@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from trioetcd.cli.ctl.ui.kubernetes import Undecodable, is_kubernetes, to_yaml
+from trioetcd.cli.ctl.output.kubernetes import Undecodable, is_kubernetes, to_yaml
 from trioetcd.cli.formatting import printable
 
 TEXT_BYTES = 64 << 10  # bytes of text in one piece
