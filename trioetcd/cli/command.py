@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib import import_module
 from typing import Generic, TypeVar
@@ -13,6 +13,8 @@ from trioetcd.cli.pflag import HELP, BadFlags, Flag, Flags, Parsed, parse_flags
 from trioetcd.wire.version import RELEASE
 
 Run = TypeVar("Run")  # the type of the functions that a program's commands call
+Release = tuple[int, int]  # of trioetcd, such as (0, 7)
+ETCD: Release = (0, 0)  # for the commands of etcd's own program
 
 
 @dataclass(frozen=True)
@@ -56,6 +58,7 @@ class Command(Generic[Run]):
     flags: Mapping[str, Flag] = field(default_factory=dict)
     inherited: Mapping[str, Flag] = field(default_factory=dict)  # flags of all commands in a group
     is_offline: bool = False  # works on files: endpoints and environment are not read
+    since: Release = ETCD  # like `Entry.since`, for a command that is added to an existing group
 
     @property
     def name(self) -> str:
@@ -63,40 +66,52 @@ class Command(Generic[Run]):
 
 
 @dataclass(frozen=True)
-class Catalog(Generic[Run]):
-    """Which module has the commands that begin with a word, in its `COMMANDS`."""
+class Entry:
+    """Declares the commands that begin with a word.  Their module is imported on first use."""
 
-    package: str
-    modules: Mapping[str, str]  # by first word: `module` or `module:LIST`, relative to `package`
-    additions: frozenset[str] = frozenset()  # first words that etcd's program does not have
+    word: str
+    module: str  # relative to the catalog's package; `module:LIST` if the list is not `COMMANDS`
+    since: Release  # that introduces the word: an abbreviation belongs to the oldest command
+
+
+class Catalog(Generic[Run]):
+    """The commands of a program, by task.  The help lists tasks and commands in this order."""
+
+    def __init__(self, package: str, tasks: Mapping[str, Sequence[Entry]]) -> None:
+        self.package = package
+        self.tasks = tasks
+        self.entries = {entry.word: entry for entries in tasks.values() for entry in entries}
 
     def commands_of(self, word: str) -> list[Command[Run]]:
         """The commands that begin with this word; if there is a group, it comes first."""
-        name = self.modules.get(word)
-        if name is None:
+        if word not in self.entries:
             return []
-        module, _, listed = name.partition(":")
+        module, _, listed = self.entries[word].module.partition(":")
         relative = module if module.startswith(".") else f".{module}"
         commands = getattr(import_module(relative, self.package), listed or "COMMANDS")
         return [command for command in commands if command.path[0] == word]
 
-    def all_commands(self) -> list[Command[Run]]:
+    def by_task(self) -> dict[str, list[Command[Run]]]:
         """Every command that can be run, without groups.  Imports all modules."""
-        return [one for word in self.modules for one in self.commands_of(word) if one.run]
+        return {
+            task: [one for entry in entries for one in self.commands_of(entry.word) if one.run]
+            for task, entries in self.tasks.items()
+        }
+
+    def all_commands(self) -> list[Command[Run]]:
+        return [command for commands in self.by_task().values() for command in commands]
 
     def find(self, words: Sequence[str]) -> tuple[Command[Run] | None, list[Command[Run]]]:
         """The command or group that the words name, and the commands of the group.
 
-        A word may be cut short if only one command begins so (cobra.EnablePrefixMatching).
-        Commands that etcd's program has come before additions, so its abbreviations keep working.
-        The first result is None if no command has this name, or if a group has no entry of its own.
+        A word may be abbreviated.  The first result is None if no command has this name, or if a
+        group has no entry of its own.
         """
         if not words:
             return None, []
-        known = self.modules.keys()
-        word = _complete(words[0], known - self.additions)
-        commands = self.commands_of(word if word in known else _complete(word, known))
-        within = [command.path[1] for command in commands if len(command.path) > 1]
+        first = {word: entry.since for word, entry in self.entries.items()}
+        commands = self.commands_of(_complete(words[0], first))
+        within = {one.path[1]: one.since for one in commands if len(one.path) > 1}
         for command in commands:
             if len(words) > 1 and command.path[1:] == (_complete(words[1], within),):
                 return command, []
@@ -145,7 +160,7 @@ class Catalog(Generic[Run]):
 
     def unknown(self, word: str, program: str, within: Sequence[Command[Run]] = ()) -> str:
         """The error message for a word that is no command of the program, or of a group."""
-        names = [command.path[1] for command in within] or sorted(self.modules)
+        names = [command.path[1] for command in within] or sorted(self.entries)
         caller = f"{program} {within[0].path[0]}" if within else program
         near = [name for name in names if name.startswith(word) or _distance(word, name) <= 2]
         meant = "\n\nDid you mean this?\n\t" + "\n\t".join(near) + "\n" if near else ""
@@ -195,10 +210,15 @@ def _distance(word: str, name: str) -> int:
     return row[-1]
 
 
-def _complete(word: str, names: Iterable[str]) -> str:
-    """The only name that begins with this word; the word itself if there is none or several."""
-    found = [name for name in names if name.startswith(word)]
-    return found[0] if len(found) == 1 and word not in names else word
+def _complete(word: str, names: Mapping[str, Release]) -> str:
+    """The only name that begins with this word; the word itself if there is none or several.
+
+    This is cobra.EnablePrefixMatching, except that only the oldest of those names count.  So a new
+    command never takes an abbreviation from etcd's program or from an earlier release.
+    """
+    matches = {name: since for name, since in names.items() if name.startswith(word)}
+    oldest = [name for name, since in matches.items() if since == min(matches.values())]
+    return oldest[0] if len(oldest) == 1 and word not in names else word
 
 
 @dataclass(frozen=True)

@@ -65,7 +65,7 @@ def places() -> Iterator[Place]:
 
 
 def _ctl_places() -> Iterator[Place]:
-    groups = {word: CTL.commands_of(word) for word in sorted(CTL.modules)}
+    groups = {word: CTL.commands_of(word) for word in sorted(CTL.entries)}
     top = {word: found[0].short for word, found in groups.items() if found}
     yield Place("ctl", {**top, "help": "Help about any command"}, GLOBAL)
     yield Place("ctl help", top, {})
@@ -81,7 +81,7 @@ def _ctl_places() -> Iterator[Place]:
 
 
 def _util_places() -> Iterator[Place]:
-    groups = {word: UTIL.commands_of(word) for word in sorted(UTIL.modules)}
+    groups = {word: UTIL.commands_of(word) for word in sorted(UTIL.entries)}
     yield Place("util", {word: found[0].short for word, found in groups.items()}, UTIL_GLOBAL)
     for word, found in groups.items():
         within = {one.path[1]: one.short for one in found if len(one.path) > 1}

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from trioetcd.cli import command
-from trioetcd.cli.command import Catalog
+from trioetcd.cli.command import ETCD, Catalog, Entry
 
 if TYPE_CHECKING:
     from trioetcd.cli.ctl.session import Session
@@ -26,70 +26,69 @@ Run = Callable[[Invocation], Awaitable[None]]
 Command = command.Command[Run]
 
 
-_ADDITIONS = frozenset(
-    (
-        "actors",
-        "diff",
-        "doctor",
-        "export",
-        "history",
-        "import",
-        "job-metrics",
-        "locks",
-        "migrate",
-        "queue",
-        "quota",
-        "reclaim",
-        "schedule",
-        "top",
-        "ui",
-        "undo",
-    )
-)
 CATALOG = Catalog[Run](
     "trioetcd.cli.ctl",
     {
-        "put": "commands.keys",
-        "get": "commands.keys",
-        "del": "commands.keys",
-        "compaction": "commands.keys",
-        "txn": "commands.txn",
-        "watch": "commands.watch",
-        "lease": "commands.lease",
-        "lock": "commands.lock",
-        "elect": "commands.lock",
-        "member": "commands.member",
-        "endpoint": "commands.endpoint",
-        "alarm": "commands.maintenance",
-        "check": "commands.check",
-        "completion": "..completion.commands:CTL_COMMANDS",
-        "defrag": "commands.maintenance",
-        "make-mirror": "commands.mirror",
-        "move-leader": "commands.maintenance",
-        "downgrade": "commands.maintenance",
-        "auth": "commands.auth",
-        "user": "commands.auth",
-        "role": "commands.auth",
-        "snapshot": "commands.snapshot",
-        "actors": "monitor.actors",
-        "diff": "commands.diff",
-        "doctor": "doctor.examination",
-        "export": "commands.export_import",
-        "history": "commands.history",
-        "import": "commands.export_import",
-        "job-metrics": "jobs.metrics",
-        "locks": "monitor.locks",
-        "migrate": "doctor.migrate",
-        "queue": "jobs.queue",
-        "quota": "commands.maintenance",
-        "reclaim": "doctor.reclaim",
-        "schedule": "jobs.schedule",
-        "top": "monitor.top",
-        "ui": "ui.command",
-        "undo": "undo.command",
-        "options": "commands.help",
-        "version": "commands.help",
+        "Read and write keys": (
+            Entry("get", "commands.keys", since=ETCD),
+            Entry("put", "commands.keys", since=ETCD),
+            Entry("del", "commands.keys", since=ETCD),
+            Entry("txn", "commands.txn", since=ETCD),
+            Entry("watch", "commands.watch", since=ETCD),
+        ),
+        "See and undo changes": (
+            Entry("history", "commands.history", since=(0, 1)),
+            Entry("diff", "commands.diff", since=(0, 1)),
+            Entry("undo", "undo.command", since=(0, 3)),
+        ),
+        "Check the cluster": (
+            Entry("doctor", "doctor.examination", since=(0, 1)),
+            Entry("endpoint", "commands.endpoint", since=ETCD),
+            Entry("top", "monitor.top", since=(0, 1)),
+            Entry("ui", "ui.command", since=(0, 2)),
+            Entry("actors", "monitor.actors", since=(0, 1)),
+            Entry("check", "commands.check", since=ETCD),
+        ),
+        "Manage disk space": (
+            Entry("reclaim", "doctor.reclaim", since=(0, 2)),
+            Entry("compaction", "commands.keys", since=ETCD),
+            Entry("defrag", "commands.maintenance", since=ETCD),
+            Entry("alarm", "commands.maintenance", since=ETCD),
+            Entry("quota", "commands.maintenance", since=(0, 3)),
+        ),
+        "Back up and copy data": (
+            Entry("snapshot", "commands.snapshot", since=ETCD),
+            Entry("export", "commands.export_import", since=(0, 1)),
+            Entry("import", "commands.export_import", since=(0, 1)),
+            Entry("make-mirror", "commands.mirror", since=ETCD),
+        ),
+        "Manage members": (
+            Entry("member", "commands.member", since=ETCD),
+            Entry("move-leader", "commands.maintenance", since=ETCD),
+            Entry("migrate", "doctor.migrate", since=(0, 2)),
+            Entry("downgrade", "commands.maintenance", since=ETCD),
+        ),
+        "Manage users and roles": (
+            Entry("auth", "commands.auth", since=ETCD),
+            Entry("user", "commands.auth", since=ETCD),
+            Entry("role", "commands.auth", since=ETCD),
+        ),
+        "Use leases, locks and elections": (
+            Entry("lease", "commands.lease", since=ETCD),
+            Entry("lock", "commands.lock", since=ETCD),
+            Entry("elect", "commands.lock", since=ETCD),
+            Entry("locks", "monitor.locks", since=(0, 4)),
+        ),
+        "Manage queues and scheduled jobs": (
+            Entry("queue", "jobs.queue", since=(0, 6)),
+            Entry("schedule", "jobs.schedule", since=(0, 6)),
+            Entry("job-metrics", "jobs.metrics", since=(0, 6)),
+        ),
+        "About this program": (
+            Entry("options", "commands.help", since=ETCD),
+            Entry("completion", "..completion.commands:CTL_COMMANDS", since=ETCD),
+            Entry("version", "commands.help", since=ETCD),
+        ),
     },
-    additions=_ADDITIONS,
 )
 all_commands, find = CATALOG.all_commands, CATALOG.find

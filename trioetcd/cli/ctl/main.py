@@ -68,7 +68,7 @@ def _help(found: Resolution[Run], console: Console, program: str) -> int:
             console.complain("ETCDCTL_API=2 has no effect: etcd 3.6 has removed the v2 API.")
         return failure.status
     if found.command is None:
-        console.print(root_help(CATALOG.all_commands(), program))
+        console.print(root_help(CATALOG.by_task(), program))
     else:
         console.print(group_help(found.command, found.within, program))
     return Exit.OK

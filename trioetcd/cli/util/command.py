@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.cli import command
-from trioetcd.cli.command import Catalog
+from trioetcd.cli.command import ETCD, Catalog, Entry
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.formatting import printable, printable_json
 from trioetcd.cli.standard_streams import say
@@ -42,20 +42,25 @@ Command = command.Command[Run]
 CATALOG = Catalog[Run](
     "trioetcd.cli.util.commands",
     {
-        "snapshot": "snapshot",
-        "backup": "backup",
-        "defrag": "database",
-        "hashkv": "database",
-        "migrate": "migrate",
-        "verify": "verify",
-        "salvage": "salvage",
-        "wal": "wal",
-        "certs": "certs",
-        "completion": "...completion.commands:UTIL_COMMANDS",
-        "link": "program",
-        "link-etcd3": "link_etcd3",
-        "version": "program",
+        "Snapshots and backups": (
+            Entry("snapshot", "snapshot", since=ETCD),
+            Entry("backup", "backup", since=(0, 3)),
+        ),
+        "A stopped member's data": (
+            Entry("defrag", "database", since=ETCD),
+            Entry("hashkv", "database", since=ETCD),
+            Entry("migrate", "migrate", since=ETCD),
+            Entry("verify", "verify", since=(0, 1)),
+            Entry("salvage", "salvage", since=(0, 4)),
+            Entry("wal", "wal", since=(0, 1)),
+        ),
+        "Certificates": (Entry("certs", "certs", since=(0, 1)),),
+        "This program": (
+            Entry("completion", "...completion.commands:UTIL_COMMANDS", since=ETCD),
+            Entry("link", "program", since=(0, 3)),
+            Entry("link-etcd3", "link_etcd3", since=(0, 6)),
+            Entry("version", "program", since=ETCD),
+        ),
     },
-    additions=frozenset({"backup", "certs", "link", "link-etcd3", "salvage", "verify", "wal"}),
 )
 all_commands, find = CATALOG.all_commands, CATALOG.find

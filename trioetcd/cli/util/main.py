@@ -7,7 +7,7 @@ Source: etcd etcdutl/ctl.go.
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli.errors import CommandFailed, Exit
@@ -36,7 +36,8 @@ def util(arguments: Sequence[str], program: str = PROGRAM) -> int:
     except CommandFailed as error:
         return _fail(error.text, error.status)
     group = f" {found.within[0].path[0]}" if found.within else ""
-    say(_listing(f"{program}{group} [command]", found.within or CATALOG.all_commands()))
+    tasks = {"Available Commands": found.within} if found.within else CATALOG.by_task()
+    say(_listing(f"{program}{group} [command]", tasks))
     return Exit.OK
 
 
@@ -45,10 +46,13 @@ def _fail(text: str, status: int = Exit.ERROR) -> int:
     return status
 
 
-def _listing(how: str, commands: Sequence[Command]) -> str:
-    width = max(len(command.name) for command in commands) + 2
-    rows = "".join(f"  {command.name:<{width}}{command.short}\n" for command in commands)
-    return f"Usage:\n  {how}\n\nAvailable Commands:\n{rows}\nGlobal Flags:\n{usage(GLOBAL)}"
+def _listing(how: str, tasks: Mapping[str, Sequence[Command]]) -> str:
+    width = max(len(command.name) for commands in tasks.values() for command in commands) + 2
+    listed = "".join(
+        f"{task}:\n" + "".join(f"  {one.name:<{width}}{one.short}\n" for one in commands) + "\n"
+        for task, commands in tasks.items()
+    )
+    return f"Usage:\n  {how}\n\n{listed}Global Flags:\n{usage(GLOBAL)}"
 
 
 def _run(command: Command, arguments: Sequence[str], program: str) -> int:

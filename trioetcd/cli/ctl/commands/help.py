@@ -17,14 +17,18 @@ ABOUT = "A command line client for etcd, and for trioetcd."
 API_VERSION = "3.6"
 
 
-def root_help(commands: Sequence[Command], program: str) -> str:
-    listed = sorted((command.name, command.short) for command in commands)
+def root_help(tasks: Mapping[str, Sequence[Command]], program: str) -> str:
+    width = max(len(command.name) for commands in tasks.values() for command in commands)
+    listed = "\n".join(
+        f"  {task}:\n{_columns([(one.name, one.short) for one in commands], width)}"
+        for task, commands in tasks.items()
+    )
     return (
         _section("NAME", f"{program} - {ABOUT}")
         + _section("USAGE", f"{program} [flags]")
         + _section("VERSION", ETCD_VERSION)
         + _section("API VERSION", API_VERSION)
-        + f"\nCOMMANDS:\n{_columns(listed)}"
+        + f"\nCOMMANDS:\n{listed}"
         + f"\nOPTIONS:\n{options({**global_flags(program), **_help(program)})}\n"
     )
 
@@ -75,14 +79,14 @@ def options(flags: Mapping[str, Flag]) -> str:
     return _tabbed(rows)
 
 
-def _columns(rows: Sequence[tuple[str, str]]) -> str:
-    return _tabbed([("\t" + name, text) for name, text in rows])
+def _columns(rows: Sequence[tuple[str, str]], min_width: int = 0) -> str:
+    return _tabbed([("\t" + name, text) for name, text in rows], min_width)
 
 
-def _tabbed(rows: Sequence[tuple[str, str]]) -> str:
+def _tabbed(rows: Sequence[tuple[str, str]], min_width: int = 0) -> str:
     """Columns that are aligned by tabs of width eight, as Go's tabwriter does."""
     plain = [(cell.removeprefix("\t"), cell.startswith("\t"), text) for cell, text in rows]
-    width = max(len(cell) for cell, _, _ in plain)
+    width = max(min_width, *(len(cell) for cell, _, _ in plain))
     stop = (width // 8 + 1) * 8
     lines = []
     for cell, indented, text in plain:
