@@ -19,8 +19,8 @@ from types import FrameType
 from typing import Any, Self
 
 import trio
-import trio.testing
 
+from trioetcd.process.clocks import is_time_virtual
 from trioetcd.wire.support import portability
 
 STUCK_SECONDS = 1.0  # if the loop has not run for this long, a further exception is raised in place
@@ -49,8 +49,7 @@ class SignalReceiver:
         self._pending_since = inf  # of an exception that the loop has not taken up yet
 
     def __enter__(self) -> Self:
-        is_simulated = isinstance(trio.lowlevel.current_clock(), trio.testing.MockClock)
-        if current_thread() is main_thread() and not is_simulated:
+        if current_thread() is main_thread() and not is_time_virtual():
             _receivers.append(self)
             if self._call_in_host is None:  # a guest updates the handlers between its steps
                 trio.lowlevel.add_instrument(_rescan)

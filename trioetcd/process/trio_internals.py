@@ -1,5 +1,8 @@
 """The only module that uses Trio's private names, for four things that have no public interface.
 
+Each function imports the names that it needs, and only if the program uses its feature.  So with a
+release of Trio that has changed them, only that feature fails.
+
 Trio shuffles ready tasks on purpose.  For its own tests and for Hypothesis it can sort them first,
 and its generator can be seeded.  Scopes with the same deadline, and tasks that one cancellation
 wakes, would still be ordered by memory address; `repeatable` orders them by creation.
@@ -15,18 +18,20 @@ Source: trio/_core/_run.py (unrolled_run, Deadlines, CancelStatus, _hypothesis_p
 from __future__ import annotations
 
 import heapq
+import inspect
 import random
 import sys
 import threading
+import warnings
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from functools import cache
 from itertools import count
 from typing import Any
 
 import trio
-from trio._core import _run, _thread_cache
-from trio._core._entry_queue import EntryQueue
 
+from trioetcd.process.clocks import SteadyClock
 from trioetcd.process.gevent_support import (
     NativeThread,
     is_patched,
@@ -37,55 +42,92 @@ from trioetcd.process.gevent_support import (
 from trioetcd.wire.support import portability
 from trioetcd.wire.support.portability import steady_seconds
 
-_init_entry_queue = EntryQueue.__init__
+NEWEST_TESTED = "0.35"  # the minor release of Trio
 
 
-class SteadyClock(trio.abc.Clock):
-    """A clock for Trio that freezegun neither stops nor moves."""
+class UntestedTrio(RuntimeError):
+    """The installed Trio lacks a private name that a feature needs."""
 
-    def __init__(self, offset: float = 0.0) -> None:
-        self._offset = offset
 
-    def start_clock(self) -> None:
-        """The system's clock is already running."""
+@contextmanager
+def _needed_to(purpose: str) -> Iterator[None]:
+    """`with`, around each use of private names.  Raises UntestedTrio."""
+    try:
+        yield
+    except (ImportError, AttributeError, KeyError, TypeError) as error:
+        raise UntestedTrio(
+            f"trioetcd cannot {purpose} with Trio {trio.__version__}, whose internals have changed "
+            f"({error!r}): upgrade trioetcd, or run `pip install 'trio=={NEWEST_TESTED}.*'`"
+        ) from error
 
-    def current_time(self) -> float:
-        return steady_seconds() + self._offset
 
-    def deadline_to_sleep_time(self, deadline: float) -> float:
-        return deadline - self.current_time()
+def _replace(owner: object, **values: object) -> None:
+    """Set attributes.  Raises AttributeError for one that does not exist, and so has no effect."""
+    for name, value in values.items():
+        getattr(owner, name)
+        setattr(owner, name, value)
 
 
 def keep_clock_running() -> None:
-    """In a program that uses freezegun, let a `SteadyClock` continue the run's default clock."""
-    if "freezegun" in sys.modules and type(trio.lowlevel.current_clock()) is _run.SystemClock:
-        _run.GLOBAL_RUN_CONTEXT.runner.clock = SteadyClock(trio.current_time() - steady_seconds())
+    """In a program that uses freezegun, let a `SteadyClock` continue the run's default clock.
+
+    A failure is only a warning, because most tests of such a program do not freeze the time.
+    """
+    if "freezegun" not in sys.modules:
+        return
+    try:
+        with _needed_to("keep its timers running under freezegun"):
+            from trio._core import _run
+
+            if type(trio.lowlevel.current_clock()) is _run.SystemClock:
+                clock = SteadyClock(trio.current_time() - steady_seconds())
+                _replace(_run.GLOBAL_RUN_CONTEXT.runner, clock=clock)
+    except UntestedTrio as error:
+        warnings.warn(str(error), RuntimeWarning, stacklevel=2)
 
 
 def forget_run() -> None:
-    """In a forked child: drop the parent's Trio run, so that this thread can start its own."""
-    _run.GLOBAL_RUN_CONTEXT.__dict__.clear()
+    """In a forked child: drop the parent's Trio run, so that this thread can start its own.
+
+    Raises:
+        UntestedTrio: the run is still there.
+    """
+    with _needed_to("open an asyncio client in the forked child of a process that had one"):
+        from trio._core import _run
+
+        _run.GLOBAL_RUN_CONTEXT.__dict__.clear()
 
 
 def bypass_gevent() -> None:
     """Make Trio use what gevent has replaced, if anything.  Call it before each run of Trio.
 
     Raises:
-        RuntimeError: eventlet has patched the process.
+        RuntimeError: eventlet has patched the process, or the error is UntestedTrio.
     """
     refuse_eventlet()
     if not is_patched():
         return
-    io_manager = vars(_run)["TheIOManager"]  # for epoll, kqueue or Windows
-    for module in (sys.modules[io_manager.__module__], portability):  # the latter serves ports
-        vars(module).update(select=native_select())
-    vars(_thread_cache).update(Thread=NativeThread, Lock=native("allocate_lock"))
-    EntryQueue.__init__ = _init_with_native_lock  # type: ignore[method-assign, assignment]
+    with _needed_to("run under gevent"):
+        from trio._core import _run, _thread_cache
+
+        io_manager = vars(_run)["TheIOManager"]  # for epoll, kqueue or Windows
+        for module in (sys.modules[io_manager.__module__], portability):  # the latter serves ports
+            vars(module).update(select=native_select())
+        _replace(_thread_cache, Thread=NativeThread, Lock=native("allocate_lock"))
+        _use_native_lock_in_tokens()
 
 
-def _init_with_native_lock(queue: EntryQueue) -> None:
+@cache  # once is enough
+def _use_native_lock_in_tokens() -> None:
     """Replace the lock of `TrioToken.run_sync_soon`, which native threads share."""
-    _init_entry_queue(queue, lock=native("RLock")())
+    from trio._core._entry_queue import EntryQueue
+
+    def init_with_native_lock(queue: EntryQueue) -> None:
+        init(queue, lock=native("RLock")())
+
+    init = EntryQueue.__init__
+    inspect.signature(init).bind(None, lock=None)  # fails here, and not inside a run
+    _replace(EntryQueue, __init__=init_with_native_lock)
 
 
 @contextmanager
@@ -93,16 +135,15 @@ def repeatable(seed: int) -> Iterator[None]:
     """`with`: `trio.run` does the same for the same seed, if nothing runs on threads.
 
     Raises:
-        RuntimeError: this release of Trio schedules in another way.
+        UntestedTrio: this release of Trio schedules in another way.
     """
-    run: Any = _run
     with ExitStack() as stack:
-        try:
-            for patched in _ordered_scheduling(run):
+        with _needed_to("repeat a simulation from its seed"):
+            from trio._core import _run
+
+            for patched in _ordered_scheduling(_run):
                 stack.enter_context(patched)
-        except AttributeError as error:
-            raise RuntimeError(f"a seed cannot repeat a run of Trio {trio.__version__}") from error
-        run._r.seed(seed)
+            _run._r.seed(seed)
         yield
 
 

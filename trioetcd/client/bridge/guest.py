@@ -22,8 +22,9 @@ from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
 from trioetcd.client.errors import log
 from trioetcd.client.lease import Lease
 from trioetcd.process import signals
+from trioetcd.process.clocks import SteadyClock
 from trioetcd.process.interrupts import Undisturbed
-from trioetcd.process.trio_internals import SteadyClock, bypass_gevent, forget_run
+from trioetcd.process.trio_internals import bypass_gevent, forget_run
 from trioetcd.wire.support import portability
 
 T = TypeVar("T")

@@ -22,6 +22,7 @@ from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.entry_queue import EntryQueue
 from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
 from trioetcd.process import gevent_support, trio_internals
+from trioetcd.process.clocks import SteadyClock
 from trioetcd.process.gevent_support import GreenletQueue
 from trioetcd.process.last_exit_handler import register_last
 from trioetcd.process.statements import Statement
@@ -155,7 +156,7 @@ class Loop(Generic[T]):
         self._thread_id = gevent_support.native("get_ident")()
         _running.add(self)
         try:
-            trio.run(self._hold, clock=trio_internals.SteadyClock())
+            trio.run(self._hold, clock=SteadyClock())
         except BaseException as error:
             self._failure = error
         finally:

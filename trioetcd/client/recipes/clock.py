@@ -5,14 +5,13 @@ from __future__ import annotations
 import time
 
 import trio
-import trio.testing
 
 from trioetcd.client.background.durations import duration_seconds as duration_seconds
+from trioetcd.process.clocks import is_time_virtual
 
 MILLISECONDS = 1000  # in a second; times are stored in whole ones, which all workers round alike
 
 
 def wall_clock() -> float:
     """Seconds since 1970; in tests and simulations, the virtual time."""
-    is_virtual = isinstance(trio.lowlevel.current_clock(), trio.testing.MockClock)
-    return trio.current_time() if is_virtual else time.time()
+    return trio.current_time() if is_time_virtual() else time.time()

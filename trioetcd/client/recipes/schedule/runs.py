@@ -29,7 +29,6 @@ from functools import partial
 from typing import Self, TypeAlias
 
 import trio
-import trio.testing
 
 from trioetcd.client.background.work import CutOff
 from trioetcd.client.base import BaseClient
@@ -66,6 +65,7 @@ from trioetcd.client.recipes.settle import settle
 from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.txn import Operation, key, put
 from trioetcd.client.values import Data, to_bytes
+from trioetcd.process.clocks import is_time_virtual
 from trioetcd.wire.errors import (
     EtcdError,
     LeaseNotFound,
@@ -391,6 +391,6 @@ async def _despite_cancellation(write: Callable[[], Awaitable[None]]) -> None:
 
 
 def _worker_name() -> str:
-    if isinstance(trio.lowlevel.current_clock(), trio.testing.MockClock):
+    if is_time_virtual():
         return "simulated"  # what a simulation sends must follow from its seed
     return f"{platform.node()}, pid {os.getpid()}"

@@ -1,0 +1,81 @@
+"""What a client imports into its program, and what it needs of Trio."""
+
+from __future__ import annotations
+
+import sys
+
+import pytest
+
+from tests.architecture.source import ROOT
+from tests.client.lifecycle.process import output_of
+from trioetcd.process.trio_internals import NEWEST_TESTED
+
+USES_ALL_CLIENTS = """
+import asyncio, dataclasses, sys, trio, trioetcd
+Config = dataclasses.make_dataclass("Config", [])
+
+async def main(open_client):
+    async with open_client(sys.argv[1]) as client, client.lock("lock"), client.presence("here"):
+        async with client.settings("config/", Config), client.barrier("barrier").held():
+            await client.queue("jobs").put_many("item" for _ in range(1))
+        async with client.queue("jobs").take():
+            await client.maintenance.status()
+        async for period in client.schedule(repr(open_client), every=0.01):
+            async with period:
+                break
+
+trio.run(main, trioetcd.open_client)
+asyncio.run(main(trioetcd.aio.open_client))
+with trioetcd.blocking.open_client(sys.argv[1]) as client, client.lock("lock"):
+    client.schedules()
+"""
+# Our dependencies, and theirs.
+LIBRARIES = {"trio", "attr", "attrs", "idna", "outcome", "sniffio", "sortedcontainers"}
+LIBRARIES |= {"trioetcd", "h2", "hpack", "hyperframe", "h11", "google", "cronsim"}
+
+
+@pytest.mark.slow
+def test_clients_import_only_the_libraries_that_they_need(server):
+    before = "import sys; before = set(sys.modules)"
+    after = "print(*set(sys.modules) - before)"
+    modules = set(output_of("-c", before + USES_ALL_CLIENTS + after, server.url).split())
+    packages = {name.partition(".")[0] for name in modules} - sys.stdlib_module_names
+    assert {name for name in packages if not name.startswith("_sysconfigdata")} <= LIBRARIES
+    unwanted = {"trio.testing", "unittest", "doctest", "pdb", "trioetcd.server", "trioetcd.testing"}
+    assert modules & unwanted == set()
+
+
+# Trio's own modules keep their references, so this hides the private modules only from trioetcd.
+WITHOUT_PRIVATE_MODULES = """
+import sys, trio
+del trio._core._run
+sys.modules["trio._core._run"] = None
+"""
+FEATURES = {
+    "gevent": """
+from gevent import monkey; monkey.patch_all()
+trioetcd.blocking.open_client(sys.argv[1]).get("a")
+""",
+    "freezegun": """
+import freezegun, warnings; warnings.simplefilter("error", RuntimeWarning)
+trio.run(main, trioetcd.open_client)
+""",
+    "simulation": """
+from trioetcd.process.trio_internals import repeatable
+repeatable(1).__enter__()
+""",
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("feature", FEATURES)
+def test_with_an_untested_trio_only_a_feature_that_needs_private_names_fails(server, feature):
+    attempt = f"try: exec({FEATURES[feature]!r})\nexcept Exception as error: print(error)"
+    output = output_of("-c", WITHOUT_PRIVATE_MODULES + USES_ALL_CLIENTS + attempt, server.url)
+    assert output.startswith("trioetcd cannot ")
+    assert feature in output
+    assert f"pip install 'trio=={NEWEST_TESTED}.*'" in output
+
+
+def test_the_message_names_the_release_of_trio_that_the_tests_use():
+    assert f"\ntrio=={NEWEST_TESTED}." in (ROOT / "scripts/requirements.txt").read_text("utf-8")
