@@ -21,7 +21,7 @@ from trioetcd.client.bridge.asyncio_body import TaskBody, admit_call
 from trioetcd.client.bridge.asyncio_jobs import AsyncioCaller
 from trioetcd.client.bridge.asyncio_reads import read_directly
 from trioetcd.client.bridge.direct_reads import DIRECT_READS, NeedsGeneralPath
-from trioetcd.client.bridge.guest import Answer, in_loop, in_trio
+from trioetcd.client.bridge.guest import Answer, has_trio, in_loop, in_trio
 from trioetcd.client.bridge.held_block import HeldBlock, lease_of
 from trioetcd.client.bridge.proxies import (
     Mapped,
@@ -298,5 +298,5 @@ def _require_asyncio() -> None:
 
 
 def _require_own_thread() -> None:
-    if not trio.lowlevel.in_trio_run():
+    if not has_trio():
         raise RuntimeError("the client is closed, or was opened in another thread")

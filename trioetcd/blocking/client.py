@@ -45,10 +45,10 @@ from trioetcd.client.recipes.settings import Settings, open_settings
 from trioetcd.client.transport.urls import User, addresses_and_user
 from trioetcd.client.values import Data, Value, to_bytes
 from trioetcd.client.watch import Batch
+from trioetcd.process import forks
 from trioetcd.process.statements import Statement, tracked_exit
 from trioetcd.wire.http1.proxy import check_proxy, with_proxy
 from trioetcd.wire.net.network import RealNetwork
-from trioetcd.wire.support import portability
 
 READS = {"Cache.get", "Cache.text"}  # thread-safe: called without the loop
 STATELESS_RECIPES = {"queue", "priority_queue", "barrier", "double_barrier", "schedule_control"}
@@ -104,7 +104,8 @@ class Reopened(Proxy):
         self._opened = portal, target
 
     def _own(self) -> tuple[Portal, Any]:
-        if self._opened[0].loop.is_foreign and self._reopen is not None:
+        # The same as `is_foreign`, whose call would add a tenth to a read of a cache.
+        if not self._opened[0].loop.mark[0] and self._reopen is not None:
             self._opened = self._reopen()._opened
         return self._opened
 
@@ -396,6 +397,7 @@ class Opened(Proxy):
     def _portal(self) -> Portal:  # type: ignore[override]
         begun = self._begun
         if begun is None or begun.loop.is_foreign or self._is_closed:
+            forks.own_mark()  # which replaces the parent's lock
             with _start_lock:
                 if self._is_closed:
                     raise RuntimeError(ENDED)
@@ -586,4 +588,4 @@ def _after_fork() -> None:
     _start_lock = RLock()
 
 
-portability.after_fork(_after_fork)
+forks.after_fork(_after_fork)

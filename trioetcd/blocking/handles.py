@@ -15,8 +15,8 @@ from trioetcd.client.bridge import limits
 from trioetcd.client.errors import NotAcquired, log
 from trioetcd.client.values import Value
 from trioetcd.client.watch import Batch
+from trioetcd.process import forks
 from trioetcd.process.statements import Statement, calling_frame, tracked_exit
-from trioetcd.wire.support import portability
 
 if TYPE_CHECKING:
     from trioetcd.blocking.interface import Hold, Lease, Watch
@@ -253,4 +253,4 @@ def _after_fork() -> None:
     _running.clear()
 
 
-portability.after_fork(_after_fork)
+forks.after_fork(_after_fork)

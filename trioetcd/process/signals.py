@@ -20,6 +20,7 @@ from typing import Any, Self
 
 import trio
 
+from trioetcd.process import forks
 from trioetcd.process.clocks import is_time_virtual
 from trioetcd.wire.support import portability
 
@@ -43,6 +44,7 @@ class SignalReceiver:
 
     def __init__(self, interrupt: Callable[[], None]) -> None:
         self._interrupt = interrupt
+        self._mark = forks.own_mark()
         self._token = trio.lowlevel.current_trio_token()
         self._call_in_host = call_in_host.get()
         self._error: BaseException | None = None
@@ -75,7 +77,7 @@ class SignalReceiver:
             self._interrupt()
 
         now = portability.steady_seconds()
-        if now > self._pending_since + STUCK_SECONDS:
+        if now > self._pending_since + STUCK_SECONDS or not self._mark[0]:
             return False
         # asyncio lets only these two kinds escape from a callback.
         ends_host = self._call_in_host is not None and isinstance(error, EXITS)
@@ -167,4 +169,4 @@ class _Rescan(trio.abc.Instrument):
 _rescan = _Rescan()
 _receivers: list[SignalReceiver] = []
 _seen: object = None  # the state after the last update
-portability.after_fork(_receivers.clear)
+forks.after_fork(_receivers.clear)

@@ -40,6 +40,7 @@ Handler = Callable[[int, object], None]  # of a signal
 # Timeout of a wait for a lock, in seconds: on Windows Ctrl-C does not interrupt one.
 INTERRUPTIBLE_WAIT = 0.1 if sys.platform == "win32" else None
 _CLOCK_BOOTTIME = 7  # of Linux; PyPy lacks the name
+_MADV_WIPEONFORK = 18  # of Linux 4.14; Python lacks the name
 _ARGUMENT_ADDRESSES = slice(45, 47)  # fields 48 and 49 of /proc/PID/stat, counted after the name
 
 
@@ -47,6 +48,16 @@ def after_fork(function: Callable[[], object]) -> None:
     """Call `function` in every child that this process forks."""
     if sys.platform != "win32":
         os.register_at_fork(after_in_child=function)
+
+
+def memory_wiped_on_fork() -> mmap.mmap:
+    """A page that is all zeros in a forked child, however it was forked; only on Linux."""
+    if sys.platform == "linux":
+        page = mmap.mmap(-1, mmap.PAGESIZE, mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
+        page.madvise(_MADV_WIPEONFORK)
+        return page
+    else:
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
 
 
 def set_process_title(words: Sequence[str]) -> None:

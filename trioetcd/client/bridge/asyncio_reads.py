@@ -7,11 +7,9 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any
 
-import trio
-
 from trioetcd.client.base import BaseClient
 from trioetcd.client.bridge.direct_reads import NeedsGeneralPath, direct_reader
-from trioetcd.client.bridge.guest import host_trio
+from trioetcd.client.bridge.guest import has_trio, host_trio
 from trioetcd.wire.grpc.local.threads import Result, ThreadCall, ThreadConnection
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.tasks import is_in_trio
@@ -23,7 +21,7 @@ async def read_directly(
     function: Method, client: BaseClient, /, *arguments: Any, **named: Any
 ) -> Any:
     """Call one of the `DIRECT_READS`.  Raises NeedsGeneralPath."""
-    if client._direct is None or not trio.lowlevel.in_trio_run() or is_in_trio():
+    if client._direct is None or not has_trio() or is_in_trio():
         raise NeedsGeneralPath
     host_trio()  # as every call does
     reader = direct_reader(client._endpoints, client._direct, _exchange)

@@ -21,11 +21,10 @@ from trioetcd.client.bridge.asyncio_body import TaskBody, rank
 from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
 from trioetcd.client.errors import log
 from trioetcd.client.lease import Lease
-from trioetcd.process import signals
+from trioetcd.process import forks, signals
 from trioetcd.process.clocks import SteadyClock
 from trioetcd.process.interrupts import Undisturbed
-from trioetcd.process.trio_internals import bypass_gevent, forget_run
-from trioetcd.wire.support import portability
+from trioetcd.process.trio_internals import UntestedTrio, bypass_gevent, forget_run
 
 T = TypeVar("T")
 
@@ -39,7 +38,7 @@ def in_trio(function: Callable[[], Awaitable[T]], on_loss: Callable[[], object])
     answer: Answer[T] = Answer(asyncio.get_running_loop(), on_loss)
     answer.function = function
     with Undisturbed():
-        if not trio.lowlevel.in_trio_run():
+        if not has_trio():
             Context().run(Guest().begin)  # the run may outlast this caller
         if (pool := _pool.get()) is None:
             _pool.set(pool := TaskPool(_spawn))
@@ -47,6 +46,20 @@ def in_trio(function: Callable[[], Awaitable[T]], on_loss: Callable[[], object])
         if (guest := _guest.get()) is not None:
             guest.add(answer)
     return answer
+
+
+def has_trio() -> bool:
+    """Whether Trio runs in this thread.  A forked child drops its parent's guest run.
+
+    Raises:
+        UntestedTrio: that has failed.
+    """
+    if not trio.lowlevel.in_trio_run():
+        return False
+    if (guest := _guest.get()) is None or guest.mark[0]:
+        return True
+    forget_run()
+    return False
 
 
 def _spawn(work: Callable[[], Awaitable[None]]) -> None:
@@ -192,6 +205,7 @@ class Guest:
 
     def __init__(self) -> None:
         self._answers = set[Answer[Any]]()  # of running tasks
+        self.mark = forks.own_mark()
         self._is_unneeded = False
         self._context = Context()  # of the steps, which would otherwise pass on a caller's
         self._has_answered = False  # in the latest step
@@ -293,6 +307,8 @@ class Guest:
                     call_soon(self._run_step, loop, context=self._context)
 
     def _run_step(self, loop: asyncio.AbstractEventLoop) -> None:
+        if not self.mark[0]:  # a forked child runs its parent's loop
+            return
         signals.update_handlers()
         with Undisturbed():
             self._is_scheduled[loop] = False
@@ -325,9 +341,9 @@ _running_guests = set[
 
 
 def _after_fork() -> None:
-    """A forked child must not use its parent's Trio, and may start its own."""
-    if _running_guests:
-        forget_run()
+    """Let the child call `trio.run`.  A failure is reported if it opens an asyncio client."""
+    with suppress(UntestedTrio):
+        has_trio()
 
 
-portability.after_fork(_after_fork)
+forks.after_fork(_after_fork)

@@ -21,7 +21,7 @@ from trioetcd.client.background.work import Work, drain
 from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.entry_queue import EntryQueue
 from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
-from trioetcd.process import gevent_support, trio_internals
+from trioetcd.process import forks, gevent_support, trio_internals
 from trioetcd.process.clocks import SteadyClock
 from trioetcd.process.gevent_support import GreenletQueue
 from trioetcd.process.last_exit_handler import register_last
@@ -57,7 +57,7 @@ class Loop(Generic[T]):
         self.blocks = set[Callable[[bool], None]]()
         self.statement = Statement()  # whose end stops the loop
         self.is_ending = False  # all calls and blocks have been cancelled
-        self.is_foreign = False  # this is a forked child, and the thread is its parent's
+        self.mark = forks.own_mark()
         self.has_member = False  # the manager runs a server, which other loops may need
         self.ended = ended  # the message for calls after the end
         self._manager = manager
@@ -73,9 +73,14 @@ class Loop(Generic[T]):
         self._thread = thread(target=self._run, name="trioetcd", daemon=True)
 
     @property
+    def is_foreign(self) -> bool:
+        """Whether this is a forked child, and the thread is its parent's."""
+        return not self.mark[0]
+
+    @property
     def has_ended(self) -> bool:
         """Whether calls are refused."""
-        return self.is_lingering or self not in _running
+        return self.is_lingering or self not in _running or self.is_foreign
 
     @property
     def is_current_thread(self) -> bool:
@@ -225,6 +230,7 @@ class Portal:
             RuntimeError: the loop has ended, it is another process's, or the caller is Trio's code.
         """
         if self.loop.is_foreign:
+            forks.own_mark()  # reports what has stayed with the parent
             raise RuntimeError(FORKED)
         if is_in_trio():
             raise RuntimeError("this client blocks; for Trio there is trioetcd.open_client")
@@ -274,15 +280,7 @@ def _stop_all() -> None:
 
 
 register_last(_stop_all)
-
-
-def _after_fork() -> None:
-    for loop in _running:
-        loop.is_foreign = True
-    _running.clear()
-
-
-portability.after_fork(_after_fork)
+forks.after_fork(_running.clear)
 
 
 has_program_ended = Event()  # set when only exit handlers and daemon threads still run

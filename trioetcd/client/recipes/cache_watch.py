@@ -16,12 +16,12 @@ import trio
 from trioetcd.client.errors import log, shown
 from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.client.watch import ALL_WATCHES, Watch, Watching, WatchRange
+from trioetcd.process import forks
 from trioetcd.wire.errors import EtcdError, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.support import portability
 
 # Of silence: before a progress request, before a second one, and before the stream is given up.
 SILENCE_SECONDS = 5.0, 2.5, 2.5
@@ -122,4 +122,4 @@ def _after_fork() -> None:
         watch._lose_touch(0.0)
 
 
-portability.after_fork(_after_fork)
+forks.after_fork(_after_fork)

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from weakref import WeakSet
-
-from trioetcd.wire.support import portability
+from trioetcd.process import forks
 
 FORKED = "this client belongs to the parent process: open another one in the child process"
 
@@ -14,25 +12,18 @@ class Lifetime:
 
     def __init__(self) -> None:
         self.is_closed = False
-        self.is_foreign = False  # this is a forked child; the connections are its parent's
-        _all.add(self)
+        self._mark = forks.own_mark()
+
+    @property
+    def is_foreign(self) -> bool:
+        """Whether this is a forked child, and the connections are its parent's."""
+        return not self._mark[0]
 
     @property
     def has_ended(self) -> bool:
-        return self.is_closed or self.is_foreign
+        return self.is_closed or not self._mark[0]
 
     def require_own_process(self) -> None:
         """Raises RuntimeError in a forked child."""
-        if self.is_foreign:
+        if not self._mark[0]:
             raise RuntimeError(FORKED)
-
-
-_all = WeakSet[Lifetime]()
-
-
-def _after_fork() -> None:
-    for lifetime in _all:
-        lifetime.is_foreign = True
-
-
-portability.after_fork(_after_fork)

@@ -26,9 +26,9 @@ from trioetcd.compat.etcd3.exceptions import (
     translated,
 )
 from trioetcd.compat.etcd3.utils import to_bytes
+from trioetcd.process import forks
 from trioetcd.wire.errors import Status
 from trioetcd.wire.pb import etcdserverpb as pb
-from trioetcd.wire.support import portability
 
 if TYPE_CHECKING:
     from trioetcd.blocking.interface import WatchResponses
@@ -70,17 +70,21 @@ class ResponseQueue:
         self._items.put(item)
 
     def __iter__(self) -> Iterator[WatchResponse]:
-        while (item := self._items.get()) is not None and not self._has_ended:
+        while (item := self._next(None)) is not None and not self._has_ended:
             yield _unwrapped(item)
 
     def first(self, timeout: float | None) -> WatchResponse:
         """Wait for a response.  Raises WatchTimedOut, or the watch's error."""
         try:
-            item = self._items.get(timeout=timeout)
+            item = self._next(timeout)
         except queue.Empty:
             raise WatchTimedOut from None
         assert item is not None
         return _unwrapped(item)
+
+    def _next(self, timeout: float | None) -> WatchResponse | Exception | None:
+        forks.own_mark()  # which ends the watch in a forked child
+        return self._items.get(timeout=timeout)
 
     def end(self) -> None:
         """Stop the iteration, without the responses that are still buffered."""
@@ -260,4 +264,4 @@ def _after_fork() -> None:
         watcher._stay_in_parent()
 
 
-portability.after_fork(_after_fork)
+forks.after_fork(_after_fork)

@@ -1,0 +1,100 @@
+"""Notices that the process is a forked child, also if Python's fork handlers have not run.
+
+Servers such as uWSGI fork from C.  So whatever belongs to one process keeps that process's `Mark`,
+and looks at it before each use.  State without such an owner is reset by a handler, which runs at
+the fork if Python knows of it, and otherwise when the child first uses the library.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import deque
+from collections.abc import Callable
+from contextlib import AbstractContextManager, suppress
+from typing import Protocol
+
+import trio
+
+from trioetcd.process.gevent_support import native
+from trioetcd.wire.support import portability
+
+MAX_IDLE_THREADS = 100  # that the parent may have left in Trio's cache
+THREAD_START_SECONDS = 0.02  # after which such a thread counts as the parent's
+
+
+class Mark(Protocol):
+    """`mark[0]` is 1 in the process that made the mark, and 0 in its children.
+
+    On Linux it is a byte of memory, since `os.getpid` can cost ten times as much as a cached read.
+    """
+
+    def __getitem__(self, index: int, /) -> int: ...
+    def __setitem__(self, index: int, value: int, /) -> None: ...
+
+
+class _ProcessID:
+    """The mark on other systems."""
+
+    def __getitem__(self, _: int) -> int:
+        return self._pid == os.getpid()
+
+    def __setitem__(self, _: int, value: int) -> None:
+        self._pid = os.getpid() if value else None
+
+
+def _new_mark() -> Mark:
+    mark: Mark = _ProcessID()
+    with suppress(OSError):
+        mark = portability.memory_wiped_on_fork()
+    mark[0] = 1
+    return mark
+
+
+def after_fork(handler: Callable[[], object]) -> None:
+    """Call `handler` in each child, before `own_mark` returns there."""
+    _handlers.append(handler)
+
+
+def own_mark() -> Mark:
+    """The mark of this process.  Call it before you use or add to state that a handler resets."""
+    if not _mark[0]:
+        _become_child(_use_up_idle_threads)
+    return _mark
+
+
+def _become_child(*further_handlers: Callable[[], object]) -> None:
+    global _mark
+    # No lock of the parent will do, because one of its threads may have held it at the fork.
+    unused = native("RLock")(), deque([*further_handlers, *_handlers])
+    lock, pending = _first_uses.setdefault(os.getpid(), unused)
+    with lock:  # a handler may get here again, through the program's code
+        while pending:
+            pending.popleft()()
+        if not _mark[0]:
+            _mark = _new_mark()
+
+
+def _use_up_idle_threads() -> None:
+    """Trio would give work, such as a DNS lookup, to worker threads that only the parent has.
+
+    Its own fork handler has not run.  But it forgets each thread that never finishes its work.
+    """
+    for _ in range(MAX_IDLE_THREADS):
+        has_run = native("allocate_lock")()
+        has_run.acquire()
+        trio.lowlevel.start_thread_soon(has_run.release, lambda _: None)
+        if has_run.acquire(timeout=THREAD_START_SECONDS):
+            return
+
+
+def _after_pythons_fork() -> None:
+    _mark[0] = 0
+    _first_uses.clear()
+    _become_child()
+
+
+_mark = _new_mark()
+_handlers: list[Callable[[], object]] = []
+# By process id: a lock, and the handlers that have not run yet.
+_first_uses: dict[int, tuple[AbstractContextManager[object], deque[Callable[[], object]]]] = {}
+portability.after_fork(_after_pythons_fork)
