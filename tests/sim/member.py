@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import random
+from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
 import trio
 
 from tests.sim.disk_thread import DiskThread
+from tests.sim.peer_port import start_listening_node
 from tests.sim.process import PausableProcess, current_process
 from tests.sim.real_storage import MirroredDisk, MountedLMDB
 from trioetcd import Node
@@ -16,9 +18,12 @@ from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_engine import has_database
 from trioetcd.actors.kernel import describe
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.components import Seams
+from trioetcd.server.storage.data_directory import Databases
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount
 from trioetcd.testing.member import Environment, Member
+from trioetcd.testing.trace import TraceLog
 
 BUSY = 0.2  # of a busy member's turns take time
 DISK_ERRORS = ("input/output error", "no space left")
@@ -43,6 +48,8 @@ class FaultyMember(Member):
         self.next_boot_loses_power_after: int | None = None  # operations on the disk
         self.may_exit_on_disk_errors = False  # if it names the error
         self.may_exit_as_removed = False
+        self.listen_urls: tuple[str, ...] = ()  # for peers; by default those that it advertises
+        self.has_certificate = False  # for peers
         self.sync_seconds = 0.0
         self.power_losses = 0
         self.logs_lost = 0  # how often a fault has replaced or damaged its log
@@ -98,6 +105,20 @@ class FaultyMember(Member):
         if self.node is not None:
             self._nodes.append(self.node)
         super()._tell()
+
+    def _start_node(
+        self, seams: Seams, databases: Databases, log: TraceLog
+    ) -> AbstractAsyncContextManager[Node]:
+        if not (self.listen_urls or self.has_certificate):
+            return super()._start_node(seams, databases, log)
+        return start_listening_node(
+            self.settings,
+            seams,
+            databases,
+            log,
+            listen_urls=self.listen_urls or self.settings.peer_urls,
+            has_certificate=self.has_certificate,
+        )
 
     def new_process(self) -> PausableProcess:
         return PausableProcess(self._turn_seconds)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -212,7 +213,7 @@ class Member:
             file_worker=self.new_worker(mount),
         )
         databases = Databases(partial(self.open_engine, mount), self.has_database)
-        async with start_node(self.settings, seams, databases, log=log, tls=PeerTLS()) as node:
+        async with self._start_node(seams, databases, log) as node:
             answers = Answers(
                 node.registry, node.web.handle, Limits(), KeepAlive(), seams.unix_seconds
             )
@@ -223,6 +224,11 @@ class Member:
                 self._note("serves")
                 self._tell()
             await self._leave.wait()
+
+    def _start_node(
+        self, seams: Seams, databases: Databases, log: TraceLog
+    ) -> AbstractAsyncContextManager[Node]:
+        return start_node(self.settings, seams, databases, log=log, tls=PeerTLS())
 
 
 def find_leader(members: Sequence[Member]) -> Member | None:

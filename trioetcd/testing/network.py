@@ -323,7 +323,8 @@ class Host:
         network = self._network
         found = await self.look_up(address)
         with trio.move_on_after(CONNECT_SECONDS):
-            target = await network.dial(self.name, found)
+            is_loopback = address.host in OWN_NAMES  # which no firewall blocks
+            target = self.name if is_loopback else await network.dial(self.name, found)
             listener = network.listener(target, address.port)
             if listener is None or listener.is_full:
                 await network.travel(target, self.name)
