@@ -53,6 +53,10 @@ class Disturbance(Violation):
     """Work on one cluster has affected another cluster, which nobody has touched."""
 
 
+class NeedlessSurrender(Violation):
+    """A member with a quorum has exited or given up its data for a side without a leader."""
+
+
 # Broken rules of Raft, which no client needs to have noticed yet
 
 

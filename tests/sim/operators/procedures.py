@@ -3,7 +3,7 @@
 After each procedure, all machines of the site must serve.  So a procedure applies only where it
 leaves etcd with a quorum, too; `tests/interop/test_procedures.py` runs the main ones on etcd.
 A machine that belongs to no site any more is a *stray*.  It keeps running, and may do anything
-but disturb a site.
+but disturb a site.  A *retired* machine was a member of a site, and may be switched on again.
 """
 
 from __future__ import annotations
@@ -18,23 +18,33 @@ import trio
 from tests.sim.checks.violations import Stall
 from tests.sim.cluster import Cluster, until
 from tests.sim.damage.images import Image
-from tests.sim.operators.site import Machine, Site
+from tests.sim.member import FaultyMember
+from tests.sim.operators.site import Machine, Site, VolumeCopy
 from tests.sim.restores import restore_member, snapshot_of
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.wire.support.tasks import background_tasks
 
 MAX_MEMBERS = 4  # of a site; more would only cost time
 START_SECONDS = 12.0  # for which the operator waits for a new member
+MEETING_SECONDS = 10.0  # for which old and new data run next to each other
+DEFAULT_URL = "http://localhost:2380"  # of --initial-advertise-peer-urls
 
 
-def settings_at(host: str) -> NodeSettings:
+def settings_at(host: str, scheme: str = "http") -> NodeSettings:
     return NodeSettings(
         name=host,
         data_dir=Path("data"),
-        peer_urls=(f"http://{host}:2380",),
+        peer_urls=(f"{scheme}://{host}:2380",),
         client_urls=(f"http://{host}:2379",),
         joinable=True,
         heartbeat_interval=0.25,
     )
+
+
+def machine_of(member: FaultyMember) -> Machine:
+    machine = Machine(member, member.settings.peer_urls[0])
+    member.has_certificate = machine.scheme == "https"
+    return machine
 
 
 def list_each_other(machines: list[Machine]) -> None:
@@ -50,20 +60,19 @@ class Operator:
         self._numbers = count(1)
         self.strays: list[Machine] = []
 
-    def new_machine(self) -> Machine:
-        settings = settings_at(f"h{next(self._numbers)}")
-        return Machine(self._cluster.add(settings), settings.peer_urls[0])
+    def new_machine(self, scheme: str = "http") -> Machine:
+        return machine_of(self._cluster.add(settings_at(f"h{next(self._numbers)}", scheme)))
 
     def _copy_of(self, original: Machine) -> Machine:
         """A new machine with the data directory and the name of another."""
-        copy = self.new_machine()
+        copy = self.new_machine(original.scheme)
         copy.configure(name=original.member.settings.name)
         copy.id, copy.listed_url = original.id, original.listed_url
         Image.of(original.member).install(copy.member)
         return copy
 
     def _new_url(self, machine: Machine) -> str:
-        return f"http://{machine.member.name}:{3000 + next(self._numbers)}"
+        return f"{machine.scheme}://{machine.member.name}:{3000 + next(self._numbers)}"
 
     def _chance(self, share: float = 0.5) -> bool:
         return self.rng.random() < share
@@ -72,6 +81,16 @@ class Operator:
         for machine in machines:
             machine.member.may_fail = True
             self.strays.append(machine)
+
+    def _retire(self, site: Site, *machines: Machine) -> None:
+        site.machines = [one for one in site.machines if one not in machines]
+        site.retired += machines
+        self.abandon(*machines)
+
+    async def _stop_strays(self) -> None:
+        """Two of them could elect a leader, to which a site may rightly give way."""
+        for stray in self.strays:
+            await stray.stop()
 
     # -- Making a second cluster
 
@@ -82,6 +101,7 @@ class Operator:
         site = source.copy(name, [copy])
         if keeps_url:
             copy.configure(peer_urls=original.member.settings.peer_urls)
+            copy.member.listen_urls = original.member.listen_urls
         if forces:
             await self.start_forced(copy)
             return site
@@ -92,7 +112,7 @@ class Operator:
 
     async def restore_elsewhere(self, source: Site, name: str, *, keeps_urls: bool) -> Site:
         """Restore a snapshot on new machines.  With `keeps_urls`, they dial the source."""
-        site = source.copy(name, [self.new_machine() for _ in source.voters])
+        site = source.copy(name, [self.new_machine(one.scheme) for one in source.voters])
         snapshot = await snapshot_of(self._cluster, source.voters[0].member)
         site.attempted |= source.attempted
         for new, old in zip(site.machines, source.voters if keeps_urls else (), strict=False):
@@ -107,6 +127,7 @@ class Operator:
     async def _restore(self, machines: list[Machine], snapshot: bytes) -> None:
         list_each_other(machines)
         for machine in machines:
+            machine.advertise(machine.url)  # the restore checks it
             await restore_member(machine.member, snapshot)
         for machine in machines:
             machine.start()
@@ -145,24 +166,72 @@ class Operator:
         former = [machine for machine in site.machines if machine is not survivor]
         for machine in site.machines:
             await machine.stop(gracefully=False)
-        site.machines = [survivor]
+        self._retire(site, *former)
+        site.before_growth = None
         await self.start_forced(survivor)
         if former and self._chance():
-            self.abandon(former[0])
             former[0].start()
 
     async def restore(self, site: Site) -> None:
+        await self._restore_on(site, site.voters)
+
+    async def restore_on_first(self, site: Site) -> None:
+        """A cluster that has grown from this member gets the same cluster ID again."""
+        await self._stop_strays()
+        await self._restore_on(site, site.voters[:1])
+        if self._chance(0.7):
+            await site.check()
+            await self._switch_on(site, site.retired[-1])
+
+    async def _restore_on(self, site: Site, machines: list[Machine]) -> None:
         snapshot = await snapshot_of(self._cluster, site.voters[0].member)
         for machine in site.machines:
             await machine.stop()
-        site.machines = site.voters
-        await self._restore(site.machines, snapshot)
+        self._retire(site, *(one for one in site.machines if one not in machines))
+        site.before_growth = None
+        await self._restore(machines, snapshot)
+
+    async def revert(self, site: Site) -> None:
+        """Give the first machine its volume from before the cluster grew.
+
+        If all later members run, the first one must get their data.  If only one of several runs,
+        the first member must serve the reverted data once that one is stopped.
+        """
+        assert site.before_growth is not None
+        first, image, _, acknowledged = site.before_growth
+        later = [one for one in site.machines if one is not first]
+        stopped = self.rng.sample(later, len(later) - 1) if self._chance(0.7) else []
+        await self._stop_strays()
+        for machine in (first, *stopped):
+            await machine.stop(gracefully=False)
+        if stopped:
+            self._retire(site, *later)
+            site.acknowledged, site.is_reverted = set(acknowledged), True
+        image.install(first.member)
+        first.start()
+        await trio.sleep(MEETING_SECONDS)
+        await self._stop_strays()
+
+    async def switch_on(self, site: Site) -> None:
+        await self._switch_on(site, self.rng.choice(site.retired))
+
+    async def _switch_on(self, site: Site, retired: Machine) -> None:
+        """A single retired machine must not disturb a site, unless it has the later data."""
+        await self._stop_strays()
+        self.abandon(retired)
+        retired.start()
+        if site.is_reverted:
+            await trio.sleep(MEETING_SECONDS)
+            await retired.stop()
+            return
+        async with background_tasks(site.watch):
+            await trio.sleep(MEETING_SECONDS)
 
     # -- Changes of the members
 
     async def add(self, site: Site) -> None:
         """etcd's `member add`, of a voter or a learner."""
-        new = self.new_machine()
+        new = self._prepare_growth(site)
         new.is_voter = len(site.voters) < len(site.machines) or self._chance(0.7)
         fields = {"peerURLs": [new.listed_url], "isLearner": not new.is_voter}
         added = await site.command("MemberAdd", **fields)
@@ -171,16 +240,26 @@ class Operator:
             added = await site.require("MemberAdd", **fields)
         listed = {one.name or new.member.name: tuple(one.peerURLs) for one in added.members}
         new.configure(initial_cluster=listed, joins=True)
+        if self._chance(0.2):  # etcd takes the URL of an added member from the list
+            new.advertise(DEFAULT_URL)
         await self._start_added(site, new)
 
     async def join(self, site: Site) -> None:
-        new = self.new_machine()
+        new = self._prepare_growth(site)
         new.configure(join=site.voters[0].member.settings.client_urls, max_learners=2)
         if not _has_right_addresses(site):
             new.start()
             await until(lambda: new.member.node, START_SECONDS / 2)
             await self.correct_address(site)
         await self._start_added(site, new)
+
+    def _prepare_growth(self, site: Site) -> Machine:
+        """Copy the volume of a single member, and return a machine for the next member."""
+        first = site.machines[0]
+        if site.machines == [first] and first.is_at_listed_url:
+            image, keys = Image.of(first.member), frozenset(site.acknowledged)
+            site.before_growth = VolumeCopy(first, image, first.listed_url, keys)
+        return self.new_machine(first.scheme)
 
     async def _start_added(self, site: Site, new: Machine) -> None:
         """A service manager restarts the member if it exits."""
@@ -198,8 +277,7 @@ class Operator:
     async def remove(self, site: Site) -> None:
         """The machine of the removed member is left as it is."""
         machine = self.rng.choice([one for one in site.machines if [one] != site.voters])
-        site.machines.remove(machine)
-        self.abandon(machine)
+        self._retire(site, machine)
         await site.require("MemberRemove", ID=machine.id)
 
     # -- Addresses
@@ -212,7 +290,7 @@ class Operator:
     async def correct_address(self, site: Site) -> None:
         """Give a clone a peer URL of its own, in the member list and in its settings."""
         [machine] = site.machines
-        url = settings_at(machine.member.name).peer_urls[0]
+        url = settings_at(machine.member.name, machine.scheme).peer_urls[0]
         result = await site.command("MemberUpdate", ID=machine.id, peerURLs=[url])
         if "--force-new-cluster" in str(result):
             await self.force(site)
@@ -233,9 +311,47 @@ class Operator:
         if self._chance():
             await self.restart_in_turn(site)
 
+    async def omit_url(self, site: Site) -> None:
+        """Restart members without `--initial-advertise-peer-urls`, as k3s does."""
+        for machine in self.rng.sample(site.machines, self.rng.choice((1, len(site.machines)))):
+            await self._restart_advertising(site, machine, DEFAULT_URL)
+
+    async def hide_behind_nat(self, site: Site) -> None:
+        """The member advertises an inner address, and cannot dial its listed, outer address."""
+        machine = self.rng.choice(site.machines)
+        host = machine.member.name
+        self._cluster.network.block_dialing(host, host)
+        await self._restart_advertising(site, machine, f"{machine.scheme}://inner-{host}:2380")
+
+    async def _restart_advertising(self, site: Site, machine: Machine, url: str) -> None:
+        await machine.stop()
+        machine.advertise(url)
+        machine.start()
+        await site.check()
+
+    async def change_address(self, site: Site) -> None:
+        """Restart a voter at another address, and only then update it, as Talos does."""
+        machine = self.rng.choice(site.voters)
+        await self._restart_and_update(site, machine, self._new_url(machine))
+
+    async def turn_tls_on(self, site: Site) -> None:
+        """Restart each member with TLS, and only then update it, as Gardener does."""
+        for machine in site.machines:
+            machine.member.has_certificate = True
+            await self._restart_and_update(site, machine, machine.url.replace("http:", "https:"))
+            await site.check()
+
+    async def _restart_and_update(self, site: Site, machine: Machine, url: str) -> None:
+        await machine.stop()
+        machine.next_url = url
+        machine.start()
+        await site.require("MemberUpdate", through=machine, ID=machine.id, peerURLs=[url])
+        machine.listed_url = url
+
     async def mistype_url(self, site: Site) -> None:
         machine = self.rng.choice(site.machines)
-        wrong = self.rng.choice(("http://nowhere:2380", f"http://{machine.member.name}:2379"))
+        address = self.rng.choice(("nowhere:2380", f"{machine.member.name}:2379"))
+        wrong = f"{machine.scheme}://{address}"
         await site.require("MemberUpdate", ID=machine.id, peerURLs=[wrong])
         await trio.sleep(self.rng.uniform(1, 8))
         await site.require("MemberUpdate", ID=machine.id, peerURLs=[machine.listed_url])
@@ -246,12 +362,12 @@ class Operator:
         if len(site.voters) > 2 and self._chance():
             await old.stop()
         await self.move_member(site, old)
+        self._retire(site, old)
         if self._chance():
-            self.abandon(old)
             old.start()
 
     async def move_member(self, site: Site, old: Machine) -> Machine:
-        new = self.new_machine()
+        new = self.new_machine(old.scheme)
         await site.require("MemberUpdate", ID=old.id, peerURLs=[new.listed_url])
         await trio.sleep(1)
         await old.stop()
@@ -286,6 +402,26 @@ def _has_several(site: Site) -> bool:
     return len(site.machines) > 1
 
 
+def _has_only_voters(site: Site) -> bool:
+    return site.voters == site.machines
+
+
+def _can_turn_tls_on(site: Site) -> bool:
+    is_plain = site.machines[0].scheme == "http"
+    return is_plain and _has_right_addresses(site) and _has_only_voters(site)
+
+
+def _can_restore_on_first(site: Site) -> bool:
+    return _has_several(site) and _has_right_addresses(site)
+
+
+def _can_revert(site: Site) -> bool:
+    if (copy := site.before_growth) is None or copy.machine not in site.machines:
+        return False
+    is_in_place = copy.listed_url == copy.machine.listed_url and _has_right_addresses(site)
+    return is_in_place and _has_several(site) and _has_only_voters(site)
+
+
 class Procedure(NamedTuple):
     run: Callable[[Operator, Site], Awaitable[None]]
     applies_to: Callable[[Site], bool] = lambda site: True
@@ -298,11 +434,18 @@ PROCEDURES = {
     "wipe": Procedure(Operator.wipe, lambda at: len(at.voters) > 2 and _has_right_addresses(at)),
     "force": Procedure(Operator.force),
     "restore": Procedure(Operator.restore, _has_right_addresses),
+    "restore-on-first": Procedure(Operator.restore_on_first, _can_restore_on_first, 2),
+    "revert": Procedure(Operator.revert, _can_revert, 6),
+    "switch-on": Procedure(Operator.switch_on, lambda at: bool(at.retired), 3),
     "add": Procedure(Operator.add, _can_grow, 4),
-    "join": Procedure(Operator.join, lambda at: _can_grow(at) and at.voters == at.machines, 3),
+    "join": Procedure(Operator.join, lambda at: _can_grow(at) and _has_only_voters(at), 3),
     "remove": Procedure(Operator.remove, _has_several),
     "correct-address": Procedure(Operator.correct_address, _is_misplaced_clone),
     "renumber": Procedure(Operator.renumber, lambda at: not _is_misplaced_clone(at), 3),
+    "omit-url": Procedure(Operator.omit_url, _has_right_addresses, 2),
+    "nat": Procedure(Operator.hide_behind_nat, _has_right_addresses),
+    "change-address": Procedure(Operator.change_address, _has_right_addresses),
+    "turn-tls-on": Procedure(Operator.turn_tls_on, _can_turn_tls_on),
     "mistype-url": Procedure(Operator.mistype_url, _has_several),
     "move": Procedure(Operator.move, lambda at: not _is_misplaced_clone(at)),
     "break-connections": Procedure(Operator.break_connections, _has_several),

@@ -7,6 +7,7 @@ can be strict:
   clients, recovers or sees an election.
 - After the step, all members of both clusters serve.
 - Each cluster has all of its acknowledged writes, and none that the other one has made since.
+- No member with a quorum exits or gives up its data for a side without a leader (`sides.py`).
 """
 
 from __future__ import annotations
@@ -19,8 +20,15 @@ from dataclasses import dataclass
 import trio
 
 from tests.sim.cluster import Cluster, run_cluster
-from tests.sim.operators.procedures import PROCEDURES, Operator, list_each_other, settings_at
-from tests.sim.operators.site import Machine, Site
+from tests.sim.operators.procedures import (
+    PROCEDURES,
+    Operator,
+    list_each_other,
+    machine_of,
+    settings_at,
+)
+from tests.sim.operators.sides import watch_sides
+from tests.sim.operators.site import Site
 from tests.sim.simulation import Outcome, first_error
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.support.tasks import background_tasks
@@ -28,11 +36,13 @@ from trioetcd.wire.support.tasks import background_tasks
 COPIES = {"clone": 3, "forced-clone": 3, "restored-clone": 2}  # ways to make staging, with weights
 STEP_SECONDS = 2.5  # after each procedure, in which its consequences can reach the other cluster
 MAX_STRAYS = 3  # that keep running
+TLS_SHARE = 0.3  # of the seeds begin with peer TLS
 
 
 @dataclass(frozen=True, kw_only=True)
 class OperatorScenario:
     members: int | None = None  # of production at first; None: the seed chooses
+    scheme: str | None = None  # of its peer URLs, likewise
     procedures: tuple[str, ...] = (*COPIES, *PROCEDURES)  # from which the seed chooses
     steps: int = 7
 
@@ -42,12 +52,15 @@ def simulate_operators(
 ) -> Outcome:
     """Run a seed.  Raises Violation, or the error with which a member has failed."""
     scenario = scenario or OperatorScenario()
-    size = scenario.members or random.Random(f"operators {seed}").choice((1, 1, 2, 3, 3))
+    rng = random.Random(f"operators {seed}")
+    scheme = scenario.scheme or ("https" if rng.random() < TLS_SHARE else "http")
+    size = scenario.members or rng.choice((1, 1, 2, 3, 3))
     world = _Simulation(Outcome(seed), scenario)
     try:
-        run_production(seed, size, world.play, trace)
+        run_production(seed, size, world.play, trace, scheme)
     except Exception as error:
-        error.add_note(f"seed {seed} of the operators, {size} members: {', '.join(world.steps)}")
+        steps = ", ".join(world.steps)
+        error.add_note(f"seed {seed} of the operators, {size} members with {scheme}: {steps}")
         raise
     return world.outcome
 
@@ -57,12 +70,13 @@ def run_production(
     size: int,
     play: Callable[[Operator, Site], Awaitable[None]],
     trace: Trace | None = None,
+    scheme: str = "http",
 ) -> None:
     """Run `play` once a cluster of this size serves.  Raises the first error without its group."""
 
     async def start(cluster: Cluster) -> None:
         cluster.observer.stop()  # it expects a single cluster
-        machines = [Machine(member, member.settings.peer_urls[0]) for member in cluster.members]
+        machines = [machine_of(member) for member in cluster.members]
         list_each_other(machines)
         for machine in machines:
             machine.start()
@@ -70,7 +84,7 @@ def run_production(
         await production.check()
         await play(Operator(cluster), production)
 
-    settings = [settings_at(f"m{number}") for number in range(1, size + 1)]
+    settings = [settings_at(f"m{number}", scheme) for number in range(1, size + 1)]
     try:
         run_cluster(seed, start, lambda _: settings, trace, boot=False)
     except ExceptionGroup as group:
@@ -108,6 +122,7 @@ class _Simulation:
         async with background_tasks() as nursery:
             if untouched.machines:
                 nursery.start_soon(untouched.watch)
+            nursery.start_soon(watch_sides, touched)
             await (self._operate(touched) if touched.machines else self._make_staging())
             await trio.sleep(STEP_SECONDS)
 

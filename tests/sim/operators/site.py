@@ -6,12 +6,13 @@ This is the model against which the members are judged.  It shares no code with 
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, NamedTuple
 
 import trio
 
 from tests.sim.checks.violations import Disturbance, LostWrite, Stall, UnrequestedWrite
 from tests.sim.cluster import Cluster
+from tests.sim.damage.images import Image
 from tests.sim.member import FaultyMember
 from trioetcd.wire.errors import EtcdError, UnhealthyCluster
 
@@ -29,18 +30,33 @@ class Machine:
     listed_url: str
     id: int = 0
     is_voter: bool = True
-    next_url: str = ""  # what its settings will advertise after the next restart
+    next_url: str = ""  # that its settings will have after the next restart
+
+    @property
+    def url(self) -> str:
+        """The peer URL at which it listens.  Its settings may advertise another one."""
+        return (self.member.listen_urls or self.member.settings.peer_urls)[0]
+
+    @property
+    def scheme(self) -> str:
+        return self.listed_url.partition(":")[0]
 
     @property
     def is_at_listed_url(self) -> bool:
-        is_advertised = self.member.settings.peer_urls == (self.listed_url,)
-        return is_advertised and self.listed_url.startswith(f"http://{self.member.name}:")
+        return self.url == self.listed_url and f"//{self.member.name}:" in self.url
+
+    def advertise(self, url: str) -> None:
+        """Change `--initial-advertise-peer-urls` alone, for the next startup."""
+        self.member.listen_urls = () if url == self.url else (self.url,)
+        self.configure(peer_urls=(url,))
 
     def configure(self, **settings: Any) -> None:
         self.member.settings = replace(self.member.settings, **settings)
 
     def start(self) -> None:
-        if self.next_url:
+        if self.next_url and self.member.listen_urls:
+            self.member.listen_urls = (self.next_url,)
+        elif self.next_url:
             self.configure(peer_urls=(self.next_url,))
         self.next_url = ""
         self.member.boot()
@@ -51,6 +67,15 @@ class Machine:
         await self.member.ended()
 
 
+class VolumeCopy(NamedTuple):
+    """A copy of a machine's volume, with what its cluster had at that time."""
+
+    machine: Machine
+    image: Image
+    listed_url: str
+    acknowledged: frozenset[bytes]
+
+
 @dataclass(eq=False)
 class Site:
     name: str
@@ -58,6 +83,9 @@ class Site:
     machines: list[Machine]
     acknowledged: set[bytes] = field(default_factory=set)
     attempted: set[bytes] = field(default_factory=set)
+    retired: list[Machine] = field(default_factory=list)  # former members, which have their data
+    before_growth: VolumeCopy | None = None  # from the last time that it had a single member
+    is_reverted: bool = False  # to such a copy, so retired machines may have later data
 
     @property
     def voters(self) -> list[Machine]:
@@ -78,10 +106,10 @@ class Site:
                     return error
         return TimeoutError("no response")
 
-    async def command(self, method: str, **fields: Any) -> Any:
-        """Change the members through a running voter; return the response, or the error."""
+    async def command(self, method: str, *, through: Machine | None = None, **fields: Any) -> Any:
+        """Change the members, by default through any running voter.  Returns errors, too."""
         running = [one for one in self.voters if one.member.is_up]
-        through = self.cluster.rng.choice(running)
+        through = through or self.cluster.rng.choice(running)
         await self.require_write(through)
         for _ in range(int(RECOVERY_SECONDS)):
             result = await self.call(through, f"Cluster/{method}", **fields)

@@ -21,8 +21,10 @@ def test_both_clusters_keep_serving_their_own_data(seed: int):
     assert sum(outcome.features.values()) == OperatorScenario().steps
 
 
-def test_a_seed_repeats_its_run():
-    assert simulate_operators(2).digest == simulate_operators(2).digest
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_a_seed_repeats_its_run(scheme: str):
+    scenario = OperatorScenario(scheme=scheme, steps=3)
+    assert simulate_operators(2, scenario).digest == simulate_operators(2, scenario).digest
 
 
 # -- Clones
