@@ -18,6 +18,7 @@ from google.protobuf.message import DecodeError
 
 from trioetcd.actors.apply.alarms import Alarms
 from trioetcd.actors.apply.auth_applier import AuthApplier
+from trioetcd.actors.apply.authors import Authors
 from trioetcd.actors.apply.operation import (
     FIELDS,
     NAMES,
@@ -95,6 +96,7 @@ class Applier:
         self.auth = auth
         self.checks = AccessChecks(auth, leases)
         self._authority = AuthApplier(self.checks, self._has_rules_of_3_5)
+        self.authors = Authors(store.revision)
         self.times = ApplyTimes()
         self.checked_txns = CheckedTxns()
         self._auth_applied = auth_applied
@@ -138,7 +140,7 @@ class Applier:
         try:
             number, start, end = locate(data)
             if self.auth.enabled and number in self._apply_for:
-                return self._apply_for[number](data[start:end], Principal(*user_of(data)))
+                return self._apply_for[number](data[start:end], self._author_of(data))
             if number == PUT:  # the hot path, which is not counted
                 return self._put(data, start, end)
             if number == TXN:
@@ -180,6 +182,12 @@ class Applier:
         self.times.count(number)
         return answer
 
+    def _author_of(self, data: bytes) -> Principal:
+        """The user of an entry, who is noted as the author of the next revision."""
+        user, auth_revision = user_of(data)
+        self.authors.note_user(self.store.revision + 1, user)
+        return Principal(user, auth_revision)
+
     def _apply_rare(self, number: int, payload: bytes, data: bytes, index: int) -> Result:
         """Apply requests about users, roles and quotas, and those of the v2 API."""
         if number == DOWNGRADE_VERSION_TEST:
@@ -190,6 +198,7 @@ class Applier:
             return self._apply_v2(data, index, f"its request is of unknown kind {number}")
         user = Principal(*user_of(data)) if self.auth.enabled else ANONYMOUS
         body = self._authority.apply(number, payload, user, index)
+        self.authors.note_user(self.store.revision + 1, "")  # authentication may be off from now on
         self._auth_applied(number, payload)
         self.times.count(number)
         return self.store.revision, body
@@ -251,7 +260,7 @@ class Applier:
 
     def _txn(self, data: bytes, start: int, end: int) -> tuple[int, bytes]:
         """Apply the TxnRequest data[start:end]."""
-        user = Principal(*user_of(data)) if self.auth.enabled else None
+        user = self._author_of(data) if self.auth.enabled else None
         txn = (
             self.checked_txns.take(data)
             or decode_txn(data[start:end])
@@ -267,7 +276,9 @@ class Applier:
 
     def _compaction(self, payload: bytes) -> tuple[int, bytes]:
         self._refuse_write()
-        return self.store.apply_compaction(etcdserverpb.CompactionRequest.FromString(payload))
+        answer = self.store.apply_compaction(etcdserverpb.CompactionRequest.FromString(payload))
+        self.authors.compact(self.store.compact_revision)
+        return answer
 
     def _lease_grant(self, payload: bytes) -> tuple[int, bytes]:
         self._refuse_write(grows=True)
@@ -351,6 +362,8 @@ class Applier:
 
     def _do_revoke(self, lease_id: LeaseID) -> tuple[int, bytes]:
         keys = self.leases.unordered_keys_of(lease_id)
+        if keys:
+            self.authors.note_lease_end(self.store.revision + 1, lease_id)
         if len(keys) > self.store.step_keys:
             raise NeedsIncrementalRun(self._revoke_in_slices(lease_id, list(keys)))
         self.store.delete_keys(self.leases.revoke(lease_id))

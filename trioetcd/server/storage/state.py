@@ -80,6 +80,7 @@ class ReplicatedState:
     def restore(self) -> None:
         """Replace the state by that in the backend, in one step."""
         self._load()
+        self.applier.authors.begin(self.store.revision)
         if self._on_membership_change is not None:
             self._on_membership_change()
 
