@@ -148,6 +148,22 @@ class Timeline:
                 return Bounds(self._known(since), self._known(until))
         return Bounds(self._known(moment), self._known(moment))
 
+    def time_of_change(self, revision: int) -> float | None:
+        """The Unix time at which a revision was made, exact to the second.
+
+        None if that was before the first mark, after the last one, or in a gap.
+        """
+        position = bisect_left(self._revisions, revision)
+        if not 0 < position < len(self._times):
+            return None
+        time = self._times[position]
+        is_known = time <= self._end and all(gap.until != time for gap in self._gaps)
+        return self.unix_time(time) if is_known else None
+
+    def is_before(self, revision: int) -> bool:
+        """Whether the record begins before a revision was made."""
+        return self._revisions[0] < revision
+
     def _known(self, moment: float) -> Known:
         position = max(bisect_right(self._times, moment) - 1, 0)
         return Known(self.unix_time(moment), self._indexes[position], self._revisions[position])
@@ -262,6 +278,10 @@ class RevisionTimes(Timeline):
     def ago(self, seconds: float) -> Answer:
         """The revision so long before now.  Raises UnknownTime."""
         return decide([self.bounds(self._present() - seconds)], 0.0)
+
+    def time_of_change(self, revision: int) -> float | None:
+        self._present()
+        return super().time_of_change(revision)
 
     def _present(self) -> float:
         now = max(self.read_clock(), self._times[-1])

@@ -271,3 +271,19 @@ def test_the_number_of_marks_is_bounded_and_they_stay_right():
             assert truth[revision] <= moment < truth[revision + 1] + 1
         second = cluster.now // 1 - rng.randrange(1, 20_000)
         assert truth[times.at(second).revision + 1] >= second - 1e-5
+
+
+def test_a_change_has_a_time_unless_the_member_missed_it():
+    now = 0.0
+    times = RevisionTimes(lambda: now, lambda: 1000 + now, 1)
+    times.begin(5, 5)
+    for now, revision in ((1.0, 6), (2.0, 8), (3.0, 9), (4.0, 10)):  # noqa: B007
+        times.note(revision, revision)
+    times.doubt(2.5)
+    now = 5.0
+    times.note(11, 11)
+    found = [times.time_of_change(revision) for revision in range(5, 13)]
+    assert found == [None, 1001, 1002, 1002, None, None, 1005, None]
+    times.patience = 1.0
+    times.confirm(3.9)
+    assert times.time_of_change(11) is None

@@ -47,6 +47,7 @@ from trioetcd.wire.tls.factory import ClientTLS
 
 if TYPE_CHECKING:
     from trioetcd.client.client import Client
+    from trioetcd.server.api.pages.key_pages import KeyPages
 
 
 FAREWELL_SECONDS = 0.5  # in which a removed member sends its last responses
@@ -367,6 +368,19 @@ def _add_lazy_endpoints(
 
         return LeaseHoldersPage(parts.lessors.holders, parts.permissions)
 
+    def key_pages() -> KeyPages:
+        from trioetcd.server.api.pages.key_pages import KeyPages
+
+        return KeyPages(
+            parts.store,
+            parts.state.applier.authors,
+            parts.revision_times,
+            parts.permissions,
+            parts.clients,
+            parts.gate,
+            parts.timekeeper.confirm,
+        )
+
     def variables() -> Page:
         from trioetcd.server.api.pages.debug import VariablesPage
 
@@ -380,11 +394,13 @@ def _add_lazy_endpoints(
 
     pages.add("/metrics", made_late(metrics))
     pages.add("/debug/backup-histories", made_late(backup_histories))
+    pages.add("/debug/changes", made_late(lambda: key_pages().changes))
     pages.add("/debug/clients", made_late(clients))
     pages.add("/debug/lease-holders", made_late(lease_holders))
     pages.add("/debug/history", parts.old_revisions.page)
     pages.add("/debug/reused-leases", made_late(reused_leases))
     pages.add("/debug/revisions", made_late(revisions))
+    pages.add("/debug/usage", made_late(lambda: key_pages().usage))
     pages.add("/debug/vars", made_late(variables))
     if parts.settings.profiles:
         pages.add("/debug/profile", made_late(profile))

@@ -191,12 +191,16 @@ class LeaseHoldersPage:
         return HTTPResponse(200, json.dumps(listed).encode() + b"\n", list(_JSON))
 
 
+def context_of(request: HTTPRequest) -> Context:
+    """The credentials of a request, as those of a call."""
+    token = request.header(AUTHORIZATION.encode())
+    return Context(request.path, {AUTHORIZATION: (token,)} if token else {}, request.peer)
+
+
 async def _unless_root(permissions: Permissions, request: HTTPRequest) -> HTTPResponse | None:
     """The response that refuses a caller who is not root."""
-    token = request.header(AUTHORIZATION.encode())
-    context = Context(request.path, {AUTHORIZATION: (token,)} if token else {}, request.peer)
     try:
-        await permissions.require_root(context)
+        await permissions.require_root(context_of(request))
     except EtcdError as refusal:
         return HTTPResponse(403, f"{refusal}\n".encode(), list(_TEXT))
     return None
