@@ -81,6 +81,7 @@ class BoltReader:
             )
         self._visited = bytearray(self.meta.pages)
         self._visited[:2] = b"\1\1"  # the metas
+        self.size_read = 2 * self.meta.page_bytes  # after all rows, the other pages are free
         self._buckets = self._find_buckets()
 
     @property
@@ -193,6 +194,7 @@ class BoltReader:
         if any(self._visited[page : page + count]):
             raise BoltCorrupt(f"page {page}: multiple references")
         self._visited[page : page + count] = b"\1" * count
+        self.size_read += count * meta.page_bytes
         if overflow:
             node = self._source.read(page * meta.page_bytes, count * meta.page_bytes)
             if len(node) < count * meta.page_bytes:

@@ -50,6 +50,7 @@ CATALOG = Catalog[Run](
             Entry("check", "commands.check", since=ETCD),
         ),
         "Manage disk space": (
+            Entry("du", "du.command", since=(0, 8)),
             Entry("reclaim", "doctor.reclaim", since=(0, 2)),
             Entry("compaction", "commands.keys", since=ETCD),
             Entry("defrag", "commands.maintenance", since=ETCD),

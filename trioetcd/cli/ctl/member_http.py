@@ -77,15 +77,28 @@ async def fetch_as_root(session: Session, endpoint: str, target: str, seconds: f
         CommandFailed: see `fetch_page`.
         EtcdError: the log-in has failed.
     """
-    access = session.access
-    page = await fetch_page(session, endpoint, target, seconds=seconds, token=access.token)
-    if page.status == NEEDS_ROOT and access.user:
-        request = etcdserverpb.AuthenticateRequest(name=access.user, password=access.password)
-        login = await session.call_at(
-            endpoint, "/etcdserverpb.Auth/Authenticate", request, etcdserverpb.AuthenticateResponse
-        )
-        page = await fetch_page(session, endpoint, target, seconds=seconds, token=login.token)
-    return page
+    return await UserPages(session, endpoint).fetch(target, seconds)
+
+
+class UserPages:
+    """One member's endpoints that need a user.  A login serves until its token is refused."""
+
+    def __init__(self, session: Session, endpoint: str) -> None:
+        self._session = session
+        self.endpoint = endpoint
+        self._token = session.access.token
+
+    async def fetch(self, target: str, seconds: float = 0) -> Page:
+        """Raises what `fetch_as_root` raises."""
+        session, access = self._session, self._session.access
+        fetch = partial(fetch_page, session, self.endpoint, target, seconds=seconds)
+        page = await fetch(token=self._token)
+        if page.status == NEEDS_ROOT and access.user:
+            request = etcdserverpb.AuthenticateRequest(name=access.user, password=access.password)
+            path, kind = "/etcdserverpb.Auth/Authenticate", etcdserverpb.AuthenticateResponse
+            self._token = (await session.call_at(self.endpoint, path, request, kind)).token
+            page = await fetch(token=self._token)
+        return page
 
 
 async def unreachable_reason(session: Session, endpoint: str, access: Access | None = None) -> str:

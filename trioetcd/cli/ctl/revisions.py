@@ -6,6 +6,7 @@ Only members of trioetcd know times, since their last start.
 from __future__ import annotations
 
 import json
+import math
 import time
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -13,6 +14,8 @@ from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
 from typing import Any, NamedTuple
+
+import trio
 
 from trioetcd.actors.mvcc.revision_times import (
     AGREE_SECONDS,
@@ -26,10 +29,12 @@ from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.moments import Ago, At, ambiguous, format_time, in_the_future, parse_time
-from trioetcd.client import Client, KeyValue
-from trioetcd.wire.errors import Compacted
+from trioetcd.client import Client, Event, KeyValue
+from trioetcd.client.values import ALL
+from trioetcd.wire.errors import Compacted, PermissionDenied
 from trioetcd.wire.support.fan_out import ask_all
 
+QUIET_SECONDS = 1.0  # etcd sends past events every 0.1 s
 FIRST_PAGE_KEYS, PAGE_KEYS = 16, 500
 PAGE_BYTES = 8 << 20  # that a page has if its values are as large as the largest of the one before
 
@@ -254,7 +259,7 @@ async def versions(client: Client, key: bytes, first: int, last: int) -> AsyncIt
     present = (await client.range(key, b"", limit=1)).revision
     end = min(last or present, present)
     start = first or 1
-    readable = await _first_readable(client, key, start, present)
+    readable = await first_readable(client, key, start, present)
     if readable > start:  # a compaction keeps the key's version at that revision
         kv = await client.get(key, revision=readable)
         if kv is not None and kv.mod_revision <= end:
@@ -263,6 +268,10 @@ async def versions(client: Client, key: bytes, first: int, last: int) -> AsyncIt
     if start > end:
         return
     at_end = await client.get(key, revision=end)
+    if at_end is None and not await _may_read_all(client):
+        async for event in past_events(client, key, b"", start, end):
+            yield Version(event.revision, event.kv, event.is_delete)
+        return
     if at_end is None:  # the key has no last version: watch all keys to see when `end` is reached
         watch, until = client.watch(prefix="", start_revision=start), end
     else:
@@ -278,7 +287,44 @@ async def versions(client: Client, key: bytes, first: int, last: int) -> AsyncIt
                 return
 
 
-async def _first_readable(client: Client, key: bytes, low: int, high: int) -> int:
+async def _may_read_all(client: Client) -> bool:
+    try:
+        await client.range(ALL, ALL, limit=1, revision=1, keys_only=True)  # no key is that old
+    except PermissionDenied:
+        return False
+    except Compacted:
+        pass
+    return True
+
+
+async def past_events(
+    client: Client, key: bytes, end: bytes, first: int, last: int
+) -> AsyncIterator[Event]:
+    """The changes of a range from revision `first` to `last`, for a user who may read only that.
+
+    A watch has caught up when it answers a progress request.  etcd before 3.4.31 and 3.5.13 answers
+    ahead of the events, so the watch also has to stay quiet for a while.
+
+    Raises:
+        WatchCompacted: `first` has been compacted.
+    """
+    async with client.watch(key, end=end, start_revision=first) as batches:
+        batches.ask_progress()
+        patience = math.inf
+        while True:
+            with trio.move_on_after(patience) as waiting:
+                batch = await anext(batches)
+            if waiting.cancelled_caught or (batch.events and batch.revision > last):
+                return
+            for event in batch.events:
+                yield event
+            if not batch.events:
+                patience = QUIET_SECONDS
+            elif batch.revision == last:
+                return
+
+
+async def first_readable(client: Client, key: bytes, low: int, high: int) -> int:
     """The first revision from `low` on that is not compacted, by bisection; `high` is readable."""
     while low < high:
         middle = (low + high) // 2

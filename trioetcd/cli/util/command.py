@@ -51,6 +51,7 @@ CATALOG = Catalog[Run](
             Entry("hashkv", "database", since=ETCD),
             Entry("migrate", "migrate", since=ETCD),
             Entry("verify", "verify", since=(0, 1)),
+            Entry("du", "du", since=(0, 8)),
             Entry("salvage", "salvage", since=(0, 4)),
             Entry("wal", "wal", since=(0, 1)),
         ),

@@ -1,0 +1,1 @@
+"""Measures what fills a running cluster, for `ctl du`, the web page, `doctor` and `reclaim`."""

@@ -1,0 +1,225 @@
+"""Measures a running cluster, in the first of these ways that is open to the user.
+
+1. A member of trioetcd reads its own index, and sends a few numbers for each key.
+2. Any other server sends root a snapshot, which is read from a temporary file.
+3. Other users list the keys, and replay the history with a watch if it is short.
+
+A long history is not replayed.  For every thousand revisions of a watch, etcd reads all later ones
+into memory, and blocks writes meanwhile (etcd server/storage/mvcc/watchable_store.go).
+"""
+
+from __future__ import annotations
+
+import json
+import os.path
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from http import HTTPStatus
+from tempfile import TemporaryDirectory
+
+import trio
+
+from trioetcd.actors.bolt.reader import BoltCorrupt
+from trioetcd.actors.bolt.snapshot_file import open_database
+from trioetcd.actors.mvcc.usage import DatabaseFile, KeyUsage, Tally
+from trioetcd.actors.wal.disk import RealDisk
+from trioetcd.cli.ctl.member_http import UserPages
+from trioetcd.cli.ctl.revisions import first_readable, past_events
+from trioetcd.cli.ctl.session import Session, error_text
+from trioetcd.cli.du.ledger import open_ledger
+from trioetcd.cli.du.report import Measurement
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.client import Client, KeyValue, WatchCompacted
+from trioetcd.client.values import ALL, prefix_end, prefix_range
+from trioetcd.wire.errors import Compacted, EtcdError, PermissionDenied
+from trioetcd.wire.net.network import reason
+
+PAGE_SECONDS = 30.0  # for a busy member to read one page of its index
+SPARE_BYTES = 256 << 20  # that a snapshot leaves free in TMPDIR, which may be a member's disk
+# A history is short if etcd sends it in one response, or if it is in a small database.
+SHORT_REVISIONS, SMALL_DATABASE_REVISIONS, SMALL_DATABASE_BYTES = 1000, 50_000, 32 << 20
+FIRST_PAGE_KEYS, PAGE_KEYS, PAGE_BYTES = 16, 500, 1 << 20  # of a listing
+
+Progress = Callable[[str, int, int], None]
+"""Receives a unit, "keys" or "bytes", how many of them are done, and their total."""
+
+
+async def measure(
+    session: Session, tally: Tally, progress: Progress = lambda unit, done, total: None
+) -> Measurement:
+    """Fill a tally with the keys of its prefix.
+
+    Raises:
+        PermissionDenied: the user may not read all of the prefix.
+        EtcdError, CommandFailed: the cluster does not respond.
+    """
+    meter = _Meter(session, await session.client(), tally, progress)
+    start, _ = prefix_range(tally.prefix)
+    with session.limit():  # reports a dead cluster or a wrong login in the usual words
+        await meter.client.range(start, b"", keys_only=True, serializable=True)
+    for endpoint in session.endpoints:
+        with suppress(CommandFailed):  # the next endpoint may respond
+            tally.clear()
+            if found := await meter.from_index(UserPages(session, endpoint)):
+                return found
+    tally.clear()
+    return await meter.from_api()
+
+
+class _NoSnapshot(Exception):
+    """The text says why, as a clause."""
+
+
+@dataclass
+class _Meter:
+    session: Session
+    client: Client
+    tally: Tally
+    progress: Progress
+
+    async def from_index(self, pages: UserPages) -> Measurement | None:
+        """None if the endpoint cannot tell.  See `server/api/pages/key_pages.py` for the format."""
+        start, end = prefix_range(self.tally.prefix)
+        place, total = [start.hex(), 0], 0
+        last: list[KeyUsage] = []  # the next page may have further rows of this key
+        while place:
+            target = f"/debug/usage?key={place[0]}&first={place[1]}&end={end.hex()}"
+            page = await pages.fetch(target, PAGE_SECONDS)
+            if page.status != HTTPStatus.OK:
+                return None
+            head, *lines = page.text.splitlines()
+            about = json.loads(head)
+            place, total = about["next"], max(total, about["left"])
+            self.progress("keys", total - about["left"], total)
+            keys = _joined([*last, *map(_key_usage, lines)])
+            self.tally.add(keys[:-1])
+            last = keys[-1:]
+        self.tally.add(last)
+        self.progress("keys", total, total)
+        return Measurement(self.tally, DatabaseFile(about["size"], about["in_use"]))
+
+    async def from_api(self) -> Measurement:
+        start, end = prefix_range(self.tally.prefix)
+        with suppress(Compacted), self.session.limit():  # checks the permission, and reads no key
+            await self.client.range(start, end, limit=1, revision=1, serializable=True)
+        database = None
+        with suppress(PermissionDenied), self.session.limit():
+            status = await self.client.maintenance.status()
+            database = DatabaseFile(status.db_size_bytes, status.db_in_use_bytes)
+        try:
+            return Measurement(self.tally, await self._from_snapshot(database))
+        except _NoSnapshot as error:
+            why = f"it is too long to replay without slowing this server down, and {error}"
+        try:
+            if await self._from_watch(database):
+                return Measurement(self.tally, database)
+        except (Compacted, WatchCompacted):
+            why = "it was compacted while it was being read"
+        self.tally.clear()
+        async for page in self._listing(0):
+            self.tally.add(KeyUsage(kv.key, len(kv.key) + len(kv.value), 0, 0) for kv in page)
+        return Measurement(self.tally, database, why)
+
+    async def _from_snapshot(self, database: DatabaseFile | None) -> DatabaseFile:
+        """Raises _NoSnapshot."""
+        try:
+            with TemporaryDirectory(prefix="trioetcd-") as directory:
+                path = f"{directory}/snapshot.db"
+                await self._download(path)
+                with closing(RealDisk().open(path)) as source, open_ledger(self.tally) as ledger:
+                    reader = open_database(source)
+                    for _ in ledger.add_file(reader):
+                        self.progress("bytes", reader.size + reader.size_read, 2 * reader.size)
+                        await trio.lowlevel.checkpoint()
+                    await _run(ledger.settle())
+                    return database or DatabaseFile(reader.size, reader.size_read)
+        except PermissionDenied as error:
+            raise _NoSnapshot("only root may read it from a snapshot") from error
+        except EtcdError as error:
+            raise _NoSnapshot(f"a snapshot has failed ({error_text(error)})") from error
+        except (OSError, BoltCorrupt, CommandFailed) as error:
+            why = reason(error) if isinstance(error, OSError) else error
+            raise _NoSnapshot(f"a snapshot cannot be read by way of TMPDIR ({why})") from error
+
+    async def _download(self, path: str) -> None:
+        disk = RealDisk()
+        space = disk.space(os.path.dirname(path))
+        async with self.client.maintenance.snapshot() as chunks:
+            with closing(disk.create(path, 0)) as file:
+                async for chunk in self.session.each(chunks):
+                    if space and space.free < 2 * chunks.total_bytes + SPARE_BYTES:
+                        raise _NoSnapshot("TMPDIR has too little free space for a snapshot")
+                    file.write(chunk)
+                    self.progress("bytes", chunks.received_bytes, 2 * chunks.total_bytes)
+
+    async def _from_watch(self, database: DatabaseFile | None) -> bool:
+        """List the keys at the compacted revision, and replay the rest; False if that is long."""
+        start, end = prefix_range(self.tally.prefix)
+        with self.session.limit():
+            last = (await self.client.range(start, b"", keys_only=True)).revision
+            first = await first_readable(self.client, start, 1, last)
+        is_small = database is not None and database.in_use <= SMALL_DATABASE_BYTES
+        if last - first > (SMALL_DATABASE_REVISIONS if is_small else SHORT_REVISIONS):
+            return False
+        self.tally.clear()
+        with open_ledger(self.tally) as ledger:
+            async for page in self._listing(first):
+                ledger.add((kv.key, kv.value) for kv in page)
+            async for event in self.session.each(past_events(self.client, start, end, first, last)):
+                if event.is_delete or event.revision > first:  # the listing has the puts
+                    ledger.add([(event.key, None if event.is_delete else event.value)])
+            await _run(ledger.settle())
+        return True
+
+    async def _listing(self, revision: int) -> AsyncIterator[tuple[KeyValue, ...]]:
+        """The keys in pages, with a pause as long as each read; revision 0: each page's latest.
+
+        etcd counts all keys of a range whatever the limit, and writes wait for that.  So a read
+        covers only the keys that share their first `width` bytes with the previous page.
+        """
+        prefix = self.tally.prefix
+        at, end = prefix_range(prefix)
+        width, limit, done, total = len(prefix), FIRST_PAGE_KEYS, 0, 0
+        while True:
+            stop, began = prefix_end(at[:width]), trio.current_time()
+            with self.session.limit():
+                page = await self.client.range(
+                    at, stop, limit=limit, revision=revision, serializable=True
+                )
+            done, total = done + len(page), total or page.count
+            self.progress("keys", done, max(total, done))
+            yield page.items
+            if page.more:
+                at = page[-1].key + b"\0"
+                width = len(os.path.commonprefix([page[0].key, page[-1].key]))  # noqa: RUF071
+                largest = max(len(kv.key) + len(kv.value) for kv in page)
+                limit = min(4 * limit, PAGE_KEYS, PAGE_BYTES // largest + 2)
+            elif stop in (end, ALL):
+                return
+            else:
+                at, width = stop, max(len(stop) - 1, len(prefix))
+            await trio.sleep(trio.current_time() - began)
+
+
+def _key_usage(line: str) -> KeyUsage:
+    key, live_bytes, revisions, history_bytes = line.split(" ")
+    return KeyUsage(bytes.fromhex(key), int(live_bytes), int(revisions), int(history_bytes))
+
+
+def _joined(parts: list[KeyUsage]) -> list[KeyUsage]:
+    """Add up the consecutive parts of each key."""
+    keys: list[KeyUsage] = []
+    for part in parts:
+        if keys and keys[-1].key == part.key:
+            _, _, revisions, size = keys.pop()
+            revisions, size = revisions + part.history_revisions, size + part.history_bytes
+            keys.append(KeyUsage(part.key, part.live_bytes, revisions, size))
+        else:
+            keys.append(part)
+    return keys
+
+
+async def _run(slices: Iterator[None]) -> None:
+    for _ in slices:
+        await trio.lowlevel.checkpoint()

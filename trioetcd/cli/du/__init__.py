@@ -1,0 +1,1 @@
+"""What `ctl du` and `util du` share: their flags and report, and the reading of files."""
