@@ -6,6 +6,7 @@ Everything blocks, and raises BackupError.  A cluster may be writing to the arch
 from __future__ import annotations
 
 import os
+from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from hashlib import sha256
@@ -226,13 +227,21 @@ class TimeSearch:
         wanted = _near(self._links, unix_seconds)
         while True:
             self._read_around(wanted)
-            excerpts = (one for at in sorted(self._read) for one in self._read[at])
-            times = ArchivedTimes(excerpts, unix_now)
-            readings, spread = times.readings(unix_seconds, is_relative=is_relative)
+            readings, spread = self._times(unix_now).readings(unix_seconds, is_relative=is_relative)
             # The times in the names mislead where a clock was wrong: bisect what is left.
             wanted = {found[len(found) // 2] for found in map(self._unread, readings) if found}
             if not wanted:
                 return decide(readings, spread)
+
+    def times_of(self, revisions: list[int], unix_now: float) -> list[float | None]:
+        """The Unix time of each revision; None where it is unknown.  Raises BackupError."""
+        ends = [link.end.revision for link in self._links]
+        places = {bisect_left(ends, revision) for revision in revisions}
+        self._read_around(places | _near(self._links, unix_now))
+        return list(map(self._times(unix_now).time_of_change, revisions))
+
+    def _times(self, unix_now: float) -> ArchivedTimes:
+        return ArchivedTimes((one for at in sorted(self._read) for one in self._read[at]), unix_now)
 
     def _unread(self, bounds: Bounds) -> list[int]:
         first = bounds.before.index if bounds.before else 0

@@ -79,6 +79,11 @@ class ArchivedTimes:
         overlaps = (one.last.unix_seconds - two.known_since for one, two in pairwise(self._eras))
         return readings, max([spread, *overlaps]) if len(readings) > 1 else 0.0
 
+    def time_of_change(self, revision: int) -> float | None:
+        """The Unix time of a revision; None if no leader noted it, or the clocks disagree."""
+        times = (era.time_of_change(revision) for era in self._eras if era.has_one_clock)
+        return next(filter(None, times), None)
+
 
 def _between(earlier: _Era | None, later: _Era | None) -> Bounds:
     """The time between two eras.  A clock that is ahead or behind looks like a long one."""
@@ -109,6 +114,11 @@ class _Era(Timeline):
     def is_certain(self) -> bool:
         """Whether two clocks have agreed about the era's times."""
         return bool(self._trusted)
+
+    @property
+    def has_one_clock(self) -> bool:
+        """Whether all clocks that may be right agree."""
+        return self.is_certain or max(self._offsets) - min(self._offsets) <= AGREE_SECONDS
 
     @property
     def first(self) -> Known:

@@ -107,6 +107,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/util/commands/certs.py": "certificates are valid from now on",
         "trioetcd/cli/util/commands/database.py": "how long a defragmentation took",
         "trioetcd/cli/util/archive_clocks.py": "the age of an archive",
+        "trioetcd/cli/util/archive_versions.py": "this machine's clock checks an archive's",
         "trioetcd/cli/util/archive_points.py": "`10m-ago` counts from now",
         "trioetcd/cli/util/commands/backup.py": "paces the progress",
         "trioetcd/cli/util/certificates.py": "the type of a time handed in",

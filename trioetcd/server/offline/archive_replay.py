@@ -114,6 +114,16 @@ class Replay:
             raise Broken(error, self._chain, last) from error
         self.offline.commit()
 
+    def follow(self, stretch: Stretch, observe: Callable[[], None]) -> None:
+        """Replay a stretch from its first snapshot to its end.  Raises BadFile.
+
+        `observe` is called for the snapshot and after each batch of entries, before a compaction
+        can remove a row of the batch.
+        """
+        start = self._load(stretch.snapshots[0])
+        observe()
+        self._apply(start, Target(stretch.end.index), observe)
+
     def _load_latest(self, snapshots: list[File]) -> Position:
         for file in reversed(snapshots[1:]):
             try:
@@ -166,7 +176,9 @@ class Replay:
         yield META, [row for row in reader.rows(META.encode()) if row[0] in _LOG_POSITION]
         self._progress("loading the snapshot", reader.size, reader.size)
 
-    def _apply(self, start: Position, target: Target) -> None:
+    def _apply(
+        self, start: Position, target: Target, observe: Callable[[], None] = lambda: None
+    ) -> None:
         offline, store = self.offline, self.offline.state.store
         total = target.index - start.index
         if not self._room(target):
@@ -179,6 +191,7 @@ class Replay:
                 entries = entries[count:]
                 if offline.rows.applied_index == target.same_from:
                     earlier = self._beyond_keys()
+            observe()
             if offline.rows.applied_index == header.end.index:
                 self._check(file, header)
             if not self._room(target):
