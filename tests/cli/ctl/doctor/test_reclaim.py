@@ -4,21 +4,24 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
 
 import pytest
 import trio
 
-from tests.cli.ctl.terminal import Terminal, open_terminal
+from tests.cli.ctl.terminal import URL, Terminal, open_terminal
 from tests.client.conftest import SERVERS
 from tests.interop.etcd_process import etcd_process
 from trioetcd import Client, NodeSettings, open_client, open_node
 from trioetcd.actors.wal.disk import Space
+from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.command import find
 from trioetcd.cli.ctl.doctor import contents as prefixes
+from trioetcd.cli.ctl.flags import GLOBAL
 from trioetcd.cli.ctl.monitor import cluster_facts
 from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.pflag import parse_flags
 from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.errors import NoSpace
 from trioetcd.wire.net.memory_network import MemoryNetwork
@@ -85,7 +88,8 @@ async def test_keys_that_fill_it_are_named_and_the_alarm_stays(kind: str, tmp_pa
         largest = done.err.splitlines()[1]
         assert '"/large/": ' in largest
         assert "delete keys" in done.err
-        assert kind != "trioetcd" or "defragmented" not in done.out  # etcd tells no history
+        assert "compacted" not in done.out
+        assert kind != "trioetcd" or "defragmented" not in done.out
         with pytest.raises(NoSpace):
             await client.put("b", "1")
         found = json.loads((await here.run("--endpoints", url, "doctor", "-w", "json")).out)
@@ -201,19 +205,13 @@ async def test_without_an_answer_nothing_is_done(autojump_clock):
     ],
 )
 async def test_prefixes_are_cut_at_separators(keys: tuple[str, ...], largest: bytes):
-    async with open_node(listen=["http://127.0.0.1:0"]) as node, node.client() as client:
+    async with open_terminal() as here, here.client() as client, AsyncExitStack() as clients:
         for key in keys:
-            await client.put(key, "x" * 100)
-
-        class _Asks:
-            async def call(self, path: str, request: pb.RangeRequest, kind: type) -> object:
-                return await client.call(path, request, kind)
-
-        asks: Session = _Asks()  # type: ignore[assignment]
-        found = await prefixes.largest_prefixes(asks, 1)
-        assert [one.text for one in found] == [largest]
-        assert found[0].keys == 2
-        assert found[0].size > 200
+            await client.put(key, "x" * 200_000)
+        session = Session(parse_flags(GLOBAL, []), Console(), (URL,), clients, here.network)
+        first, *_, last = await prefixes.largest_lines(session)
+    assert first == f'"{largest.decode()}": 2 keys, about 0.4 MiB'
+    assert "trioetcd ctl du" in last
 
 
 async def test_a_terminal_is_told_each_step_before_it_begins(monkeypatch, tmp_path):

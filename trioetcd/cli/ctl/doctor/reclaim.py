@@ -97,8 +97,9 @@ async def reclaim(invocation: Invocation) -> None:
         if one.error:
             session.console.complain(f"skipping {name_of(one)}: {one.error}")
     at_first = [member for member, kind in facts.alarms if kind == "NOSPACE"]
+    is_etcd = False
     if not invocation.parsed.is_on("keep-history"):
-        await add_history(session, facts)
+        is_etcd = await add_history(session, facts) is not None
         if compaction_helps(facts):
             await _compact(session, [one for one in _voters(facts) if not is_aside(one)], report)
             facts = await _ask_all(session)
@@ -106,7 +107,8 @@ async def reclaim(invocation: Invocation) -> None:
             report.say("old revisions are kept: a compaction would not help")
     before = _voters(facts)
     for one in before:
-        await _defragment(session, one, report)
+        # etcd and earlier releases count freed pages as in use until some later commit.
+        await _defragment(session, one, report, is_due=is_etcd or bool(report.compacted))
     facts = await _ask_all(session)
     after = _voters(facts)
     sizes = {one.member_id: size_of(one) for one in before}
@@ -188,15 +190,18 @@ async def _compact(session: Session, voters: Sequence[MemberFacts], report: Repo
         report.say(f"compacted revision {report.compacted}")
 
 
-async def _defragment(session: Session, one: MemberFacts, report: Report) -> None:
-    """Defragment the members.  Raises CommandFailed if one fails, as the next steps need it."""
+async def _defragment(session: Session, one: MemberFacts, report: Report, *, is_due: bool) -> None:
+    """Defragment a member if that `is_due`, or if its sizes show that it helps.
+
+    Raises:
+        CommandFailed: it has failed, and the next steps need it.
+    """
     disks = disks_of(one)
     no_space = f"{name_of(one)} is not defragmented: its disk has no space for a copy"
     if disks and disks[0].free < used_of(one):  # an earlier release would fill the disk
         report.say(no_space)
         return
-    # After a compaction, an earlier release may still report the old size in use.
-    if not (report.compacted or _gains_room(one)):
+    if not (is_due or _gains_room(one)):
         return
     report.announce(f"defragmenting {name_of(one)} ({format_mib(size_of(one))})")
     try:
