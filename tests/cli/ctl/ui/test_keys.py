@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 import pytest
 import trio
 
@@ -292,6 +294,27 @@ async def test_a_lock_is_shown_with_its_holder_and_waiters(browser: Browser):
         assert lock["name"] == "jobs/chief"
         assert [place["text"] for place in lock["places"]] == ["me", "you"]
         nursery.cancel_scope.cancel()
+
+
+@pytest.mark.slow
+async def test_when_and_why_a_revision_was_made(browser: Browser):
+    lease, _ = await browser.client.grant_lease(60)
+    began, made = time.time(), (await browser.client.put("a", "1", lease_id=lease)).revision
+    await browser.client.revoke_lease(lease)
+    first, ended = (await browser.read(f"changes?key=a&revision={made}&revision={made + 1}"))[
+        "changes"
+    ]
+    assert began - 0.01 <= first["time"] <= ended["time"] <= time.time() + 0.01
+    assert (first["user"], first["user_unknown"]) == (None, "authentication was off")
+    assert (first["ended_lease"], ended["ended_lease"]) == (None, f"{lease:x}")
+
+
+@pytest.mark.slow
+async def test_the_space_of_many_prefixes_is_cut_short(browser: Browser):
+    await browser.client.txn(then=[put(f"p:{n}:k", "x" * n) for n in range(110)])
+    *_, found = await browser.lines("space?prefix=p:&separator=:")
+    assert [one["prefix"] for one in found["groups"][:2]] == ["p:109:", "p:108:"]
+    assert (len(found["groups"]), found["rest"]["groups"], found["total"]["keys"]) == (100, 10, 110)
 
 
 @pytest.mark.slow

@@ -7,14 +7,19 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 
 import pytest
+import trio
 
 from tests.cli.ctl.jobs.samples import make_dead, run_job
+from tests.cli.ctl.terminal import Terminal, say
 from tests.cli.ctl.ui.browser import BrowserProcess, Page, connected
+from tests.cli.ctl.users import enable_users
 from tests.interop.processes import Server, clean_environment
 from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads
-from trioetcd import Client, open_client
+from trioetcd import Client, NodeSettings, open_client, open_node
+from trioetcd.wire.support.tasks import background_tasks
 from trioetcd.wire.version import RELEASE
 
 LARGEST = "--max-request-bytes=20000000"
@@ -235,6 +240,117 @@ async def test_an_edit_overwrites_nothing_unseen(page: Page, place: Place):
     await page.click(".confirm button", "Delete")
     await page.shows("There is no such key now")
     assert await client.get("edited") is None
+
+
+async def test_an_unsaved_edit_is_discarded_only_after_a_question(page: Page, scene: Scene):
+    async with scene.client("go") as client:
+        for name in "ab":
+            await client.put(f"draft/{name}", f"old {name}")
+        await go(page, "/c/go/keys?prefix=draft/")
+        await page.click(".list a", "a")
+        await page.click("button", "Edit")
+        await page.write("textarea", "unsaved")
+        await client.put("draft/a", "theirs")
+    await page.run("window.asked = 0; void (window.confirm = () => (asked++, false))")
+    ways = ((".list a", "b"), ("nav a", "Watch"), (".tools button", "Edit"))
+    for way in (*ways, (".tools button", "Delete"), ("button", "Show the new value")):
+        await page.click(*way)
+    await page.run("history.back()")
+    await page.until("asked == 6 && location.search.endsWith('key=draft/a')")
+    assert await page.run("document.querySelector('textarea').value") == "unsaved"
+    assert not await page.run("dispatchEvent(new Event('beforeunload', {cancelable: true}))")
+    await page.run("void (window.confirm = () => (asked++, true))")
+    await page.click(".list a", "b")
+    await page.shows("old b")
+    await page.click("button", "Edit")
+    await page.until("document.querySelector('textarea')")
+    await page.click(".list a", "a")  # nothing was typed
+    await page.shows("theirs")
+    assert await page.run("asked") == 7
+
+
+async def test_broken_json_replaces_valid_json_only_after_a_question(page: Page, scene: Scene):
+    async with scene.client("go") as client:
+        await client.put("settings", '{"port": 80}')
+        await go(page, "/c/go/keys?key=settings")
+        for version, text in enumerate(('{"port": 81}', '{"port": 82', "still broken"), 2):
+            await page.until("document.querySelector('pre')")
+            await page.click("button", "Edit")
+            await page.write("textarea", text)
+            await page.click("button", "Save")
+            if version == 3:
+                await page.shows("is not valid JSON")
+                assert (await client.range("settings", b""))[0].version == 2
+                await page.click("button", "Save anyway")
+            await page.until("!document.querySelector('textarea')")
+            saved = (await client.range("settings", b""))[0]
+            assert (saved.version, saved.text) == (version, text)
+
+
+async def test_the_bars_of_prefixes_lead_into_them(page: Page, place: Place):
+    at, client = place
+    for name, size in ((f"{MARKUP}/deep/k", 3000), (f"{MARKUP}/deep/k", 1000), ("small/k", 10)):
+        await client.put(f"bars/{name}", "x" * size)
+    await go(page, f"{at}/space?prefix=bars/")
+    await page.shows("in 1 old revision")
+    live, history, small = await page.run(
+        "[...document.querySelectorAll('.parts span')].map((part) => part.offsetWidth)"
+    )
+    assert small < live == pytest.approx(history / 3, rel=0.1)
+    assert await page.run("document.querySelector('img')") is None
+    await page.click("a.usage", MARKUP)
+    await page.click("a.usage", "deep/")
+    await page.click("a.usage", "Keys without a further separator")
+    await page.click(".list a", "k")
+    await page.click("a", "History")
+    await page.shows("authentication was off" if at == "/c/three" else "is etcd")
+    assert await page.run("document.querySelectorAll('time').length") == 2 * (at == "/c/three")
+
+
+async def test_a_long_key_leaves_the_buttons_on_a_phone_screen(page: Page, scene: Scene):
+    name = f"phone/{'w' * 300}"
+    async with scene.client("go") as client:
+        await client.put(f"{name}/{name}", "1")
+    buttons = "[...document.querySelectorAll('main :is(button, .button)')]"
+    right = f"Math.max(...{buttons}.map((one) => one.getBoundingClientRect().right))"
+    await page.resize(360, 740)
+    try:
+        for query, text in (
+            (f"keys?prefix={name}/", "New key"),
+            (f"keys?key={name}/{name}", "Delete"),
+            (f"keys?key={name}/{name}&tab=history", "Show what would change"),
+            (f"space?prefix={name}/", "Largest keys"),
+        ):
+            await go(page, f"/c/go/{query}")
+            await page.shows(text)
+            assert await page.run(right) <= 360, query
+    finally:
+        await page.resize(1280, 800)
+
+
+async def test_a_user_with_one_prefix_begins_there(scene: Scene):
+    async with open_node(NodeSettings(bcrypt_cost=4), listen=["http://127.0.0.1:0"]) as node:
+        async with node.client() as client:
+            await enable_users(client, {MARKUP: ["team/a/"]})
+        there = (f"--endpoints={node.client_urls[0]}", f"--user={MARKUP}:secret")
+        await say(Terminal(None), *there, "put", "team/a/mine", "1")
+        terminal = Terminal(None)
+        async with (
+            background_tasks(partial(terminal.run, *there, "ui", "--port=0")),
+            connected(scene.browser) as browser,
+        ):
+            while not terminal.out.getvalue():  # noqa: ASYNC110
+                await trio.sleep(0.02)
+            page = await browser.open(terminal.out.getvalue().decode().strip())
+            await page.click("nav a", "Space")
+            await page.shows("team/a/mine")
+            await page.click("nav a", "Keys")
+            await page.click(".list a", "mine")
+            await page.click("a", "History")
+            await page.shows(MARKUP)
+            assert await page.run("document.querySelector('img')") is None
+            assert page.complaints == []
+            await page.go("about:blank")
 
 
 async def test_history_and_what_differs(page: Page, place: Place):

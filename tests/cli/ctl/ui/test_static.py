@@ -47,7 +47,8 @@ def needed(*scripts: str) -> set[str]:
 
 
 @pytest.mark.parametrize(
-    "view", ["overview", "keys", "watch", "leases", "queues", "schedules", "actors", "access", ""]
+    "view",
+    ["overview", "keys", "space", "watch", "leases", "queues", "schedules", "actors", "access", ""],
 )
 def test_the_scripts_of_a_view_are_asked_for_at_once(view: str):
     """Each would else be found only when the one before has come, which takes long by a tunnel."""

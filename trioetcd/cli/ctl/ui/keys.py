@@ -12,8 +12,10 @@ from http import HTTPStatus
 
 import trio
 
+from trioetcd.cli.ctl.attribution import attributions
 from trioetcd.cli.ctl.output.kubernetes import kind_of
 from trioetcd.cli.ctl.output.value_views import compare, piece, readable, views_of
+from trioetcd.cli.ctl.own_access import readable_prefixes
 from trioetcd.cli.ctl.revisions import versions
 from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.protocol import (
@@ -22,6 +24,7 @@ from trioetcd.cli.ctl.ui.protocol import (
     Refusal,
     Send,
     key_of,
+    number_of,
     text_field,
     text_of,
 )
@@ -31,6 +34,7 @@ from trioetcd.client import key as condition_on
 from trioetcd.client.errors import MaybeApplied
 from trioetcd.client.txn import Operation, delete, get
 from trioetcd.client.values import prefix_end, prefix_range
+from trioetcd.wire.errors import PermissionDenied
 from trioetcd.wire.pb import etcdserverpb
 
 SEARCH_KEYS = 1_000  # keys in one read
@@ -41,10 +45,12 @@ EDITED_BYTES = 1 << 20  # largest value that can be edited in the page
 
 
 async def folder(cluster: Cluster, query: Query) -> JSONObject:
-    with cluster.session.limit():
-        found = await level(
-            cluster.client, query.key("prefix"), query.key("from"), query.number("revision")
-        )
+    prefix = query.key("prefix")
+    try:
+        with cluster.session.limit():
+            found = await level(cluster.client, prefix, query.key("from"), query.number("revision"))
+    except PermissionDenied as error:
+        raise await refusal_to_read(cluster, prefix, error) from error
     return {
         "entries": [
             {"path": text_of(one.path), "folder": one.is_folder, "keys": one.keys}
@@ -53,6 +59,12 @@ async def folder(cluster: Cluster, query: Query) -> JSONObject:
         "rest": text_of(found.rest),
         "revision": found.revision,
     }
+
+
+async def refusal_to_read(cluster: Cluster, prefix: bytes, error: PermissionDenied) -> Refusal:
+    """The refusal of a prefix, with the prefixes inside it to which the page can go instead."""
+    readable = await readable_prefixes(cluster.session, prefix)
+    return Refusal(HTTPStatus.BAD_GATEWAY, str(error), {"readable": list(map(text_of, readable))})
 
 
 async def key(cluster: Cluster, query: Query) -> JSONObject:
@@ -123,6 +135,18 @@ async def history(cluster: Cluster, query: Query, send_line: Send) -> None:
             payload = {**facts_of(one.kv), **payload, "text": excerpt(one.kv.value)}
         await send_line(payload)
     await send_line({"complete": True})
+
+
+async def changes(cluster: Cluster, query: Query) -> JSONObject:
+    """When and by whom consecutive revisions of a key were made."""
+    revisions = sorted(map(number_of, query.all("revision")))
+    found = await attributions(cluster.session, query.key("key"), revisions)
+    return {
+        "changes": [
+            {"revision": revision, **one.to_json(), "time": one.time}
+            for revision, one in found.items()
+        ]
+    }
 
 
 def excerpt(value: bytes) -> str:

@@ -17,6 +17,7 @@ from trioetcd.cli.ctl.ui import (
     leases,
     members,
     quotas,
+    space,
     static_files,
     undo,
     watch_stream,
@@ -58,11 +59,13 @@ READS: Mapping[str, Callable[[Cluster, Query], Awaitable[JSONObject]]] = {
     "actors": members.actors,
     "access": members.access,
     "times": members.times,
+    "changes": keys.changes,
     "undo": undo.preview,
 }
 STREAMS: Mapping[str, Callable[[Cluster, Query, Send], Awaitable[None]]] = {
     "history": keys.history,
     "search": keys.search,
+    "space": space.space,
     "watch": watch_stream.watch,
     "save": watch_stream.save,
 }

@@ -10,6 +10,7 @@ import { address, go, here, places } from "./places.js";
 const VIEWS = {
   overview: ["Overview", async () => overview],
   keys: ["Keys", async () => (await import("./views/keys.js")).keys],
+  space: ["Space", async () => (await import("./views/space.js")).space],
   watch: ["Watch", async () => (await import("./views/watch.js")).watch],
   leases: ["Leases & locks", async () => (await import("./views/leases.js")).leases],
   queues: ["Queues", async () => (await import("./views/queues.js")).queues],

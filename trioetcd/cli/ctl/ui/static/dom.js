@@ -140,6 +140,7 @@ addEventListener("click", (event) => event.target.closest?.("button") && selecte
 const ICONS = {
   overview: "M3 12h3l2-6 4 9 2-5h3",
   keys: "M3 5h14M3 10h9M3 15h11M15 12l3 3-3 3",
+  space: "M3 4h14v3H3zM3 9h9v3H3zM3 14h5v3H3z",
   watch: "M2 10s3-5 8-5 8 5 8 5-3 5-8 5-8-5-8-5zM10 8a2 2 0 100 4 2 2 0 000-4",
   leases: "M6 9V6a4 4 0 018 0v3M4 9h12v8H4z",
   queues: "M3 5v10M7 5v10M11 10h7M15 7l3 3-3 3",

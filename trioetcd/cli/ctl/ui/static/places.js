@@ -16,12 +16,43 @@ export function here() {
 export const address = (cluster, view, parameters = {}) =>
   cluster ? `/c/${encodeURIComponent(cluster)}/${view}${toQuery(parameters)}` : "/";
 
-export function go(to, { replace = false } = {}) {
-  if (to !== location.pathname + location.search) history[replace ? "replaceState" : "pushState"](null, "", to);
+const current = () => location.pathname + location.search;
+let shown = current();
+
+function arrive() {
+  shown = current();
   places.dispatchEvent(new Event("change"));
 }
 
-addEventListener("popstate", () => places.dispatchEvent(new Event("change")));
+export function go(to, { replace = false } = {}) {
+  if (to !== current()) {
+    if (!mayDiscard()) return;
+    history[replace ? "replaceState" : "pushState"](null, "", to);
+  }
+  arrive();
+}
+
+addEventListener("popstate", () => {
+  if (current() === shown || mayDiscard()) arrive();
+  else history.pushState(null, "", shown); // the browser has gone back already
+});
+
+// -- Unsaved edits
+
+let hasEdits = () => false;
+
+/** Ask before the changed fields of a form are discarded.  The result is to be called after a save. */
+export function protect(form) {
+  const values = () => JSON.stringify([...form.querySelectorAll("input, textarea")].map((field) => field.value));
+  let saved = values();
+  hasEdits = () => form.isConnected && values() !== saved;
+  return () => (saved = values());
+}
+
+/** Whether the open form may be replaced; asks if it has unsaved edits. */
+export const mayDiscard = () => !hasEdits() || confirm("Discard your unsaved changes?");
+
+addEventListener("beforeunload", (event) => hasEdits() && event.preventDefault());
 
 // Links work as everywhere, but that the page stays.
 addEventListener("click", (event) => {

@@ -3,19 +3,20 @@
 import { isAbort, read, stream } from "../api.js";
 import { el, fill, notice } from "../dom.js";
 import { go } from "../places.js";
-import { moment, number, since, size } from "../text.js";
+import { brief, moment, number, since, size } from "../text.js";
 import { undoForm } from "./undo.js";
 
-const TIMES = 20;
+const ASKED_REVISIONS = 500; // in one request
 
 /** `parameters`: old and new, the revisions that are compared; without them, the last two. */
 export async function showHistory({ cluster, parameters, body, signal, key, to, write, again }) {
   const rows = el("tbody", {});
   const words = el("p", { class: "muted", role: "status" }, "Reading the history…");
   const difference = el("div", { class: "difference" });
-  const columns = ["Old", "New", "Revision", "Version", "Size", "Value"];
+  const columns = ["Old", "New", "Revision", "Time and user", "Version", "Size", "Value"];
   const table = el("table", { class: "versions" }, el("thead", {}, el("tr", {}, columns.map((name) => el("th", { scope: "col" }, name)))), rows);
-  fill(body, difference, el("div", { class: "scroll" }, table), words);
+  const reasons = el("div", { class: "muted reasons" });
+  fill(body, difference, el("div", { class: "scroll" }, table), reasons, words);
   const versions = [];
   try {
     for await (const told of stream(cluster, "history", { key }, signal)) {
@@ -42,7 +43,7 @@ export async function showHistory({ cluster, parameters, body, signal, key, to, 
   // Just before the version that followed the old one: other keys of a prefix may be younger than that.
   const next = versions.find((one) => one.revision > older)?.revision ?? last;
   if (versions.length) difference.after(undoForm({ cluster, signal, write }, key, next - 1, again));
-  addTimes(rows, cluster, versions, signal);
+  addChanges(rows, reasons, { cluster, key, signal }, versions);
   if (versions.length) await compare(difference, cluster, key, older, newer, signal);
 }
 
@@ -50,20 +51,38 @@ function row(told, to) {
   const { revision } = told;
   const choice = (name) => el("td", {}, el("input", { type: "radio", name, value: String(revision), "aria-label": `${name} side: revision ${revision}` }));
   const rest = told.deleted
-    ? [el("td", { colspan: 3, class: "muted" }, "deleted")]
+    ? [el("td", { colspan: 3, class: "muted deletion" }, "deleted")]
     : [el("td", {}, number(told.version)), el("td", {}, size(told.size)), el("td", { class: "excerpt" }, el("bdi", {}, told.text))];
   const link = told.deleted ? number(revision) : el("a", { href: to({ revision }) }, number(revision));
-  return el("tr", {}, choice("old"), choice("new"), el("td", { "data-revision": revision }, link), rest);
+  return el("tr", { "data-revision": revision }, choice("old"), choice("new"), el("td", {}, link), el("td", {}, el("div", { class: "when" }), el("div", { class: "who" })), rest);
 }
 
-/** When the latest versions were written, if a member remembers. */
-async function addTimes(rows, cluster, versions, signal) {
-  const revision = versions.slice(-TIMES).map((one) => one.revision);
-  const { times } = await read(cluster, "times", { revision }, signal).catch(() => ({ times: {} }));
-  for (const [at, second] of Object.entries(times)) {
-    const cell = rows.querySelector(`[data-revision="${at}"]`);
-    cell?.append(el("span", { class: "muted", title: moment(second) }, ` ${since(second)} ago`));
+/** Fill in when and by whom each version was made, the newest first, and say why anything is unknown. */
+async function addChanges(rows, reasons, { cluster, key, signal }, versions) {
+  const rowOf = new Map([...rows.children].map((row) => [Number(row.dataset.revision), row]));
+  const whys = new Set();
+  try {
+    for (let end = versions.length; end > 0; end -= ASKED_REVISIONS) {
+      const revision = versions.slice(Math.max(end - ASKED_REVISIONS, 0), end).map((one) => one.revision);
+      for (const told of (await read(cluster, "changes", { key, revision }, signal)).changes) {
+        fillChange(rowOf.get(told.revision), told);
+        if (told.time_unknown === told.user_unknown && told.time_unknown) whys.add(`Time and user unknown: ${told.time_unknown}.`);
+        else for (const [what, why] of [["Time", told.time_unknown], ["User", told.user_unknown]]) if (why) whys.add(`${what} unknown: ${why}.`);
+      }
+    }
+  } catch (error) {
+    if (isAbort(error)) return;
+    whys.add(`Times and users cannot be read: ${error.message}`);
   }
+  fill(reasons, [...whys].map((why) => el("p", {}, why)));
+}
+
+function fillChange(row, told) {
+  const unknown = (what, why) => el("i", { class: "muted", title: why }, `${what} unknown`);
+  const time = told.time !== null && el("time", { title: `${since(told.time)} ago`, datetime: new Date(told.time * 1000).toISOString() }, moment(told.time));
+  row.querySelector(".when").replaceChildren(time || unknown("time", told.time_unknown));
+  row.querySelector(".who").replaceChildren(told.user === null ? unknown("user", told.user_unknown) : el("bdi", { title: brief(told.user) }, brief(told.user)));
+  if (told.ended_lease) row.lastChild.append(` because lease ${told.ended_lease} ended`);
 }
 
 async function compare(place, cluster, key, old, new_, signal) {

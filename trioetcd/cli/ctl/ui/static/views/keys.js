@@ -5,6 +5,7 @@ import { el, fill, icon, notice } from "../dom.js";
 import { markButton } from "../marks.js";
 import { address, go } from "../places.js";
 import { brief, number, plural, visible } from "../text.js";
+import { crumbLinks } from "./prefixes.js";
 import { makeTree } from "./tree.js";
 import { newKey, showKey } from "./value.js";
 
@@ -25,7 +26,7 @@ export function keys({ cluster, parameters, main, signal, write }) {
     if (prefix !== shown.prefix || find !== shown.find) {
       shown.ended.abort();
       shown = { ended: new AbortController(), prefix, find };
-      drawCrumbs(crumbs, cluster, prefix);
+      fill(crumbs, crumbLinks(prefix, (path) => address(cluster, "keys", { prefix: path })));
       fill(star, markButton(cluster, "prefix", prefix));
       search.set(prefix, find);
       tree = find ? null : makeTree({ cluster, prefix, signal: shown.ended.signal });
@@ -49,15 +50,6 @@ export function keys({ cluster, parameters, main, signal, write }) {
   signal.addEventListener("abort", () => (shown.ended.abort(), chosen.ended.abort()));
   update(parameters);
   return { update };
-}
-
-function drawCrumbs(crumbs, cluster, prefix) {
-  const parts = prefix.match(/\/*[^/]+\/?|\/+$/g) ?? [];
-  const links = parts.map((part, at) => {
-    const path = parts.slice(0, at + 1).join("");
-    return el("a", { href: address(cluster, "keys", { prefix: path }), "aria-current": path === prefix && "page" }, el("bdi", {}, visible(part)));
-  });
-  fill(crumbs, el("a", { href: address(cluster, "keys"), "aria-current": !prefix && "page" }, "All keys"), links);
 }
 
 function searchField(cluster) {

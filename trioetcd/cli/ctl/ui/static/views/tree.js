@@ -4,7 +4,8 @@
 
 import { Refused, isAbort, read } from "../api.js";
 import { el, fill, icon, notice } from "../dom.js";
-import { address } from "../places.js";
+import { address, go, here } from "../places.js";
+import { deniedNotice, onlyReadable } from "./prefixes.js";
 import { brief, number, visible } from "../text.js";
 
 export function makeTree({ cluster, prefix, signal }) {
@@ -23,9 +24,11 @@ export function makeTree({ cluster, prefix, signal }) {
       told = await read(cluster, "folder", { prefix: path, from, revision }, signal);
     } catch (error) {
       if (isAbort(error)) return;
+      const to = (readable) => address(cluster, "keys", { ...here().parameters, prefix: readable });
+      if (onlyReadable(error)) return go(to(onlyReadable(error)), { replace: true });
       const again = el("button", { class: "small", onclick: () => (failure.remove(), load(parent, path, depth, from)) }, "Try again");
       const reason = error instanceof Refused ? error.message : "The page cannot reach its server.";
-      const failure = el("li", { role: "none" }, notice("error", "These keys cannot be read", reason, again));
+      const failure = el("li", { role: "none" }, deniedNotice(error, to) ?? notice("error", "These keys cannot be read", reason, again));
       waiting.replaceWith(failure);
       return;
     }

@@ -5,7 +5,7 @@ import { announce, copyable, el, fill, icon, notice, patch, whenUnused } from ".
 import { showHistory } from "./history.js";
 import { follow } from "../live.js";
 import { markButton } from "../marks.js";
-import { address, go } from "../places.js";
+import { address, go, mayDiscard, protect } from "../places.js";
 import { duration, number, size, visible } from "../text.js";
 
 const VIEWS = { text: "Text", json: "JSON", yaml: "YAML", hex: "Hex" };
@@ -86,7 +86,7 @@ function factsOf(told) {
 
 function tellNews(news, event, place) {
   const what = event.kind === "delete" ? "This key was deleted" : "This key has changed";
-  patch(news, el("p", {}, `${what} at revision ${number(event.revision)}. `, el("button", { class: "small", onclick: () => showKey(place, true) }, event.kind === "delete" ? "Close the old value" : "Show the new value")));
+  patch(news, el("p", {}, `${what} at revision ${number(event.revision)}. `, el("button", { class: "small", onclick: () => mayDiscard() && showKey(place, true) }, event.kind === "delete" ? "Close the old value" : "Show the new value")));
 }
 
 /** The value as far as it was asked for: each piece is text of its own. */
@@ -121,10 +121,11 @@ function changeButtons(place, told, body) {
   if (!place.write) return null;
   const edit = el("button", { class: "small", disabled: !told.editable, title: told.editable ? "" : "Use `trioetcd ctl put` to change a value that is binary or larger than 1 MiB" }, "Edit");
   edit.addEventListener("click", async () => {
+    if (!mayDiscard()) return;
     const { text } = await read(place.cluster, "value", { key: told.key, revision: told.revision, view: "edit" }, place.signal);
     showEditor(place, body, { key: told.key, revision: told.revision, text });
   });
-  const remove = el("button", { class: "small danger", onclick: () => confirmDelete(place, told, body) }, "Delete");
+  const remove = el("button", { class: "small danger", onclick: () => mayDiscard() && confirmDelete(place, told, body) }, "Delete");
   return [edit, remove];
 }
 
@@ -136,18 +137,41 @@ function showEditor(place, body, { key, revision, text }) {
     fill(said);
     try {
       const done = await change(place.cluster, "put", { key, value: field.value, revision: base });
+      markSaved();
       announce(`Saved at revision ${number(done.revision)}.`);
       showKey(place, true);
     } catch (error) {
-      fill(said, refusal(error, place, base, "Overwrite", (now) => ((base = now), save())));
+      fill(said, refusal(error, place, base, "Overwrite", (now) => ((base = now), check())));
     }
   };
+  let confirmed = null; // the broken JSON that the user wants to save
+  const check = () => {
+    const flaw = isJSON(text) && field.value !== confirmed && jsonFlaw(field.value);
+    if (!flaw) return save();
+    const asked = field.value;
+    const anyway = el("button", { class: "small danger", type: "button", onclick: () => ((confirmed = asked), check()) }, "Save anyway");
+    fill(said, notice("error", "The old value is JSON, but the new one is not valid JSON", flaw, anyway));
+  };
   const form = el("form", { class: "editor" }, field, said, el("div", { class: "actions" }, el("button", { class: "primary", type: "submit" }, "Save"), el("button", { type: "button", onclick: () => showKey(place, true) }, "Cancel")));
-  form.addEventListener("submit", (event) => (event.preventDefault(), save()));
+  form.addEventListener("submit", (event) => (event.preventDefault(), check()));
+  const markSaved = protect(form);
   fill(body, form);
   field.focus();
   field.setSelectionRange(0, 0);
 }
+
+/** Why a text is no JSON; empty if it is. */
+function jsonFlaw(text) {
+  try {
+    JSON.parse(text);
+    return "";
+  } catch (error) {
+    return error.message;
+  }
+}
+
+/** A number or a word such as `true` is valid JSON, but is hardly meant as such. */
+const isJSON = (text) => /^\s*["[{]/.test(text) && !jsonFlaw(text);
 
 function confirmDelete(place, told, body) {
   const said = el("div", { class: "said" });
@@ -178,11 +202,13 @@ export function newKey({ cluster, prefix, detail }) {
   const name = el("input", { value: prefix, "aria-label": "Key", spellcheck: "false", required: true });
   const value = el("textarea", { "aria-label": "Value", spellcheck: "false" });
   const said = el("div", { class: "said" });
-  const form = el("form", { class: "editor" }, el("label", {}, "Key", name), el("label", {}, "Value", value), said, el("div", { class: "actions" }, el("button", { class: "primary" }, "Create"), el("a", { class: "button", href: address(cluster, "keys", { prefix }) }, "Cancel")));
+  const form = el("form", { class: "editor" }, el("label", {}, "Key", name), el("label", {}, "Value", value), said, el("div", { class: "actions" }, el("button", { class: "primary" }, "Create"), el("a", { class: "button", href: address(cluster, "keys", { prefix }), onclick: () => markSaved() }, "Cancel")));
+  const markSaved = protect(form);
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
     try {
       await change(cluster, "put", { key: name.value, value: value.value, revision: 0 });
+      markSaved();
       go(address(cluster, "keys", { prefix, key: name.value }));
     } catch (error) {
       const text = error.told?.conflict ? "This key already exists." : error.message;
