@@ -50,6 +50,15 @@ def share_url(urls: Iterable[str], others: Iterable[str]) -> bool:
     return not set(map(canonical_url, urls)).isdisjoint(map(canonical_url, others))
 
 
+def share_address(urls: Iterable[str], others: Iterable[str]) -> bool:
+    """Like `share_url`, whatever the schemes are: turning TLS on does not move a member."""
+
+    def addresses(some: Iterable[str]) -> set[str]:
+        return {canonical_url(url).split("://", 1)[-1] for url in some}
+
+    return not addresses(urls).isdisjoint(addresses(others))
+
+
 def is_local_url(url: str) -> bool:
     """Whether a valid URL leads to whichever machine dials it."""
     found = _TCP_URL.fullmatch(canonical_url(url))

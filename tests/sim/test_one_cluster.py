@@ -99,14 +99,14 @@ def test_a_first_member_that_can_tell_that_it_is_a_copy_never_serves_alone():
     scenario(play, members=1, **FAST)
 
 
-def test_the_first_member_stops_serving_although_the_later_members_have_no_leader():
+def test_the_first_member_refuses_clients_until_the_later_members_have_a_leader():
     async def play(cluster: Cluster) -> None:
         [first] = cluster.members
         copy = Image.of(first)
         _, down = await grow(cluster, 2)
         await damage(down)
         await put_back(first, copy)
-        await boot(first, pause=10)
+        await boot(first, pause=5)
         assert "earlier copy" in refusal(first)
         down.boot()
         await until(lambda: healings(first))
@@ -115,30 +115,73 @@ def test_the_first_member_stops_serving_although_the_later_members_have_no_leade
     scenario(play, members=1, **FAST)
 
 
-@pytest.mark.parametrize("is_forced", [False, True])
-def test_a_restart_does_not_make_the_first_member_forget_the_later_members(is_forced):
+@pytest.mark.parametrize("restarts", [False, True])
+def test_the_first_member_serves_again_when_a_later_one_without_a_leader_stops(restarts):
     async def play(cluster: Cluster) -> None:
         [first] = cluster.members
         copy = Image.of(first)
         witness, down = await grow(cluster, 2)
         await damage(down)
         await put_back(first, copy)
-        await boot(first, pause=10)
+        await boot(first, pause=4)  # the witness still names its leader at first
+        [refused] = {peer.urls for peer in first.node.parts.arbiter.refused.current}
+        assert refused == witness.settings.peer_urls
+        assert not await accepts_write(cluster, first)
         await damage(witness)
-        await damage(first)
-        first.boot()
-        with trio.fail_after(20):
-            await first.ended()
-        failure, first.failure = first.failure, None
-        assert "--force-new-cluster" in repr(failure)
-        if is_forced:
-            await restart(first, force_new_cluster=True)
-            await restart(first, force_new_cluster=False)
-            assert await keys_at(cluster, first) == KEYS.keys()
+        if restarts:
+            await restart(first)
         else:
-            await boot(witness, down, pause=3)
-            assert await outcome(first) == ""
+            await trio.sleep(10)
+        assert await keys_at(cluster, first) == KEYS.keys()
+        assert await accepts_write(cluster, first)
+        assert not first.node.parts.arbiter.refused.current
+
+    scenario(play, members=1, **FAST)
+
+
+@pytest.mark.parametrize("has_written", [False, True])
+def test_two_voters_form_one_cluster_again_unless_the_copy_has_writes_of_its_own(has_written):
+    async def play(cluster: Cluster) -> None:
+        [first] = cluster.members
+        copy = Image.of(first)
+        [second] = await grow(cluster, 1)
+        for _ in range(4):  # its log must be longer than the copy's
+            await put(cluster, "later")
+        await damage(second)
+        await put_back(first, copy)
+        await restart(first)
+        if has_written:
+            await put(cluster, "alone")
+            await restart(first)
+        await boot(second, pause=5)
+        if not has_written:
             await assert_whole(cluster, LATER)
+            return
+        assert "earlier copy" in refusal(first)
+        await damage(second)
+        await trio.sleep(10)
+        assert await keys_at(cluster, first) == {*KEYS, b"alone"}
+
+    scenario(play, members=1, **FAST)
+
+
+@pytest.mark.parametrize("remedy", ["start the other", "stop the witness"])
+def test_an_empty_first_member_decides_nothing_next_to_one_member_without_a_leader(remedy):
+    async def play(cluster: Cluster) -> None:
+        [first] = cluster.members
+        witness, down = await grow(cluster, 2)
+        await damage(down)
+        await damage(first, "volume")
+        await boot(first, pause=4)
+        assert first.node is None
+        if remedy == "start the other":
+            down.boot()
+            await until(lambda: first.node and healings(first))
+            await assert_whole(cluster, LATER)
+        else:
+            await damage(witness)
+            await trio.sleep(12)
+            assert await keys_at(cluster, first) == set()
 
     scenario(play, members=1, **FAST)
 
@@ -274,6 +317,25 @@ def test_the_old_machine_of_a_moved_member_does_not_count_for_a_majority(stops_f
         await boot(old, pause=20)
         assert not await accepts_write(cluster, one)
         assert await accepts_write(cluster, other)
+
+    scenario(play, data_dir="data")
+
+
+def test_a_clone_takes_part_only_until_its_original_is_back():
+    async def play(cluster: Cluster) -> None:
+        one, other, original = cluster.members
+        member_id = original.node.member_id
+        allow_two_histories(cluster)
+        urls = {"peer_urls": ("http://clone:2380",), "client_urls": ("http://clone:2379",)}
+        clone = cluster.add(replace(original.settings, name="clone", **urls))
+        (await damage(original)).install(clone)
+        assert await outcome(clone) == ""
+        await boot(original, pause=8)
+        assert not await accepts_write(cluster, clone)
+        for member in (one, other):
+            [refused] = member.node.parts.arbiter.refused.current
+            assert refused[:3] == (member_id, "twin", urls["peer_urls"])
+        assert await accepts_write(cluster, original)
 
     scenario(play, data_dir="data")
 

@@ -49,6 +49,7 @@ ERRORS = {
     "forced-out": ForcedOut,
     "unlisted-url": UnlistedURL,
 }
+LISTED = ("http://m2:2380",)
 
 
 def judge(me: Own, other: Peer, occasion: Occasion) -> Verdict:
@@ -57,17 +58,23 @@ def judge(me: Own, other: Peer, occasion: Occasion) -> Verdict:
     action, rule, error = verdict.action, verdict.rule, verdict.error
     if action in (Action.ACCEPT, Action.ASK):
         assert (rule, error) == ("", None)
+        assert action is Action.ASK or not verdict.reason or "unlisted peer URL" in verdict.reason
         assert verdict.question or action is Action.ACCEPT
         return verdict
     assert action.value in DOCUMENTED[rule]
     if rule in ERRORS:
         assert isinstance(error, ERRORS[rule])
     elif action is Action.REFUSE:
-        is_final = rule in ("twin", "outdated")
+        is_final = rule == "twin" or (rule == "outdated" and "no leader" not in error.text)
         assert isinstance(error, Refused)
         assert error.status is (Status.FAILED_PRECONDITION if is_final else Status.UNAVAILABLE)
         assert " " in error.text
-    needs_operator = rule in ("twin", "forced-apart") or (rule == "diverged" and other.view)
+    needs_operator = (
+        rule in ("twin", "forced-apart", "unlisted-url")
+        or (rule == "diverged" and other.view)
+        or (rule == "removed" and other.objection is Objection.REMOVED_WITHOUT_LEADER)
+        or (rule == "outdated" and me.standing.commit < other.standing.healed_at.get(me.id, 0))
+    )
     is_logged = needs_operator or action not in (Action.REFUSE, Action.ADOPT, Action.EXIT)
     assert (" " in verdict.reason) == bool(is_logged)
     return verdict
@@ -133,7 +140,7 @@ def test_a_member_gives_way_only_to_a_later_state_of_its_own_cluster():
         diverged = {2: frozenset({1, 2, 3})} if is_diverged else {}
         me = own((1,), removed=[3] * has_removed_one, active_leader=1, diverged=diverged)
         listed = view(member(1, is_moved=is_moved)) if has_view else None
-        caller = peer(says={"era": era, "healed_at": {1: 99}}, view=listed)
+        caller = peer(says={"era": era, "healed_at": {1: 99}}, view=listed, has_leader=True)
         is_own = not (era == FORCED_ERA or is_moved or has_removed_one)
         expected = Action.GIVE_WAY if is_own and is_diverged and has_view else Action.REFUSE
         assert judge(me, caller, Occasion.STREAM).action is expected
@@ -153,7 +160,71 @@ def test_a_member_gives_way_only_to_a_later_state_of_its_own_cluster():
 def test_copies_give_way_unless_they_are_a_majority(theirs, removed, diverged, gives_way):
     me = own(diverged=dict.fromkeys(diverged, frozenset(theirs)))
     caller = peer(4, theirs, says={"removed": frozenset(removed)}, view=view(member(1)))
+    caller = replace(caller, has_leader=True)
     assert judge(me, caller, Occasion.STREAM).rule == ("outgrown" if gives_way else "diverged")
+
+
+# -- A side without a leader decides nothing for good
+
+
+@pytest.mark.parametrize(
+    ("voters", "says", "has_own_writes", "action"),
+    [
+        ((1, 2, 3), {}, True, Action.STOP_SERVING),
+        ((1, 2, 3), {"leader": 2}, True, Action.STOP_SERVING),  # no quorum has confirmed that
+        ((1, 2), {}, True, Action.GIVE_WAY),
+        ((1, 2), {}, False, Action.STOP_SERVING),
+        ((1, 2), {"token": 5}, True, Action.STOP_SERVING),
+        ((1, 2), {"commit": 9}, True, Action.STOP_SERVING),  # its snapshot would be too old
+    ],
+)
+def test_a_copy_gives_way_without_a_leader_only_to_a_second_voter_with_all_its_writes(
+    voters, says, has_own_writes, action
+):
+    me = own((1,), says={"last_entry": (2, 9)}, active_leader=1, diverged={2: frozenset(voters)})
+    caller = peer(2, voters, says=says, view=view(member(1)), has_own_writes=has_own_writes)
+    verdict = judge(me, caller, Occasion.STREAM)
+    assert (verdict.rule, verdict.action) == ("outgrown", action)
+    assert LISTED[0] in verdict.reason
+    if action is Action.STOP_SERVING:
+        assert why_to_refuse_clients(replace(me, connected={2}), {2: verdict}, is_led=True)
+
+
+def test_a_restored_or_forced_member_refuses_clients_only_next_to_a_leader():
+    marker = first_of_next_era(Membership(None, CLUSTER))
+    restored, forced = own((1,), says={"origin": RESTORED}), own((1,), removed=[marker])
+    for me, has_leader in product((restored, forced), BOTH):
+        older = view(member(1), member(2), member(3))
+        rival = peer(says={"origin": FOREIGN}, view=older, has_leader=has_leader)
+        verdict = judge(me, rival, Occasion.CALL)
+        assert bool(why_to_refuse_clients(me, {2: verdict}, is_led=True)) == has_leader
+        assert "stop" in verdict.reason
+
+
+@pytest.mark.parametrize("healed", [1, 3])
+def test_a_member_with_a_leader_takes_no_record_of_a_healing_from_one_without(healed):
+    for own_leader, their_leader in product((0, 3), (0, 3)):
+        caller = peer(says={"healed_at": {healed: 11}, "leader": their_leader})
+        action = judge(own(active_leader=own_leader), caller, Occasion.STREAM).action
+        usual = Action.GIVE_WAY if healed == 1 else Action.ACCEPT
+        assert action is (Action.REFUSE if own_leader and not their_leader else usual)
+
+
+def test_only_a_member_with_a_leader_makes_a_voter_exit():
+    voter, learner = peer(4, (1, 2, 4), has_other_writes=False), peer(4, has_other_writes=False)
+    refusal = judge(own(removed=[4]), voter, Occasion.CALL).error
+    assert judge(own(removed=[4], active_leader=1), voter, Occasion.CALL) == ACCEPTED
+    assert judge(own(removed=[4]), learner, Occasion.CALL) == ACCEPTED
+    verdict = judge(own(), peer(objection=Objection.of(refusal)), Occasion.REFUSAL)
+    assert (verdict.rule, verdict.action) == ("removed", Action.REFUSE)
+
+
+def test_an_empty_member_that_leads_gives_way_only_to_a_member_with_a_leader():
+    me = own((1,), says={"origin": Origin(EMPTY)}, active_leader=1)
+    testimony = facts.Testimony(view(member(1), member(2)), {}, has_waited=False)
+    for leader, rule in ((0, "unproven"), (2, "lost-data")):
+        caller = peer(says={"leader": leader}, testimony=testimony)
+        assert judge(me, caller, Occasion.STREAM).rule == rule
 
 
 @pytest.mark.parametrize("objection", [Objection.REMOVED, Objection.FORCED_OUT])
@@ -183,9 +254,39 @@ def test_only_a_listed_member_can_tell_a_voter_of_its_removal(objection):
         ({"commit": 11}, 0, (), "unlisted-url"),
     ],
 )
-def test_a_caller_at_another_url_needs_a_reason(occasion, says, seen, responders, rule):
+def test_an_earlier_release_at_another_url_needs_a_reason(occasion, says, seen, responders, rule):
     caller = peer(urls=ELSEWHERE, says=says, process_at_urls=seen, responders=frozenset(responders))
     assert judge(own(), caller, occasion).rule == rule
+
+
+@pytest.mark.parametrize("occasion", [Occasion.TUNNEL, Occasion.STREAM, Occasion.SNAPSHOT])
+@pytest.mark.parametrize(
+    ("fields", "says", "outcome"),
+    [
+        ({}, {}, "warning"),
+        ({"process_at_urls": 8}, {}, "warning"),  # the process from before its restart
+        ({"responders": {7}}, {}, ""),
+        ({"responders": {8}}, {}, "twin"),
+        ({"urls": ("https://m2:2380",), "responders": None}, {}, ""),
+        ({"listed_urls": ("https://m2:2380",)}, {}, "warning"),
+        ({"listed_urls": ELSEWHERE}, {}, "unlisted-url"),
+        ({"listed_urls": ELSEWHERE, "responders": {7}}, {}, ""),
+        ({"listed_urls": ("http://next:2380",), "responders": {8}}, {"commit": 11}, ""),
+        ({"responders": {8}}, {"commit": 11}, "twin"),
+        ({}, {"former_urls": ELSEWHERE}, "unlisted-url"),
+        ({}, {"former_urls": ("http://first:2380",)}, "warning"),
+        ({"is_at_former_url": True}, {"former_urls": ("http://first:2380",)}, "unlisted-url"),
+    ],
+)
+def test_a_caller_at_another_url_is_refused_only_on_evidence(occasion, fields, says, outcome):
+    usual = {"urls": ELSEWHERE, "listed_urls": LISTED, "responders": frozenset()}
+    verdict = judge(own(), peer(says=says, **usual | fields), occasion)
+    assert (verdict.rule or (verdict.reason and "warning")) == outcome
+
+
+def test_an_operator_is_shown_the_listed_url_in_place_of_the_default():
+    for urls, shown in ((("http://localhost:2380",), LISTED), (ELSEWHERE, ELSEWHERE)):
+        assert peer(urls=urls, listed_urls=LISTED).shown_urls == shown
 
 
 @pytest.mark.parametrize(
@@ -233,7 +334,7 @@ def test_clients_are_refused_if_half_of_the_voters_are_rivals(size, needed):
         (own((1,), removed=[2]), (member(1), member(2), member(3)), False),
         (own((1,)), (member(1, has_run=False), member(2), member(3)), False),
         (own((1,)), (member(1, is_moved=True), member(2), member(3)), False),
-        (own((1,)), (member(1), member(2, is_moved=True), member(3)), False),
+        (own((1,)), (member(1), member(2, is_moved=True), member(3)), True),
         (own((1,)), (member(2),), False),
         (own(never_run=[2]), (member(2),), True),
         (own(never_run=[2]), (member(2, has_run=False),), False),

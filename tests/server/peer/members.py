@@ -199,6 +199,7 @@ class Member:
             LinkSettings(
                 own=own,
                 own_urls=(f"{'https' if server_tls else 'http'}://m{own}:2380",),
+                listed_urls=lambda: (f"{'https' if server_tls else 'http'}://m{own}:2380",),
                 cluster_id=cluster_id,
                 network=network,
                 rng=self.rng,
@@ -269,7 +270,7 @@ class Member:
             async with trio.open_nursery() as nursery:
                 for one in (
                     port,
-                    *await tunnel_ports([port.tls], self.links.tunnel_listeners, answers, self.log),
+                    *await tunnel_ports(port.tls, self.links.tunnel_listeners, answers, self.log),
                 ):
                     await nursery.start(one.run)
                 task_status.started(address_of(listeners[0], address))

@@ -12,7 +12,7 @@ from tests.server.peer.members import Member, Scene, append, indexes, scene, sna
 from tests.wire.ca_files import Authority
 from trioetcd.actors.raft.types import HEALING
 from trioetcd.server.peer.dialing.connector import failure_of_call
-from trioetcd.server.peer.dialing.tunnels import TunnelListeners
+from trioetcd.server.peer.dialing.tunnels import TunnelEnd, TunnelListeners
 from trioetcd.server.peer.protocol import PROBE, greeting
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.errors import NotGRPC, TimedOut, UnansweredNotGRPC, Unavailable
@@ -147,7 +147,7 @@ async def test_a_tunnel_has_the_tls_checks_of_a_dialed_connection(
         two.links.follow({1: ["https://m1:2380"]})
         await trio.sleep(2)
         assert two.is_connected(1)
-        assert one.is_connected(2) == (not flaw)
+        assert one.is_connected(2) == (flaw in ("", "no TLS"))  # the tunnel then uses TLS anyway
         if "name" in flaw and not fault:
             assert one.links.link(2).reachability.failing_step is DialStep.TLS
 
@@ -168,8 +168,26 @@ def test_a_call_counts_as_rejected_only_if_a_member_has_sent_the_error(error, st
 
 
 @pytest.mark.parametrize("schemes", [["http"], ["https"], ["http", "https"]])
-async def test_plain_tunnels_are_accepted_only_if_a_plain_url_is_advertised(schemes):
+def test_plain_tunnels_are_accepted_only_while_one_member_is_listed_without_tls(schemes):
     """A plain tunnel would bypass the certificate checks of a member that has only TLS."""
-    listeners = TunnelListeners([f"{scheme}://a:2380" for scheme in schemes])
-    assert bool(await listeners.listen(secure=False)) == ("http" in schemes)
-    assert await listeners.listen(secure=True)
+    listeners = TunnelListeners(lambda: [f"{scheme}://a:2380" for scheme in schemes])
+    assert listeners.accepts(b"http", is_secure=True) == ("http" in schemes)
+    assert listeners.accepts(b"http", is_secure=False)
+    assert listeners.accepts(b"https", is_secure=True)
+    assert not listeners.accepts(b"ftp", is_secure=False)
+
+
+@pytest.mark.parametrize(
+    ("advertised", "is_secure", "others"),
+    [
+        ("https://old:1", True, []),
+        ("https://new:1", True, ["https://new:1"]),
+        ("http://localhost:2380", True, ["https://localhost:2380"]),
+        ("https://old:1", False, ["http://old:1"]),
+        ("unix://socket", True, []),
+        ("no URL", True, []),
+    ],
+)
+def test_only_an_offer_without_tls_leads_to_a_tunnel_without_tls(advertised, is_secure, others):
+    listed = "https://old:1"
+    assert TunnelEnd((advertised,), is_secure).urls_for(listed) == [listed, *others]

@@ -30,16 +30,28 @@ def test_a_seed_repeats_its_run(scheme: str):
 # -- Clones
 
 
-@pytest.mark.parametrize(("keeps_url", "is_running"), [(False, True), (False, False), (True, True)])
-def test_a_clone_gets_no_member_while_it_is_listed_at_another_address(keeps_url, is_running):
+@pytest.mark.parametrize("keeps_url", [False, True])
+def test_a_clone_gets_no_member_while_its_original_responds_at_its_listed_url(keeps_url):
     async def play(operator, site):
         staging = await operator.clone(site, "staging", forces=False, keeps_url=keeps_url)
-        if not is_running:
-            await stop(*site.machines)
         refusal = await staging.command("MemberAdd", peerURLs=["http://new:2380"])
         assert f"member update {site.machines[0].id:x}" in str(refusal)
         await operator.correct_address(staging)
         await grow(operator, staging, 1)
+
+    run_story(play, 1)
+
+
+def test_production_does_not_give_way_to_a_clone_that_has_grown_while_it_was_down():
+    async def play(operator, site):
+        staging = await operator.clone(site, "staging", forces=False, keeps_url=False)
+        await stop(*site.machines)
+        await grow(operator, staging, 2)
+        operator.abandon(*staging.machines)
+        site.machines[0].start()
+        await site.check()
+        async with keep_watching(site):
+            await trio.sleep(5)
 
     run_story(play, 1)
 

@@ -236,6 +236,15 @@ class NodeSettings:
         """The first members: `founders`, `initial_cluster`, or this member alone."""
         return dict(self.founders) or self.initial_cluster or {self.name: self.peer_urls}
 
+    @property
+    def initial_peer_urls(self) -> tuple[str, ...]:
+        """The URLs under which this member was added.
+
+        With `--initial-cluster-state=existing`, etcd takes them from `--initial-cluster` alone.
+        """
+        is_listed = self.joins and not self.joins_itself
+        return self.initial_cluster.get(self.name, self.peer_urls) if is_listed else self.peer_urls
+
 
 def check_root_password(password: str) -> None:
     """Raise ValueError for a password that clients could not send, or that bcrypt would cut off."""

@@ -17,10 +17,13 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from trioetcd.actors.cluster.urls import share_address
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.decision.facts import Own, Peer, Testimony
+from trioetcd.server.healing.decision.processes import takes_part_unlisted
 from trioetcd.server.healing.decision.rules import Occasion, judge
 from trioetcd.server.healing.decision.verdict import Action, Question, Verdict
+from trioetcd.server.healing.refused_peers import RefusedPeers, log_fields
 from trioetcd.server.healing.standing import Standing
 from trioetcd.server.peer.dialing.link_settings import LISTEN_SECONDS, MAX_PAUSE
 from trioetcd.server.peer.protocol import Introduction, Objection
@@ -32,13 +35,16 @@ if TYPE_CHECKING:
     from trioetcd.server.healing.identity import IdentityFile
     from trioetcd.server.healing.inquiries import Inquiries
     from trioetcd.server.healing.origins import Origins
+    from trioetcd.server.healing.own_address import OwnAddress
     from trioetcd.server.healing.self_report import SelfReport
     from trioetcd.server.peer.links import Links
     from trioetcd.wire.support.log import Log
 
 ASK_SECONDS = 0.1  # before a question is repeated
 MAX_REMEMBERED = 64  # twins, and warnings that have been logged
+_REFUSALS = (Action.REFUSE, Action.KEEP_APART, Action.STOP_SERVING)
 _UNDECIDED = "this member has no data, and has not found out yet whether it is new"
+_SUPERSEDED = "another process has begun to respond at the caller's listed peer URL"
 
 
 class Arbiter:
@@ -52,6 +58,7 @@ class Arbiter:
         inquiries: Inquiries,
         origins: Origins,
         file: IdentityFile,
+        address: OwnAddress,
         raft: RaftActor,
         links: Links,
         clients: ClientRefusal,
@@ -64,12 +71,14 @@ class Arbiter:
         self._inquiries = inquiries
         self._origins = origins
         self._file = file
+        self._address = address
         self._healed_at = file.identity.healed_at
         self._raft = raft
         self._links = links
         self._clients = clients
         self._log = log
         self._removed = removed
+        self.refused = RefusedPeers(log, silence=links.timeouts.request)
         self._reviews: dict[tuple[NodeID, Question], trio.Event] = {}  # each is set at its end
         self._warned: deque[tuple[NodeID, str]] = deque(maxlen=MAX_REMEMBERED)
         # `Own` explains these three.
@@ -81,7 +90,21 @@ class Arbiter:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         async with trio.open_nursery() as self._tasks:
             task_status.started()
-            await trio.sleep_forever()
+            while True:
+                await self._address.until_former_urls_change()
+                await self._file.save()  # at once, because this machine is about to be stopped
+
+    def note_entry(self) -> None:
+        """Record that a quorum has accepted this process."""
+        self._address.note_entry()
+        self._tasks.start_soon(self._warn_if_unlisted)
+
+    async def _warn_if_unlisted(self) -> None:
+        own = self.own()
+        if own.listing and not share_address(listed := own.listing.peer_urls, own.urls):
+            found = await self._inquiries.processes_at(own.id, listed)
+            if self.process not in found.values():
+                self._log.warning(takes_part_unlisted(own.listing))
 
     def own(self) -> Own:
         return replace(
@@ -108,13 +131,16 @@ class Arbiter:
 
     async def admit_stream(self, caller: Introduction) -> Callable[[], None]:
         """Wait until the stream may begin, and return the check for each batch of its messages."""
-        peer = await self._hear(caller, Occasion.STREAM) or Peer(caller.sender, caller.urls)
+        peer = await self._hear(caller, Occasion.STREAM) or self._peer_of(caller)
         self._clients.forget_rival(peer.id)
         await self.note_healed(peer.standing.healed_at)
         accepted_with: object = None
+        known_processes = 0, peer.process_at_urls, peer.standing.process
 
         def check() -> None:
             nonlocal accepted_with  # batches are too frequent to judge each of them
+            if self._links.process_at_urls(peer.id) not in known_processes:
+                raise Refused(Status.UNAVAILABLE, _SUPERSEDED)  # the next stream is judged anew
             findings = self._healed_at.get(peer.id), self._diverged.get(peer.id)
             if (facts := (self._report.raft_facts(), findings)) != accepted_with:
                 _require_acceptance(self._decide(peer, Occasion.MESSAGES))
@@ -132,9 +158,7 @@ class Arbiter:
         """Return the caller once it is accepted, or None if it sends no standing."""
         if not caller.standing:
             return None
-        process = self._links.process_at_urls(caller.sender)
-        theirs = Standing.decode(caller.standing)
-        peer = Peer(caller.sender, caller.urls, theirs, process_at_urls=process)
+        peer = replace(self._peer_of(caller), standing=Standing.decode(caller.standing))
         deadline = trio.current_time() + self._links.timeouts.request
         while (verdict := self._decide(peer, occasion)).action is Action.ASK:
             assert verdict.question is not None
@@ -147,6 +171,15 @@ class Arbiter:
                 raise Refused(Status.UNAVAILABLE, _UNDECIDED)
         _require_acceptance(verdict)
         return peer
+
+    def _peer_of(self, caller: Introduction) -> Peer:
+        return Peer(
+            caller.sender,
+            caller.urls,
+            process_at_urls=self._links.process_at_urls(caller.sender),
+            listed_urls=caller.listed_urls,
+            host=caller.host,
+        )
 
     def _decide(self, peer: Peer, occasion: Occasion) -> Verdict:
         """Judge the peer and act.  A provisional verdict is reviewed in the background."""
@@ -172,7 +205,8 @@ class Arbiter:
                 if verdict.question is not question:
                     break
                 if trio.current_time() >= deadline:
-                    self._warn_once(verdict, peer)
+                    if verdict.action is Action.ASK:
+                        self._warn_once(verdict, peer)
                     return
                 await trio.sleep(ASK_SECONDS if verdict.action is Action.ASK else MAX_PAUSE)
             if self._decide(peer, occasion).error:
@@ -194,7 +228,7 @@ class Arbiter:
                 return replace(peer, has_other_writes=await inquiries.has_other_writes(peer))
             case Question.RESPONDERS:
                 urls = self.own().membership.members[peer.id].peer_urls
-                return replace(peer, responders=await inquiries.responders(peer.id, urls))
+                return await inquiries.with_responders(peer, urls)
             case Question.TESTIMONY:
                 return replace(peer, testimony=await inquiries.testimony(peer, suffices))
             case Question.VIEW:
@@ -208,7 +242,11 @@ class Arbiter:
     # -- From a verdict to its effects
 
     def _act(self, verdict: Verdict, peer: Peer) -> None:
+        if verdict.reason and verdict.action in _REFUSALS:
+            self.refused.note(peer, verdict)
         match verdict.action:
+            case Action.ACCEPT:
+                self._warn_once(verdict, peer)
             case Action.ADOPT:
                 self._origins.adopt(peer.standing.origin)
                 self._links.retry()
@@ -223,17 +261,19 @@ class Arbiter:
             case Action.GIVE_WAY if not self.is_outgrown:
                 self.is_outgrown = True
                 self._clients.note_log(verdict.reason)
+                self._clients.forget_outgrown()
                 self._tasks.start_soon(self._abstain_after_other_copies, verdict.reason)
             case Action.EXIT:
                 self._removed(peer.objection is Objection.FORCED_OUT)
 
     def _refuse(self, verdict: Verdict, peer: Peer) -> None:
-        self._warn_once(verdict, peer)
         process = peer.standing.process
         if verdict.rule == "twin" and process and process not in self._twins:
             self._twins.append(process)
         elif verdict.rule == "not-compared":
-            self._links.try_urls(peer.id, peer.urls)  # the voter may have moved meanwhile
+            self._links.try_urls(
+                peer.id, peer.listed_urls or peer.urls
+            )  # the voter may have moved meanwhile
         elif verdict.rule == "unproven" and self._links.active_since(peer.id) is not None:
             # The caller has accepted this member's streams when neither had data.  Only a new
             # stream tells it of the history.
@@ -242,8 +282,7 @@ class Arbiter:
     def _warn_once(self, verdict: Verdict, peer: Peer) -> None:
         if verdict.reason and (peer.id, verdict.reason) not in self._warned:
             self._warned.append((peer.id, verdict.reason))
-            name, urls = f"{peer.id:x}", list(peer.urls)
-            self._log.warning(verdict.reason, remote_peer_id=name, remote_peer_urls=urls)
+            self._log.warning(verdict.reason, **log_fields(peer))
 
     async def _abstain_after_other_copies(self, reason: str) -> None:
         """Other copies on this side need this member's vote for their own linearizable read."""

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from trioetcd.server.api.pipeline.admission import CallFilter
     from trioetcd.server.healing.decision.facts import Own
     from trioetcd.server.healing.decision.verdict import Verdict
-    from trioetcd.wire.support.log import Log
 
 CHECK_SECONDS = 1.0  # between two looks at the rivals
 _SUSPECT = "the database may be damaged, and is being checked"
@@ -35,7 +34,6 @@ class ClientRefusal:
         gate: CallFilter,
         status: RaftStatus,
         own: Callable[[], Own],
-        log: Log,
         *,
         silence: float,
     ) -> None:
@@ -43,7 +41,6 @@ class ClientRefusal:
         self._gate = gate
         self._status = status
         self._own = own
-        self._log = log
         self._silence = silence
         self.rivals: dict[NodeID, Verdict] = {}
         self._met_at: dict[NodeID, float] = {}  # a running rival connects twice a second
@@ -62,8 +59,6 @@ class ClientRefusal:
 
     def note_rival(self, peer: NodeID, verdict: Verdict) -> None:
         """Record a meeting with a rival.  A provisional verdict does not replace an earlier one."""
-        if peer not in self.rivals:
-            self._log.error(verdict.reason, remote_peer_id=f"{peer:x}")
         if peer not in self.rivals or verdict.question is None:
             self.rivals[peer] = verdict
         self._met_at[peer] = trio.current_time()
@@ -74,6 +69,11 @@ class ClientRefusal:
         if peer in self.rivals:
             del self.rivals[peer], self._met_at[peer]
             self._update_gate()
+
+    def forget_outgrown(self) -> None:
+        """End the wait for the later members' leader, since this member gives way to them now."""
+        for peer in [peer for peer, verdict in self.rivals.items() if verdict.rule == "outgrown"]:
+            self.forget_rival(peer)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         task_status.started()

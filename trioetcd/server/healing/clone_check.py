@@ -5,6 +5,10 @@ the copy would dial the original, with more voters than the original knows.  To 
 looks exactly as if it had been rolled back (`decision/voters.py`).  Only the copy can tell the
 difference, because the listed URL does not lead to it.
 
+If another process responds there, the copy refuses the new member.  If none does, this member may
+just as well be behind NAT.  It then accepts the new member, but first begins a new *era*, as
+`--force-new-cluster` does.  No member gives way to another era, so an original would be safe.
+
 A copy can change its member list only if it has a quorum, so at first it is its cluster's only
 voter.  Later, `member update` could hand out the original's address again.
 """
@@ -15,6 +19,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from trioetcd.actors.cluster.urls import share_address
 from trioetcd.wire.errors import Refused, Status
 
 if TYPE_CHECKING:
@@ -28,24 +33,26 @@ if TYPE_CHECKING:
 MAX_URLS = 8  # of an update that are dialed; a request may have many more
 
 
-def why_not_to_add(own: Own, listing: Member, responders: frozenset[int]) -> str:
-    """Why an only voter must get no new member; `responders` are the processes at its URLs.  Pure.
-
-    Silence proves nothing, since the original may be down, and some networks do not let a machine
-    dial itself.  It is then enough that the operator has given the listed URL to this process, in
-    its flags or with `member update`.
-    """
-    if responders - {own.standing.process}:
-        problem = "this member is a clone, because another process runs as it at its peer URL"
-    elif not (own.standing.has_listed_url or own.standing.is_moving or responders):
-        problem = f"this member is listed at {','.join(listing.peer_urls)}, but does not run there"
-    else:
+def why_not_to_add(own: Own, responders: frozenset[int]) -> str:
+    """Why an only voter must get no new member, given the processes at its URLs.  Pure."""
+    if not responders - {own.standing.process}:
         return ""
     return (
-        f"etcdserver: {problem}, and a new member would dial that address: first run `trioetcd ctl "
-        f"member update {own.id:x} --peer-urls=URL` with this machine's own peer URL, which "
+        "etcdserver: this member is a clone, because another process runs as it at its peer URL, "
+        f"and a new member would dial that address: first run `trioetcd ctl member update "
+        f"{own.id:x} --peer-urls=URL` with this machine's own peer URL, which "
         "--initial-advertise-peer-urls has to name, too"
     )
+
+
+def may_be_clone(own: Own, listing: Member, responders: frozenset[int]) -> bool:
+    """Whether nothing ties this process to its listed URL.  Pure.
+
+    Silence there proves nothing: a clone's original may be down, but a member behind NAT cannot
+    dial itself either.  It is enough that the operator has given the listed URL to this process,
+    in its flags or with `member update`.
+    """
+    return not (responders or share_address(listing.peer_urls, own.urls) or own.standing.is_moving)
 
 
 def is_separate(own: Own, theirs: Standing) -> bool:
@@ -64,17 +71,18 @@ class CloneCheck:
     inquiries: Inquiries
     listens: bool  # at its peer URLs; an embedded member need not
 
-    async def before_addition(self) -> None:
+    async def before_addition(self) -> bool:
+        """Return whether the cluster has to begin a new era before it gets another voter."""
         own = self.report.facts()
         if own.listing is None or own.standing.voters != {own.id}:
-            return
-        listed = own.listing.peer_urls
-        responders = await self._responders(own, listed)
-        # A new member also dials the advertised URLs.  Only another process counts there.
-        unlisted = tuple(url for url in own.urls if url not in listed)
+            return False
+        responders = await self._responders(own, own.listing.peer_urls)
+        # A new member of an earlier release dials the advertised URLs, too.
+        unlisted = tuple(url for url in own.urls if url not in own.listing.peer_urls)
         responders |= await self._responders(own, unlisted) - {own.standing.process}
-        if reason := why_not_to_add(own, own.listing, responders):
+        if reason := why_not_to_add(own, responders):
             raise Refused(Status.FAILED_PRECONDITION, reason)
+        return self.listens and may_be_clone(own, own.listing, responders)
 
     async def before_update(self, member: NodeID, urls: Sequence[str]) -> None:
         own = self.report.facts()
@@ -103,4 +111,5 @@ class CloneCheck:
             )
 
     async def _responders(self, own: Own, urls: tuple[str, ...]) -> frozenset[int]:
-        return await self.inquiries.responders(own.id, urls if self.listens else ())
+        found = await self.inquiries.processes_at(own.id, urls if self.listens else ())
+        return frozenset(found.values())

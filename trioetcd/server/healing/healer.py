@@ -11,6 +11,7 @@ Restarts  no: it fails only when the member cannot be healed, and has to stop.
 4. The leader commits an entry, and so is confirmed by a quorum without the member.
 5. It sends a snapshot that includes this entry.  Raft begins a new log with it, as a follower.
 
+The other one of only two voters heals a copy from before it was added without being a leader.
 docs/internals/recovery.md says why this loses nothing.
 """
 
@@ -25,7 +26,7 @@ import trio
 from trioetcd.actors.cluster.origin import Relation
 from trioetcd.actors.raft.actor import Propose
 from trioetcd.actors.raft.types import HEALING, Message, MessageType, NodeID
-from trioetcd.server.healing.decision.voters import is_later_state
+from trioetcd.server.healing.decision.voters import is_later_state, is_only_source
 from trioetcd.server.healing.standing import Standing, ask_standing, ask_standings
 from trioetcd.server.peer.direct_calls import lacks_method
 from trioetcd.server.peer.link import PeerLink
@@ -175,6 +176,9 @@ class Healer:
         for leader in [peer for peer, standing in standings.items() if standing.leader == peer]:
             self._leader_seen_at = trio.current_time()
             return await self._request_healing(abstainer, leader, standings[leader])
+        for peer, standing in standings.items():
+            if is_only_source(own, peer, standing):
+                return await self._request_healing(abstainer, peer, standing)
         for peer in list(standings)[:1]:
             await self._links.add_members_of(peer)  # to name those that do not call
         if may_give_up and not responses and self._may_be_alone:
@@ -224,8 +228,9 @@ class Healer:
             raise Refused(Status.INVALID_ARGUMENT, "not a member's id and a token") from None
         core, term = self._core, self._core.leading_term
         if not term:
-            raise NotLeader
-        if self._confirmed.get(peer) != token:
+            await self._check_without_leader(peer, token, has_diverged=request.endswith(_DIVERGED))
+            term = core.term
+        elif self._confirmed.get(peer) != token:
             await self._reads.current()  # a new leader's commit index may still be too low
             standing = await ask_standing(self._links, peer, may_tunnel=False)
             self._check(peer, token, standing, has_diverged=request.endswith(_DIVERGED))
@@ -243,6 +248,26 @@ class Healer:
         if not (isinstance(link, PeerLink) and await link.transfer(message)):
             raise Refused(Status.UNAVAILABLE, "the transfer failed; see the logs of both members")
         return b""
+
+    async def _check_without_leader(self, peer: NodeID, token: int, *, has_diverged: bool) -> None:
+        """Check that this member can do without steps 3 and 4; see `is_only_source`.
+
+        Raises:
+            EtcdError: it cannot.
+        """
+        if not (has_diverged and self._is_in_every_quorum(peer)):
+            raise NotLeader
+        standing = await ask_standing(self._links, peer, may_tunnel=False)
+        self._check(peer, token, standing, has_diverged=True)
+        if standing.commit >= self._core.log.applied or not self._is_in_every_quorum(peer):
+            raise NotLeader
+
+    def _is_in_every_quorum(self, peer: NodeID) -> bool:
+        """Whether this intact member and the peer are the only voters, whatever is committed."""
+        core = self._core
+        may_change = any(one.type and one.index > core.log.applied for one in core.log.entries())
+        is_intact = core.has_state and core.abstainer is None
+        return is_intact and core.configuration.voters == {core.id, peer} and not may_change
 
     async def _pad_log(self, index: int, term: int) -> None:
         """Commit empty entries up to `index`.  Raises EtcdError.

@@ -36,6 +36,7 @@ class Identity:
     healed_at: dict[NodeID, int] = field(default_factory=dict)
     snapshot_request: tuple[int, int] = (0, 0)  # see `Arbiter.note_snapshot`
     formats: dict[NodeID, int] = field(default_factory=dict)  # see `Formats.last_known`
+    former_urls: tuple[str, ...] = ()  # see `OwnAddress.former`
 
     @classmethod
     def from_metadata(cls, metadata: bytes) -> Identity:
@@ -54,7 +55,7 @@ class Identity:
 
     def encode(self) -> bytes:
         """A line of JSON and a line with its CRC-32C, padded to fill at least one sector."""
-        fields = {
+        fields: dict[str, object] = {
             "member": self.member_id,
             "cluster": self.cluster_id,
             "origin": self.origin,
@@ -62,6 +63,8 @@ class Identity:
             "snapshot_request": self.snapshot_request,
             "formats": sorted(self.formats.items()),
         }
+        if self.former_urls:
+            fields["former_urls"] = self.former_urls
         text = json.dumps(fields, separators=(",", ":")).encode().ljust(_JSON_BYTES)
         return b"%b\n%08x\n" % (text, google_crc32c.value(text))
 
@@ -75,7 +78,8 @@ def read_identity(disk: Disk, path: str) -> Identity | None:
             origin, healed_at = Origin(*fields["origin"]), dict(fields["healed_at"])
             index, digest = fields.get("snapshot_request", (0, 0))
             ids, formats = (fields["member"], fields["cluster"]), dict(fields.get("formats", ()))
-            return Identity(*ids, origin, healed_at, (index, digest), formats)
+            former_urls = tuple(fields.get("former_urls", ()))
+            return Identity(*ids, origin, healed_at, (index, digest), formats, former_urls)
     return None
 
 

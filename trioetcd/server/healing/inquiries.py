@@ -12,7 +12,7 @@ import trio
 
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.decision.facts import Peer, Testimony
-from trioetcd.server.healing.standing import Standing, ask_standing
+from trioetcd.server.healing.standing import Confirmation, Standing
 from trioetcd.server.peer.dialing.link_settings import MAX_PAUSE
 from trioetcd.server.peer.protocol import Introduction
 from trioetcd.wire.errors import EtcdError, Refused
@@ -56,7 +56,7 @@ class Inquiries:
         if not await self._lacks_writes_of(peer.standing):
             return False
         # This member may be behind, even as a leader, or may have lost its data.
-        self._links.add_caller(peer.id, peer.urls)
+        self._links.add_caller(peer.id, peer.listed_urls or peer.urls)
         await self._catch_up()
         return await self._lacks_writes_of(peer.standing)
 
@@ -64,11 +64,19 @@ class Inquiries:
         is_shorter = self._core.log.last_index < replica.commit
         return is_shorter or await self._digests.differs(*replica.last_request)
 
-    async def responders(self, member: NodeID, urls: Sequence[str]) -> frozenset[int]:
-        """The processes that respond as this member at these URLs."""
+    async def processes_at(self, member: NodeID, urls: Sequence[str]) -> dict[str, int]:
+        """The processes that respond as this member, by URL."""
         caller = Introduction(self._cluster_id, self._core.id, member)
         found = await ask_all(urls, lambda url: self._calls.ask_process(url, caller))
-        return frozenset(process for process in found.values() if process is not None)
+        return {url: process for url, process in found.items() if process is not None}
+
+    async def with_responders(self, peer: Peer, listed: Sequence[str]) -> Peer:
+        """Add who responds at the peer's listed URLs, and whether it responds at a former one."""
+        theirs = peer.standing
+        found = await self.processes_at(peer.id, [*listed, *theirs.former_urls])
+        responders = frozenset(found[url] for url in listed if url in found)
+        is_at_former_url = theirs.process in map(found.get, theirs.former_urls)
+        return replace(peer, responders=responders, is_at_former_url=is_at_former_url)
 
     async def standings_at(self, member: NodeID, urls: Sequence[str]) -> dict[str, Standing]:
         """The standings of the processes that respond as this member, by URL."""
@@ -88,7 +96,7 @@ class Inquiries:
         """Ask the peer for its voters, and these for their member lists until that `suffices`."""
         self._first_testimony_at = min(self._first_testimony_at, trio.current_time())
         ask = self._links.ask_members
-        listed = await ask(peer.urls, peer.id)
+        listed = await ask(peer.addresses, peer.id)
         voters = listed.voters if listed and listed.member(self._core.id) else ()
         urls = {voter.id: voter.peer_urls for voter in voters if voter.id != self._core.id}
         silent = dict.fromkeys(urls)
@@ -113,12 +121,36 @@ class Inquiries:
             await trio.sleep(MAX_PAUSE)
 
     async def with_view(self, peer: Peer) -> Peer:
-        """Add the peer's member list and its removals, as far as it responds."""
-        view = await self._links.ask_members(peer.urls, peer.id)
-        if view is None or view.responder not in (0, peer.id):
+        """Add the peer's member list, its removals and its leader, as far as it responds."""
+        view = await self._links.ask_members(peer.addresses, peer.id)
+        if view is None:
             return peer
-        theirs = peer.standing
-        if theirs.voters and not self._core.configuration.voters <= theirs.voters:
-            with suppress(EtcdError):  # it is asked again when it next calls
-                theirs = theirs._replace(removed=(await ask_standing(self._links, peer.id)).removed)
-        return replace(peer, standing=theirs, view=view)
+        write = self._last_write()
+        confirmed = await self._confirmed_standing(peer, Confirmation(write or (0, 0)))
+        if confirmed is None:  # it is asked again when it next calls
+            return replace(peer, view=view)
+        return replace(
+            peer,
+            standing=peer.standing._replace(removed=confirmed.removed),
+            view=view,
+            has_leader=bool(confirmed.leader),
+            has_own_writes=confirmed.has_write
+            and write is not None
+            and write == self._last_write(),
+        )
+
+    def _last_write(self) -> tuple[int, int] | None:
+        """None unless this member is the only voter; otherwise its log may lack a write."""
+        is_alone = self._core.configuration.is_alone(self._core.id)
+        return self._digests.last_write() if is_alone else None
+
+    async def _confirmed_standing(self, peer: Peer, confirmation: Confirmation) -> Standing | None:
+        # In the peer's own name, because it may refuse this member as removed.
+        caller = Introduction(self._cluster_id, peer.id, peer.id)
+        for calls, url in self._links.routes(peer.addresses, peer.id):
+            with suppress(Refused), trio.move_on_after(self._links.timeouts.request):
+                _, response = await calls.ask_standing(url, caller, confirmation.encode())
+                standing = Standing.decode(response)
+                if peer.standing.process in (0, standing.process):
+                    return standing
+        return None

@@ -12,6 +12,7 @@ from functools import lru_cache, partial
 import trio
 from google.protobuf.message import DecodeError
 
+from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.cluster.change_checks import MAX_REPLICAS
 from trioetcd.actors.cluster.origin import digest
 from trioetcd.actors.kernel import Worker
@@ -24,6 +25,10 @@ from trioetcd.wire.errors import Refused, Status
 
 REREAD_SECONDS = 1.0  # at least, until a replica's next call reads an unreadable log again
 _UNREADABLE = (LogCorrupt, DecodeError, OSError)
+# The requests that a member makes at each startup, and logins.
+_WITHOUT_DATA = tuple(
+    map(tag_of, ("cluster_member_attr_set", "cluster_version_set", "v2", "authenticate"))
+)
 
 
 class RequestDigests:
@@ -51,6 +56,28 @@ class RequestDigests:
                 self._last = index, digest(data)
                 break
         return max(self._last, received) if received[0] <= log.offset else self._last
+
+    def last_write(self) -> tuple[int, int]:
+        """The last request that may have changed data, committed or not.  May read the disk."""
+        log = self._log
+        for index in range(log.last_index, log.offset, -1):
+            [entry] = log.slice(index, index, 0, 1)
+            if entry.data and not entry.type and not entry.data.startswith(_WITHOUT_DATA):
+                return index, digest(entry.data)
+        # A log that has the snapshot's last entry also has all that precede it.
+        with suppress(*_UNREADABLE):
+            return log.offset, (log.offset and self._on_disk(log.offset)) or 0
+        return log.offset, 0
+
+    async def has_committed(self, index: int, theirs: int) -> bool:
+        """Whether this log proves that it has committed that request."""
+        if not 0 < index <= self._log.committed:
+            return index == 0
+        if index > self._log.offset:
+            return digest(self._data(index)) == theirs
+        with suppress(*_UNREADABLE):
+            return await self._worker.run(self._on_disk, index) == theirs
+        return False
 
     async def differs(self, index: int, theirs: int) -> bool:
         """Whether this log has another entry at `index`; False if it has dropped that entry.

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import trio
@@ -9,7 +11,8 @@ import trio
 from trioetcd.actors.cluster.urls import share_url
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.decision.facts import Own
-from trioetcd.server.healing.standing import Standing
+from trioetcd.server.healing.standing import Confirmation, Standing
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.replica_ids import has_replica_mark
 
 if TYPE_CHECKING:
@@ -17,6 +20,7 @@ if TYPE_CHECKING:
     from trioetcd.actors.raft.core.raft import Raft
     from trioetcd.server.healing.identity import Identity
     from trioetcd.server.healing.origins import Origins
+    from trioetcd.server.healing.own_address import OwnAddress
     from trioetcd.server.healing.request_digests import RequestDigests
     from trioetcd.server.peer.links import Links
 
@@ -30,31 +34,27 @@ class SelfReport:
         membership: Membership,
         links: Links,
         digests: RequestDigests,
+        address: OwnAddress,
+        catch_up: Callable[[], Awaitable[object]],
         *,
         process: int,
         is_in_memory: bool,
     ) -> None:
+        """`catch_up` waits as a linearizable read does, or raises EtcdError."""
         self._identity = identity
         self._origins = origins
         self._core = core
         self._membership = membership
         self._links = links
         self._digests = digests
+        self._address = address
+        self._catch_up = catch_up
         self.process = process  # see `Standing`
         self._is_in_memory = is_in_memory
-        self._urls_at_entry: tuple[str, ...] | None = None
-
-    def note_entry(self) -> None:
-        """Record that a quorum has accepted this process, and that its member list is current."""
-        self._urls_at_entry = self._listed_urls
-
-    @property
-    def _listed_urls(self) -> tuple[str, ...]:
-        listing = self._membership.members.get(self._core.id)
-        return () if listing is None else listing.peer_urls
 
     def standing(self) -> Standing:
-        core = self._core
+        core, address = self._core, self._address
+        listing = self._membership.members.get(core.id)
         return Standing(
             self._origins.own,
             core.log.committed,
@@ -65,23 +65,33 @@ class SelfReport:
             is_in_memory=self._is_in_memory,
             last_request=self._digests.last(),
             last_entry=(core.log.last_term, core.log.last_index),
-            has_listed_url=share_url(self._listed_urls, self._links.own_urls),
+            has_listed_url=listing is not None and share_url(listing.peer_urls, address.advertised),
             voters=core.configuration.voters,
             era=self._membership.era,
             process=self.process,
-            is_moving=self._urls_at_entry not in (None, self._listed_urls),
+            is_moving=address.is_moving,
+            former_urls=address.former,
         )
 
     async def respond(self, request: bytes) -> bytes:
         """The RPC `STANDING`."""
-        return self.standing()._replace(removed=frozenset(self._membership.removed)).encode()
+        standing = await self._confirm(Confirmation.decode(request)) if request else self.standing()
+        return standing._replace(removed=frozenset(self._membership.removed)).encode()
+
+    async def _confirm(self, confirmation: Confirmation) -> Standing:
+        has_write, leader = await self._digests.has_committed(*confirmation.write), 0
+        if self._core.leader:
+            with suppress(EtcdError), trio.move_on_after(self._links.timeouts.probe):
+                await self._catch_up()
+                leader = self._core.leader
+        return self.standing()._replace(leader=leader, has_write=has_write)
 
     def facts(self) -> Own:
         """The present state, without what earlier verdicts have established."""
         core, links = self._core, self._links
         return Own(
             core.id,
-            links.own_urls,
+            self._address.advertised,
             self.standing(),
             self._membership,
             is_voter=core.configuration.is_voter(core.id) and core.has_state and not core.abstainer,

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.origin import Origin
 from trioetcd.actors.raft.types import NodeID
+from trioetcd.server.healing.own_address import MAX_FORMER_URLS
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import STANDING
 from trioetcd.wire.errors import EtcdError, LearnerNotReady, Refused, Status
@@ -35,6 +36,8 @@ class Standing(NamedTuple):
     removed: frozenset[NodeID] = frozenset()  # only in the RPC: it could exceed a header's limit
     process: int = 0  # a random number that differs after each startup; 0.6 does not say
     is_moving: bool = False  # `member update` has changed its peer URLs while this process served
+    former_urls: tuple[str, ...] = ()  # see `OwnAddress.former`
+    has_write: bool = False  # only in response to a `Confirmation`
 
     def encode(self) -> bytes:
         lists = {
@@ -70,9 +73,34 @@ class Standing(NamedTuple):
                 frozenset(map(int, fields.get("removed", ()))),
                 int(fields.get("process", 0)),
                 bool(fields.get("is_moving")),
+                tuple(map(str, fields.get("former_urls", ())))[:MAX_FORMER_URLS],
+                bool(fields.get("has_write")),
             )
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
             raise Refused(Status.INVALID_ARGUMENT, "not the standing of a member") from None
+
+
+class Confirmation(NamedTuple):
+    """A request of the RPC `STANDING` that asks for proofs.  Releases up to 0.7 ignore it.
+
+    A member names its leader for a second or two after that leader has died.  In its response to
+    this request, it names a leader only if a quorum has just confirmed that leader.  It also says
+    whether it has committed `write`.
+    """
+
+    write: tuple[int, int] = (0, 0)  # see `RequestDigests.last_write`
+
+    def encode(self) -> bytes:
+        return b"%x %x" % self.write
+
+    @classmethod
+    def decode(cls, data: bytes) -> Confirmation:
+        """Raises Refused."""
+        try:
+            index, digest = (int(word, 16) for word in data.split())
+        except ValueError:
+            raise Refused(Status.INVALID_ARGUMENT, "not an index and a digest") from None
+        return cls((index, digest))
 
 
 async def ask_standing(links: Links, peer: NodeID, *, may_tunnel: bool = True) -> Standing:

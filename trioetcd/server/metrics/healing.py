@@ -11,9 +11,12 @@ if TYPE_CHECKING:
     from trioetcd.server.healing.client_refusal import ClientRefusal
     from trioetcd.server.healing.healer import Healer
     from trioetcd.server.healing.origins import Origins
+    from trioetcd.server.healing.refused_peers import RefusedPeers
 
 
-def families(healer: Healer, origins: Origins, clients: ClientRefusal) -> Iterator[Family]:
+def families(
+    healer: Healer, origins: Origins, clients: ClientRefusal, refused: RefusedPeers
+) -> Iterator[Family]:
     is_abstaining = bool(healer.reason)
     yield gauge("trioetcd_log_incomplete", "Whether the member abstains.", is_abstaining)
     yield counter("trioetcd_log_healings_total", "Incomplete logs replaced.", healer.healings)
@@ -24,6 +27,11 @@ def families(healer: Healer, origins: Origins, clients: ClientRefusal) -> Iterat
         origin.add(1, origin=str(own))
     yield origin
     foreign = gauge("trioetcd_foreign_member", "Members with another history; 1 each.")
-    for member in sorted(clients.rivals):
-        foreign.add(1, id=f"{member:x}")
+    for member, verdict in sorted(clients.rivals.items()):
+        if verdict.rule != "outgrown":
+            foreign.add(1, id=f"{member:x}")
     yield foreign
+    peers = gauge("trioetcd_refused_peer", "Peers that are refused until an operator acts; 1 each.")
+    for peer in sorted(refused.current):
+        peers.add(1, id=f"{peer.id:x}", rule=peer.rule, urls=",".join(peer.urls), host=peer.host)
+    yield peers

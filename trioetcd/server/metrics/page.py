@@ -54,7 +54,10 @@ class MetricsPage:
     def _sources(self) -> Iterator[Iterator[Family]]:
         yield self._member()
         yield self._storage()
-        yield healing.families(self._parts.healer, self._parts.origins, self._parts.client_refusal)
+        parts = self._parts
+        yield healing.families(
+            parts.healer, parts.origins, parts.client_refusal, parts.arbiter.refused
+        )
         yield backup.families(self._parts.shipper)
         yield peers.families(self._parts.member_id, self._parts.membership, self._parts.links)
         yield rpc.families(self._services.registry, self._services.handling)

@@ -53,6 +53,7 @@ from trioetcd.server.healing.healer import Healer
 from trioetcd.server.healing.identity import IdentityFile
 from trioetcd.server.healing.inquiries import Inquiries
 from trioetcd.server.healing.origins import Origins
+from trioetcd.server.healing.own_address import OwnAddress
 from trioetcd.server.healing.request_digests import RequestDigests
 from trioetcd.server.healing.self_report import SelfReport
 from trioetcd.server.log_messages import ClusterLog
@@ -178,6 +179,9 @@ class Components:
         self.revision_times = RevisionTimes(seams.steady_seconds, self.unix_seconds, self.member_id)
         self.begin_revision_times()
         self._build_actors(storage)
+        self.own_address = OwnAddress(
+            storage.identity, self.membership, settings.peer_urls, settings.initial_peer_urls
+        )
         self._build_links(seams, log, is_joining)
         self._build_pipeline(settings)
         self._build_arbiter(storage, log, process=start)
@@ -374,6 +378,8 @@ class Components:
             membership,
             links,
             digests,
+            self.own_address,
+            self.reads.current,
             process=process,
             is_in_memory=not self.settings.data_dir,
         )
@@ -384,13 +390,14 @@ class Components:
         self.identity_file, self.origins, self.self_report = file, origins, report
         self.clone_check = CloneCheck(report, inquiries, listens=self.settings.has_peers)
         self.client_refusal = ClientRefusal(
-            self.gate, raft.status, report.facts, log, silence=links.timeouts.request
+            self.gate, raft.status, report.facts, silence=links.timeouts.request
         )
         self.arbiter = Arbiter(
             report,
             inquiries,
             origins,
             file,
+            self.own_address,
             raft,
             links,
             self.client_refusal,
@@ -459,6 +466,7 @@ class Components:
             LinkSettings(
                 own=self.member_id,
                 own_urls=self.settings.peer_urls,
+                listed_urls=lambda: self.own_address.listed,
                 cluster_id=self.cluster_id,
                 network=seams.network,
                 rng=seams.rng,
@@ -523,6 +531,7 @@ class Components:
     def _follow_members(self) -> None:
         membership = self.membership
         self.cluster_log.members_changed()
+        self.own_address.note_members()
         before, self._cluster_version = self._cluster_version, membership.version
         if membership.version and before and is_below(membership.version, before):
             self.snapshotter.drop_log()  # older releases exit at an entry with a later version

@@ -399,18 +399,18 @@ async def start_peer_ports(
     """Serve other members at these addresses, and through tunnels."""
     answers, log = peer_answers(parts, services), parts.log_to
     ports = ports_at(places, answers, tls, log)
-    # `member update` may list this member at an https URL before it listens at one.
-    kinds = [port.tls for port in ports] + ([tls] if tls else [])
-    ports += await tunnel_ports(kinds, parts.links.tunnel_listeners, answers, log)
+    ports += await tunnel_ports(tls, parts.links.tunnel_listeners, answers, log)
     transport.start("peer-port", ports)
 
 
 async def tunnel_ports(
-    kinds: Sequence[ServerTLS | None], tunnels: TunnelListeners, answers: Answers, log: Log
+    tls: ServerTLS | None, tunnels: TunnelListeners, answers: Answers, log: Log
 ) -> list[Port]:
-    """The ports for connections that arrive through tunnels, one for each kind of TLS."""
+    """The ports for connections that arrive through tunnels, without TLS and with it.
+
+    The member may be listed with either scheme, whichever it listens with.
+    """
     return [
-        make_port(listeners, answers, tls, log)
-        for tls in dict.fromkeys(kinds)
-        if (listeners := await tunnels.listen(secure=tls is not None))
+        make_port(await tunnels.listen(secure=kind is not None), answers, kind, log)
+        for kind in dict.fromkeys([None, tls])
     ]

@@ -115,14 +115,14 @@ class DirectCalls:
         return report if view.cluster_id == cluster_id else PeerReport("cluster ID mismatch")
 
     async def ask_standing(
-        self, url: str, caller: Introduction
+        self, url: str, caller: Introduction, request: bytes = b""
     ) -> tuple[CallerCheck | None, bytes]:
         """Have the member at a peer URL check this caller; None if it does not respond.
 
         A member that accepts the caller also returns its own standing.
         """
         try:
-            return CallerCheck.ACCEPTED, await self._call(url, STANDING, caller.headers())
+            return CallerCheck.ACCEPTED, await self._call(url, STANDING, caller.headers(), request)
         except EtcdError as error:
             if is_removal(error):
                 return CallerCheck.REMOVED, b""
@@ -159,7 +159,9 @@ class DirectCalls:
         data = await self._call(url, path)
         return ClusterView.from_message(etcdserverpb.MemberListResponse.FromString(data))
 
-    async def _call(self, url: str, path: str, headers: Headers = ()) -> bytes:
+    async def _call(
+        self, url: str, path: str, headers: Headers = (), request: bytes = b""
+    ) -> bytes:
         """Call a trioetcd member.  Raises BadURL, or one of _FAILURES."""
         from trioetcd.wire.grpc.client.channel import ChannelOptions, open_channel
 
@@ -172,7 +174,7 @@ class DirectCalls:
             self.network, address, self.rng, tls=tls, options=options
         ) as channel:
             try:
-                return await channel.unary(path, b"", metadata=headers, timeout=self.seconds)
+                return await channel.unary(path, request, metadata=headers, timeout=self.seconds)
             except _FAILURES as error:
                 failure = error
         raise failure  # outside the channel's nursery, which would wrap it in a group

@@ -41,6 +41,7 @@ from trioetcd.server.peer.snapshots import makes_progress, send_snapshot
 from trioetcd.server.peer.traffic import Traffic
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.errors import Unreachable
+from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.log import Log
 
 if TYPE_CHECKING:  # a member without others needs no client: imported where it is used
@@ -201,7 +202,6 @@ class PeerLink(MemberLink):
         self.connector = PeerConnector(peer, settings)
         self._channels: dict[PeerSendQueue, Channel] = {}  # of the open streams
         self._is_changing_over = False
-        self._headers = settings.introduction(peer)
         self._is_introduced = True  # the stream for entries has the latest introduction
         self._control_scope = trio.CancelScope()
         self._proposals: list[tuple[float, Message]] = []  # each with the time it was queued
@@ -209,6 +209,10 @@ class PeerLink(MemberLink):
         self._data_scopes: list[trio.CancelScope] = []  # of the channels for entries and snapshots
         self._snapshot_requested = trio.Event()
         self._snapshot: Message | None = None  # to be sent, or being sent
+
+    @property
+    def _headers(self) -> Headers:
+        return self._settings.introduction(self.peer)
 
     def send(self, message: Message) -> None:
         """Never waits; may drop the message."""

@@ -9,10 +9,11 @@ Restarts  yes: links are recreated, and raft resends lost messages.  Each link i
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
-from itertools import product
+from itertools import chain
 from typing import TYPE_CHECKING, TypeAlias
 
 import trio
@@ -22,7 +23,7 @@ from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.actors.kernel import Child, Restart
 from trioetcd.actors.raft.types import Message, MessageType, NodeID
 from trioetcd.server.peer.dialing.link_settings import LinkSettings
-from trioetcd.server.peer.dialing.tunnels import TunnelCall
+from trioetcd.server.peer.dialing.tunnels import TunnelCall, TunnelEnd
 from trioetcd.server.peer.direct_calls import ONLY_HTTP1, DirectCalls, NoResponse
 from trioetcd.server.peer.link import CatchUp, PeerLink
 from trioetcd.server.peer.protocol import MemberRPCs
@@ -53,7 +54,6 @@ class Links:
         self._catch_up = catch_up
         self._settings = settings
         self.timeouts = settings.timeouts
-        self.own_urls = settings.own_urls
         self.traffic = TrafficBook()
         self.tunnel_listeners = settings.tunnel_listeners
         self._kinds = MemberKinds(settings)
@@ -189,27 +189,34 @@ class Links:
             raise Refused(Status.UNIMPLEMENTED, "it runs etcd")
         return await link.call(path, request, seconds, may_tunnel=may_tunnel)
 
-    async def serve_tunnel(self, peer: NodeID, call: TunnelCall) -> None:
+    async def serve_tunnel(self, peer: NodeID, call: TunnelCall, end: TunnelEnd) -> None:
         """Handle a member's `Tunnel` call.  Raises EtcdError."""
         link = self._links.get(peer)
         if not isinstance(link, PeerLink):
             raise Refused(Status.UNAVAILABLE, "there is no link to the caller yet")
-        await link.connector.tunnels.serve(call)
+        await link.connector.tunnels.serve(call, end)
 
     async def ask_members(self, urls: Sequence[str], peer: NodeID = 0) -> ClusterView | None:
         """The member list of `peer`, which has these URLs; None unless this cluster responds."""
-        settings, link = self._settings, self._links.get(peer)
-        networks = [settings.network]
-        if isinstance(link, PeerLink) and link.connector.failure and link.connector.has_tunnel:
-            networks.insert(0, link.connector.tunnels)
-        for network, url in product(networks, urls):
+        for calls, url in self.routes(urls, peer):
             # Callers repeat the request, and a DNS lookup continues meanwhile.
             with suppress(NoResponse), trio.move_on_after(self.timeouts.request):
-                calls = DirectCalls(network, settings.tls, settings.rng, self.timeouts.connect)
                 view = await calls.ask_members(url)
-                if view.cluster_id == settings.cluster_id:
+                is_meant = not (peer and view.responder) or view.responder == peer
+                if view.cluster_id == self._settings.cluster_id and is_meant:
                     return view
         return None
+
+    def routes(self, urls: Sequence[str], peer: NodeID) -> Iterator[tuple[DirectCalls, str]]:
+        """The ways to call a member that has these URLs, whether or not there is a link to it."""
+        settings, link = self._settings, self._links.get(peer)
+        calls = DirectCalls(settings.network, settings.tls, settings.rng, self.timeouts.connect)
+        if isinstance(link, PeerLink) and link.connector.failure and link.connector.has_tunnel:
+            tunnels = link.connector.tunnels
+            for inner_url in dict.fromkeys(chain(*map(tunnels.urls_for, urls))):
+                yield replace(calls, network=tunnels), inner_url
+        for url in urls:
+            yield calls, url
 
     async def add_members_of(self, peer: NodeID) -> None:
         """Create links to the members that another one lists, while the membership is not known."""

@@ -57,6 +57,7 @@ MAX_MESSAGE_BYTES = 512 << 20  # of one gRPC message between members; etcd's
 _CLUSTER, _FROM, _TO = b"trioetcd-cluster-id", b"trioetcd-from", b"trioetcd-to"
 _VERSION, _URLS = b"trioetcd-version", b"trioetcd-peer-urls"
 _FORMAT, _STANDING = b"trioetcd-format", b"trioetcd-standing"
+_LISTED_URLS = b"trioetcd-listed-urls"
 ENTRIES = (b"trioetcd-entries", b"1")  # marks the stream of APPENDs, for the receiver's log
 TOKEN = b"token"  # of the client for which a promotion is forwarded
 _ETCD_NAMES = {"APPEND": "App", "REPLY": "Resp", "PROPOSE": "Prop", "SNAPSHOT": "Snap"}
@@ -68,10 +69,17 @@ class Introduction(NamedTuple):
     cluster_id: int
     sender: NodeID
     to: NodeID
-    urls: tuple[str, ...] = ()  # of the sender, for receivers without a member list
+    urls: tuple[str, ...] = ()  # that the sender advertises
     version: str = ETCD_VERSION
     format: int = FORMAT  # see `actors/cluster/versions.py`
     standing: bytes = b""  # about the sender's log; only streams have it
+    listed_urls: tuple[str, ...] = ()  # of the sender, in its own member list; 0.7 does not say
+    host: str = ""  # from which the call has come; the receiver fills it in
+
+    @property
+    def urls_to_dial(self) -> tuple[str, ...]:
+        """For a receiver that does not list the sender."""
+        return self.listed_urls or self.urls
 
     def headers(self) -> Headers:
         return (
@@ -82,6 +90,7 @@ class Introduction(NamedTuple):
             (_VERSION, self.version.encode()),
             (_FORMAT, b"%d" % self.format),
             *([(_STANDING, self.standing)] if self.standing else []),
+            *([(_LISTED_URLS, ",".join(self.listed_urls).encode())] if self.listed_urls else []),
         )
 
     @property
@@ -96,20 +105,24 @@ class Introduction(NamedTuple):
             cluster, sender, to = (
                 uint64(int(metadata[name.decode()][0], 16)) for name in (_CLUSTER, _FROM, _TO)
             )
-            urls = metadata[_URLS.decode()][0].decode()
+            urls = _split_urls(metadata[_URLS.decode()][0])
+            listed = _split_urls(b",".join(metadata.get(_LISTED_URLS.decode(), ())))
             version = metadata[_VERSION.decode()][0].decode()
             named = metadata.get(_FORMAT.decode())
             known = int(named[0]) if named else FIRST_FORMAT
             if not 0 <= known < 1 << 32:  # `voter_formats.py` could not report it
                 raise ValueError(known)
             standing = b"".join(metadata.get(_STANDING.decode(), ()))
-            listed = tuple(filter(None, urls.split(",")))
-            return cls(cluster, sender, to, listed, version, known, standing)
+            return cls(cluster, sender, to, urls, version, known, standing, listed)
         except (KeyError, IndexError, ValueError):
             raise Refused(
                 Status.INVALID_ARGUMENT,
                 "the request lacks valid peer metadata; only cluster members can call this method",
             ) from None
+
+
+def _split_urls(header: bytes) -> tuple[str, ...]:
+    return tuple(filter(None, header.decode().split(",")))
 
 
 class ClusterMismatch(Refused):
@@ -151,6 +164,15 @@ class ForcedOut(Removed):
     )
 
 
+class RemovedWithoutLeader(Refused):
+    """The caller was removed according to this member, which has no leader."""
+
+    text = "this member does not list the caller any more, but has no leader that could confirm it"
+
+    def __init__(self) -> None:
+        super().__init__(Status.UNAVAILABLE, self.text)
+
+
 class ForeignHistory(Refused):
     """The caller's data were bootstrapped or restored apart from this member's."""
 
@@ -173,20 +195,19 @@ class ForeignReplica(Refused):
 
 
 class UnlistedURL(Refused):
-    """The caller may be the old machine of a member that has moved."""
+    """The caller is the machine that a `member update` has left behind."""
 
-    text = (
-        "the cluster lists this member at other peer URLs than it advertises: if the member has "
-        "moved to another machine, stop this process; otherwise correct "
-        "--initial-advertise-peer-urls, or run `trioetcd ctl member update`"
-    )
+    text = "the cluster lists this member at other peer URLs than it advertises"
 
     def __init__(self, listed: Iterable[str]) -> None:
-        remedy = (
-            "if that command has no quorum without this member, first start it with "
-            f"--initial-advertise-peer-urls={','.join(listed)}, even if that URL is wrong"
+        urls = ",".join(listed)
+        super().__init__(
+            Status.FAILED_PRECONDITION,
+            f"{self.text}: `member update` has moved it to {urls}, where this process does not "
+            "respond; if this is the member's old machine, stop this process; otherwise start it "
+            f"with --initial-advertise-peer-urls={urls}, and if that URL is wrong, then run "
+            "`trioetcd ctl member update` again",
         )
-        super().__init__(Status.FAILED_PRECONDITION, f"{self.text}; {remedy}")
 
 
 class Objection(Enum):
@@ -194,6 +215,7 @@ class Objection(Enum):
 
     REMOVED = Removed.text
     FORCED_OUT = ForcedOut.text
+    REMOVED_WITHOUT_LEADER = RemovedWithoutLeader.text
     OTHER_HISTORY = ForeignHistory.text
     LACKS_WRITES = ForeignReplica.text
     OTHER_CLUSTER = ClusterMismatch.text

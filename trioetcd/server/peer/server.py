@@ -17,6 +17,7 @@ from trioetcd.actors.kernel import Worker
 from trioetcd.actors.raft.codec import MalformedMessage
 from trioetcd.actors.raft.types import Message, NodeID
 from trioetcd.actors.snapshot.transfer import SnapshotTarget
+from trioetcd.server.peer.dialing.tunnels import TunnelEnd
 from trioetcd.server.peer.link import log_stream
 from trioetcd.server.peer.protocol import (
     ENTRIES,
@@ -65,7 +66,7 @@ class Links(Protocol):
         """Record a member's release of etcd, empty for trioetcd."""
         ...
 
-    async def serve_tunnel(self, peer: NodeID, call: ServerStream) -> None: ...
+    async def serve_tunnel(self, peer: NodeID, call: ServerStream, end: TunnelEnd) -> None: ...
 
 
 class Filter(Protocol):
@@ -138,12 +139,13 @@ class PeerService:
         """Check a call's metadata, and record the caller.  Raises EtcdError."""
         caller = await self._identify(context)
         self._links.note_kind(caller.sender, etcd_release="")
-        self._links.add_caller(caller.sender, caller.urls)
+        self._links.add_caller(caller.sender, caller.urls_to_dial)
         return caller
 
     async def _identify(self, context: Context) -> Introduction:
         """Like `validate_caller`, without creating a link to the caller."""
-        caller = Introduction.of(context.metadata)
+        host = context.peer.address.rpartition(":")[0]
+        caller = Introduction.of(context.metadata)._replace(host=host)
         if caller.cluster_id != self._cluster_id:
             self._log.warning(
                 "request cluster ID mismatch",
@@ -194,7 +196,8 @@ class PeerService:
         """Keep a tunnel that the caller offers, in case this member cannot dial the caller."""
         caller = await self._identify(stream.context)
         await self._filter.admit_tunnel(caller)
-        await self._links.serve_tunnel(caller.sender, stream)
+        end = TunnelEnd(caller.urls, is_secure=stream.context.peer.secure)
+        await self._links.serve_tunnel(caller.sender, stream, end)
 
     async def messages(self, stream: ServerStream) -> None:
         """Receive batches of raft messages.

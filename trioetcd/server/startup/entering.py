@@ -55,7 +55,7 @@ class Entrance:
             if self._join_request is not None:
                 await self._require_contact(self._join_request)
             await node.publish()
-            node.parts.self_report.note_entry()
+            node.parts.arbiter.note_entry()
             await self._promote_if_due()
             await self._gate.until_undamaged()  # it may have met another history before its own
         if node.stopped.is_set():

@@ -61,5 +61,5 @@ class Lobby(Registry):
         return self._disk.standing.encode()
 
     async def _note_caller(self, stream: ServerStream) -> None:
-        self._surveyor.note_caller(Introduction.of(stream.context.metadata).urls)
+        self._surveyor.note_caller(Introduction.of(stream.context.metadata).urls_to_dial)
         raise Refused(Status.UNAVAILABLE, UNDECIDED)

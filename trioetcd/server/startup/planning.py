@@ -28,14 +28,16 @@ import trio
 
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.server.errors import StartError
-from trioetcd.server.healing.standing import Standing
+from trioetcd.server.healing.standing import Confirmation, Standing
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import ServeLobby, lobby_answers
 from trioetcd.server.peer.direct_calls import NoResponse
 from trioetcd.server.peer.protocol import Introduction
+from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.startup.actions import Situation
 from trioetcd.server.startup.decision.replica import checks_replica
 from trioetcd.server.startup.decision.rules import decide, urls_to_ask
+from trioetcd.server.startup.disk_state import Condition
 from trioetcd.server.startup.inspection import replica_standing
 from trioetcd.server.startup.lobby import Lobby
 from trioetcd.server.startup.plan import Action, Plan
@@ -78,7 +80,9 @@ class Planner:
         settings = self._settings
         async with background_tasks() as nursery:
             urls = urls_to_ask(settings, self._state)
-            surveyor = Surveyor(urls, settings.peer_urls, self._ask, nursery)
+            silence = PeerTimeouts(settings.election_timeout).request
+            own_urls = settings.initial_peer_urls
+            surveyor = Surveyor(urls, own_urls, self._ask, nursery, silence=silence)
             lobby = Lobby(settings, surveyor, self._state)
             answers = lobby_answers(lobby, self._seams.unix_seconds)
             async with serve_lobby(answers) if settings.has_peers else nullcontext():
@@ -132,11 +136,23 @@ class Planner:
             view = await calls.ask_members(url)
             caller = self._introduction_to(view)
             if caller is None:
-                return Response(view)
+                return Response(view, lacks_leader=await self._lacks_leader(url, view))
             check, theirs = await calls.ask_standing(url, caller)
             return Response(view, check=check, standing=Standing.decode(theirs) if theirs else None)
         except (NoResponse, Refused) as error:
             return Response(error=str(error))
+
+    async def _lacks_leader(self, url: str, view: ClusterView) -> bool:
+        """Whether a peer with a history says that it has no leader.  Raises Refused."""
+        settings = self._settings
+        is_empty = self._state.condition is Condition.EMPTY
+        could_bootstrap = is_empty and not (settings.joins or settings.joins_itself)
+        if not (could_bootstrap and view.has_history and view.responder):
+            return False
+        caller = Introduction(view.cluster_id, view.responder, view.responder)  # it has no ids yet
+        calls = self._seams.direct_calls(settings)
+        _, theirs = await calls.ask_standing(url, caller, Confirmation().encode())
+        return bool(theirs) and not Standing.decode(theirs).leader
 
     def _introduction_to(self, peer: ClusterView) -> Introduction | None:
         """How this member identifies itself to ask for a peer's standing; None if it need not ask.

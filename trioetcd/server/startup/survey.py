@@ -32,6 +32,8 @@ class Response:
     check: CallerCheck | None = None  # if this member has introduced itself; see `Planner._ask`
     standing: Standing | None = None  # if the peer has accepted this member then
     last_view: ClusterView | None = None  # from this URL, even if it is down now
+    # The member has a history, but no leader.  Only a member that could bootstrap asks that.
+    lacks_leader: bool = False
 
     @property
     def had_history(self) -> bool:
@@ -57,6 +59,11 @@ class Survey:
         return {url: view for url, view in self.views.items() if view.has_history}
 
     @property
+    def lacks_leader(self) -> bool:
+        """Whether all members with a history have said that they have no leader."""
+        return all(self.responses[url].lacks_leader for url in self.histories)
+
+    @property
     def finds_no_cluster(self) -> bool:
         """Whether no member with a history has responded, or may be among those that connect."""
         have_responded = self.views.keys() >= set(self.callers)
@@ -76,7 +83,12 @@ class Surveyor:
         own_urls: Iterable[str],
         ask: Callable[[str], Awaitable[Response]],
         nursery: trio.Nursery,
+        *,
+        silence: float,
     ) -> None:
+        """A member without a leader is forgotten once it has been silent for `silence` seconds."""
+        self._silence = silence
+        self._leaderless_at: dict[str, float] = {}  # when each such member has last responded
         self._urls = list(urls)
         self._own_urls = set(own_urls)
         self._ask = ask
@@ -122,6 +134,19 @@ class Surveyor:
     async def _update(self, url: str) -> None:
         response, before = await self._ask(url), self._responses.get(url, Response())
         self._responses[url] = replace(response, last_view=response.view or before.last_view)
+        self._forget_if_gone(url, response)
         self._has_response.set()
         await trio.sleep(self._pause())
         self._busy.remove(url)
+
+    def _forget_if_gone(self, url: str, response: Response) -> None:
+        """An old machine that was switched off again must not keep this member waiting."""
+        now = trio.current_time()
+        if response.lacks_leader:
+            self._leaderless_at[url] = now
+        elif response.view is not None:
+            self._leaderless_at.pop(url, None)
+        elif now - self._leaderless_at.get(url, now) > self._silence:
+            del self._leaderless_at[url]
+            self._callers.pop(url, None)
+            self._responses[url] = response

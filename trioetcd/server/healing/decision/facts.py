@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import Membership
-from trioetcd.actors.cluster.origin import Origin, Relation, relation
+from trioetcd.actors.cluster.origin import EMPTY, Origin, Relation, relation
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.standing import Standing
@@ -54,6 +54,11 @@ class Own:
         """The peer URLs under which its cluster may know it."""
         return self.urls + (self.listing.peer_urls if self.listing else ())
 
+    @property
+    def was_restored_or_forced(self) -> bool:
+        """Whether an operator has begun this history, or this member list, on purpose."""
+        return self.standing.origin.seed not in (0, EMPTY) or not self.membership.is_in_era(0)
+
     def relation_to(self, origin: Origin) -> Relation:
         found = relation(self.standing.origin, origin)
         has_left = found is Relation.UNPROVEN and origin.first in self.left_histories
@@ -82,9 +87,27 @@ class Peer:
     objection: Objection | None = None  # with which it has refused this member's stream
     # The process that this member's link has last found at the peer's listed URLs, or 0.
     process_at_urls: int = 0
+    listed_urls: tuple[str, ...] = ()  # in its own member list; releases up to 0.7 do not say
+    host: str = ""  # from which it calls
 
     # The answers to each `Question`; None until it has been asked.
     has_other_writes: bool | None = None
     responders: frozenset[int] | None = None
+    is_at_former_url: bool = False  # comes with `responders`
     testimony: Testimony | None = None
     view: ClusterView | None = None
+    # These two come with `view`.  A quorum on the peer's side has just confirmed its leader:
+    has_leader: bool = False
+    # The peer has committed all that clients have written here; only an only voter asks that:
+    has_own_writes: bool = False
+
+    @property
+    def addresses(self) -> tuple[str, ...]:
+        """The peer URLs at which it may respond."""
+        return tuple(dict.fromkeys(self.listed_urls + self.urls))
+
+    @property
+    def shown_urls(self) -> tuple[str, ...]:
+        """The peer URLs by which an operator can find it.  The default URL names no machine."""
+        is_default = all("://localhost:" in url for url in self.urls)
+        return self.listed_urls if is_default and self.listed_urls else self.urls

@@ -29,11 +29,30 @@ from trioetcd.actors.cluster.view import ClusterView, witnesses_needed
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.decision.facts import Own, Peer, Testimony
 from trioetcd.server.healing.decision.verdict import Action, Question, Verdict, ask, refuse
-from trioetcd.server.peer.protocol import ForcedOut, ForeignHistory, ForeignReplica, Objection
+from trioetcd.server.peer.protocol import (
+    ForcedOut,
+    ForeignHistory,
+    ForeignReplica,
+    Objection,
+    RemovedWithoutLeader,
+)
 
 _RIVAL = (
     "refused a member whose data have another history: it was bootstrapped or restored "
     "separately; keep the data of both, and run `trioetcd ctl doctor`"
+)
+_LEFTOVER = (
+    "refused a machine that still runs with data from before this cluster was restored or forced: "
+    "stop it, and move its data directory away"
+)
+_OLDER = (
+    "a member of the cluster in which this one ran before is still running, so this member refuses "
+    "clients: to return to that cluster, start this member with an empty data directory; to keep "
+    "this member's data instead, stop the members of that cluster"
+)
+_REMOVED_BY_LEADERLESS = (
+    "a member without a leader does not list this one any more, so this one keeps running: if that "
+    "member was forced or left out of a rollback by mistake, stop it; otherwise stop this member"
 )
 _DISOWNED = Verdict(
     Action.KEEP_APART,
@@ -59,11 +78,19 @@ def compare_origins(own: Own, peer: Peer) -> Verdict | None:
 
 
 def _against_rival(own: Own, peer: Peer) -> Verdict:
-    verdict = Verdict(Action.KEEP_APART, "other-history", _RIVAL, ForeignHistory())
+    is_leftover = own.was_restored_or_forced and peer.id not in own.membership.members
+    reason = _LEFTOVER if is_leftover else _RIVAL
+    verdict = Verdict(Action.KEEP_APART, "other-history", reason, ForeignHistory())
     if peer.view is None:
         return replace(verdict, question=Question.VIEW)
-    if _is_own_cluster(own, peer, peer.view) and _is_minority_of(own, peer.view):
-        return replace(verdict, action=Action.STOP_SERVING, rule="older-history")
+    # A restore or a force is the usual answer to the loss of the older cluster's majority.
+    is_superseded = own.was_restored_or_forced and not peer.has_leader
+    if (
+        _is_own_cluster(own, peer, peer.view)
+        and _is_minority_of(own, peer.view)
+        and not is_superseded
+    ):
+        return replace(verdict, action=Action.STOP_SERVING, rule="older-history", reason=_OLDER)
     return verdict
 
 
@@ -75,15 +102,15 @@ def _is_own_cluster(own: Own, peer: Peer, theirs: ClusterView) -> bool:
     have never run in that new history, whereas they have seen the two run, at these addresses.
 
     A copy in staging fails one of these tests.  Either this cluster has seen the copied member run,
-    or the copy is not at the address in its own list, or that list has this member elsewhere.
+    or the copy's list has this member elsewhere.
     """
-    here, there = own.membership.members.get(peer.id), theirs.member(peer.id)
-    if (here and here.has_published) or not (there and share_url(there.peer_urls, peer.urls)):
+    here = own.membership.members.get(peer.id)
+    if (here and here.has_published) or theirs.member(peer.id) is None:
         return False
     if (listing := theirs.member(own.id)) is not None:
         return listing.has_published and share_url(listing.peer_urls, own.addresses)
     # The rival has removed this member.  It counts only at an address that this member lists.
-    return theirs.has_history and here is not None and share_url(here.peer_urls, peer.urls)
+    return theirs.has_history and here is not None and share_url(here.peer_urls, peer.addresses)
 
 
 def _is_minority_of(own: Own, theirs: ClusterView) -> bool:
@@ -111,6 +138,8 @@ def why_to_refuse_clients(own: Own, rivals: Mapping[NodeID, Verdict], *, is_led:
     count if it was removed, or if its member accepts this one's streams: the rival is then only a
     copy that runs under the same id.
     """
+    if outgrown := [verdict for verdict in rivals.values() if verdict.rule == "outgrown"]:
+        return outgrown[0].reason
     counted = {
         peer: verdict
         for peer, verdict in rivals.items()
@@ -148,7 +177,10 @@ def enter_history(own: Own, peer: Peer) -> Verdict | None:
         return None
     if peer.testimony is None:
         return ask(Question.TESTIMONY)
-    return _from_testimony(own, peer, peer.testimony)
+    verdict = _from_testimony(own, peer, peer.testimony)
+    if verdict.action is Action.GIVE_WAY and own.active_leader and not theirs.leader:
+        return None  # this side is about to begin its own history, and the caller to be its rival
+    return verdict
 
 
 def _from_testimony(own: Own, peer: Peer, testimony: Testimony) -> Verdict:
@@ -226,12 +258,16 @@ def await_comparison(own: Own, peer: Peer) -> Verdict | None:
 
 
 def compare_removed_member(own: Own, peer: Peer) -> Verdict | None:
-    """Tell a member that `--force-new-cluster` has removed to keep writes that this member lacks.
+    """Decide what a removed member is told.
 
-    The usual message for a removed member advises deleting the data directory.
+    A voter exits when it is told of its removal.  It may have a quorum of its own, so it is told
+    only by a member with a leader.  The usual message advises deleting the data directory, so a
+    member that `--force-new-cluster` has removed gets another one if this member lacks its writes.
     """
     if not own.membership.is_removed(peer.id):
         return None
+    if peer.id in peer.standing.voters and not own.active_leader:
+        return refuse("removed", RemovedWithoutLeader())
     if peer.has_other_writes is None:
         return ask(Question.WRITES)
     return refuse("forced-out", ForcedOut()) if peer.has_other_writes else None
@@ -252,4 +288,6 @@ def weigh_objection(own: Own, peer: Peer) -> Verdict | None:
         # A restore usually gives the voters of a replica a new cluster id.
         return _DISOWNED if own.standing.is_replica else None
     is_credible = peer.id in own.membership.members or not own.is_voter
+    if is_credible and peer.objection is Objection.REMOVED_WITHOUT_LEADER:
+        return Verdict(Action.REFUSE, "removed", _REMOVED_BY_LEADERLESS, RemovedWithoutLeader())
     return Verdict(Action.EXIT, "removed") if is_credible else None

@@ -12,7 +12,8 @@ Pure.
 
 from __future__ import annotations
 
-from trioetcd.actors.cluster.urls import share_url
+from trioetcd.actors.cluster.member import Member
+from trioetcd.actors.cluster.urls import share_address
 from trioetcd.server.healing.decision.facts import Own, Peer
 from trioetcd.server.healing.decision.verdict import Action, Question, Verdict, ask, refuse
 from trioetcd.server.peer.protocol import UnlistedURL
@@ -24,26 +25,38 @@ _TWIN = (
     "another process runs as this member at its listed peer URL: if this is the old machine of a "
     "member that has moved, stop it; if it is a clone, start it once with --force-new-cluster"
 )
+_TWIN_REFUSED = (
+    "refused a second process that runs under the ID of another member: stop it, or, if it is a "
+    "clone, start it once with --force-new-cluster"
+)
+_OLD_MACHINE_REFUSED = (
+    "refused the machine that a `member update` has left behind: stop it, or, if the member has "
+    "not moved, start it with its listed URL in --initial-advertise-peer-urls"
+)
+_UNCONFIRMED = "the caller knows of a healing that this member does not, but has no leader"
+_LATER_MACHINE_REFUSED = (
+    "refused a member without a leader, according to which this member's disk is an earlier copy: "
+    "if the cluster was rolled back on purpose, start that member with an empty data directory"
+)
 
 
 def check_address(own: Own, peer: Peer) -> Verdict | None:
-    """Refuse a caller that runs at another address than its member, such as a clone.
+    """Refuse a caller if there is evidence of a second process under its id.
 
-    Dialing the listed URL gives the proof, but members must also work where only one side can
-    dial, as with a stale DNS record.  So this member takes the caller's word, unless it has seen
-    another process at that URL.  A caller that advertises a wrong URL is accepted if it responds
-    at the listed one, since etcd ignores --initial-advertise-peer-urls after the first startup.
+    The process that responds at the listed URL is the member.  But members must also work where
+    only one side can dial, as with a stale DNS record, and a member may restart at a new address
+    before its `member update`.  So silence at the listed URL refuses no caller by itself.  A clone
+    whose original is down is therefore accepted, as in etcd; docs/guarantees.md admits that.
 
-    The caller's word is enough after a move, because the old machine advertises the old URL.  Two
-    machines that advertise the same URL may go unnoticed, which docs/guarantees.md admits.
+    A caller that advertises the listed URL is dialed only if another process was seen there.
     """
     listed, theirs = own.membership.members.get(peer.id), peer.standing
     if listed is None or own.listing is None:
         return None  # this member's list is from before one of the two was added
     if theirs.process and theirs.process == peer.process_at_urls:
         return None
-    is_advertised = share_url(listed.peer_urls, peer.urls)
-    if not is_advertised and _has_other_url_by_right(own, peer):
+    is_advertised = share_address(listed.peer_urls, peer.urls)
+    if not is_advertised and _has_other_url_by_right(own, peer, listed):
         return None
     is_twin = theirs.process in own.twins
     is_contested = peer.process_at_urls and peer.id in own.connected
@@ -55,16 +68,28 @@ def check_address(own: Own, peer: Peer) -> Verdict | None:
         return None
     # A twin stays one while the real member restarts; otherwise it would take that member's place.
     if peer.responders or is_twin:
-        reason = "refused a second process that runs under the ID of another member"
-        return refuse("twin", Refused(Status.FAILED_PRECONDITION, _TWIN), reason)
-    return None if is_advertised else refuse("unlisted-url", UnlistedURL(listed.peer_urls))
+        return refuse("twin", Refused(Status.FAILED_PRECONDITION, _TWIN), _TWIN_REFUSED)
+    if is_advertised:
+        return None
+    if _is_left_behind(peer, listed):
+        return refuse("unlisted-url", UnlistedURL(listed.peer_urls), _OLD_MACHINE_REFUSED)
+    return Verdict(Action.ACCEPT, reason=takes_part_unlisted(listed))
 
 
-def _has_other_url_by_right(own: Own, peer: Peer) -> bool:
+def takes_part_unlisted(listed: Member) -> str:
+    """The warning about a process that neither advertises its listed URLs nor responds there."""
+    return (
+        f"member {listed.id:x} takes part from an unlisted peer URL, and does not respond at "
+        f"{','.join(listed.peer_urls)}: if it has moved, run `trioetcd ctl member update "
+        f"{listed.id:x} --peer-urls=URL`; if it is a clone, stop it"
+    )
+
+
+def _has_other_url_by_right(own: Own, peer: Peer, listed: Member) -> bool:
     """Whether a `member update` explains why the caller is not at the URL that this member lists.
 
-    This member may have missed the update.  The caller then has a later list, with the URL that it
-    advertises.  An old machine cannot claim that, because no list after the move has its URL.
+    This member may have missed the update.  The caller then has a later list, with another URL.  An
+    old machine cannot claim that, because no list after the move has its URL.
 
     Or the caller has not been restarted since the update, as when all members are updated first.
     It has then been the member all along, and stays it until a process responds at the new URL.
@@ -72,8 +97,24 @@ def _has_other_url_by_right(own: Own, peer: Peer) -> bool:
     `is_moving`.
     """
     theirs = peer.standing
-    has_later_list = theirs.has_listed_url and theirs.commit > own.standing.commit
+    has_other_list = theirs.has_listed_url or _lists_itself_elsewhere(peer, listed)
+    has_later_list = has_other_list and theirs.commit > own.standing.commit
     return has_later_list or (theirs.is_moving and not peer.process_at_urls)
+
+
+def _lists_itself_elsewhere(peer: Peer, listed: Member) -> bool:
+    return bool(peer.listed_urls) and not share_address(peer.listed_urls, listed.peer_urls)
+
+
+def _is_left_behind(peer: Peer, listed: Member) -> bool:
+    """Whether the caller's own member list shows that its member has moved on without it.
+
+    An old machine that was stopped before the `member update` still lists the old URL.  One that
+    was stopped afterwards remembers the URL that the update took away, and runs there.  Releases
+    up to 0.7 report neither, so each of their processes at an unlisted URL counts as left behind.
+    """
+    is_at_former_url = peer.is_at_former_url or share_address(peer.standing.former_urls, peer.urls)
+    return not peer.listed_urls or _lists_itself_elsewhere(peer, listed) or is_at_former_url
 
 
 def check_healing(own: Own, peer: Peer) -> Verdict | None:
@@ -91,14 +132,25 @@ def check_healing(own: Own, peer: Peer) -> Verdict | None:
 
 
 def check_own_healing(own: Own, peer: Peer) -> Verdict | None:
-    """Give way if this process is the outdated one, which all others refuse in `check_healing`."""
-    if own.abstains or own.standing.commit >= peer.standing.healed_at.get(own.id, 0):
-        return None
+    """Give way if this process is the outdated one, which all others refuse in `check_healing`.
+
+    A caller without a leader may be the one machine that was left out when its cluster was rolled
+    back.  A member with a leader takes no record of a healing from it, neither about itself nor
+    about others.  If the record is a real one, the caller soon follows that leader, and is heard.
+    """
+    records, known = peer.standing.healed_at, own.standing.healed_at
+    is_outdated = not own.abstains and own.standing.commit < records.get(own.id, 0)
+    has_news = any(
+        index > known.get(member, 0) and not own.membership.is_removed(member)
+        for member, index in records.items()
+    )
+    if own.active_leader and not peer.standing.leader and (is_outdated or has_news):
+        return refuse("outdated", _UNCONFIRMED, _LATER_MACHINE_REFUSED if is_outdated else "")
     reason = (
         "its disk is older than its last healing: it is an earlier copy, or another process runs "
         "under its name"
     )
-    return Verdict(Action.GIVE_WAY, "outdated", reason)
+    return Verdict(Action.GIVE_WAY, "outdated", reason) if is_outdated else None
 
 
 def check_own_abstention(own: Own, peer: Peer) -> Verdict | None:

@@ -23,12 +23,20 @@ lists it at its real address, and that `--force-new-cluster` has not split off. 
 doubt, it merely refuses the peer.  A member also gives way if a caller that has passed all three
 checks reports that another process was healed under this member's id.
 
+Two principles hold for all rules:
+
+1. A side without a leader decides nothing for good.  It may be one forgotten machine.  A member
+   with a quorum gives way, exits or records a healing only on the word of a side with a leader.
+2. An advertised peer URL is not an identity, since etcd ignores it after the bootstrap.  A process
+   is refused only on evidence of a second one under its id.
+
 Pure; `Arbiter` acts on the verdicts.  docs/internals/peers.md has all rules in one table.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from enum import Flag, auto
 
 from trioetcd.server.healing.decision import histories, processes, voters
@@ -73,12 +81,12 @@ RULES: tuple[tuple[Occasion, Rule], ...] = (
 def judge(own: Own, peer: Peer, occasion: Occasion) -> Verdict:
     """Return the verdict of the first rule that does not accept the peer.
 
-    If all rules accept the peer, the verdict may still have a question that one has left open.
+    If all rules accept the peer, the verdict may still have a warning, or an open question.
     """
     accepted = ACCEPTED
     for occasions, rule in RULES:
         if occasion in occasions and (verdict := rule(own, peer)):
             if verdict.action is not Action.ACCEPT:
                 return verdict
-            accepted = verdict
+            accepted = replace(verdict, reason=verdict.reason or accepted.reason)
     return accepted

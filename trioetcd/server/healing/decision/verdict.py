@@ -28,14 +28,14 @@ class Question(Enum):
     RESPONDERS = auto()  # which processes respond at the peer's listed URLs?
     TESTIMONY = auto()  # have the voters seen this member run?
     DIVERGENCE = auto()  # does the peer still know more voters after a linearizable read here?
-    VIEW = auto()  # which members does the peer list, and which has it removed?
+    VIEW = auto()  # which members does the peer list, and does its side have a leader now?
 
 
 @dataclass(frozen=True)
 class Verdict:
     action: Action
     rule: str = ""  # its name in the table of docs/internals/peers.md
-    reason: str = ""  # for this member's log and `/health`
+    reason: str = ""  # for this member's log and `/health`, if an operator has to know
     error: Refused | None = None  # with which the peer's call fails
     # With another action than ASK, the verdict is provisional: it holds for this call, and the
     # peer is judged again once the question has been answered.

@@ -10,7 +10,8 @@ a cluster remembers every voter that it has had, as a voter or as a removed memb
 Two different stories end with B calling A, which has never heard of B:
 
 - A was rolled back.  Its clients miss all writes since the copy, so it has to *give way*: it stops
-  serving, saves its own writes in a snapshot file, and takes over the data of B's leader.
+  serving, saves its own writes in a snapshot file, and takes over the data of B's leader.  While B
+  has no leader, A only refuses clients, and it serves again when B stops.
 - A is production, and B has joined a clone of A in staging.  A has to keep serving.
 
 A can tell the stories apart, because a clone accepts new members only after `--force-new-cluster`,
@@ -30,11 +31,13 @@ from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.decision.facts import Own, Peer
 from trioetcd.server.healing.decision.verdict import ACCEPTED, Action, Question, Verdict, refuse
 from trioetcd.server.healing.standing import Standing
+from trioetcd.wire.errors import Refused, Status
 
 _OTHER_VOTERS = (
     "the two members have different voters and different leaders; if this lasts, one of them runs "
     "on an earlier copy of its data"
 )
+_NO_LEADER = "this member runs on an earlier copy, and gives way only to a side with a leader"
 _SEPARATE = (
     "the two members belong to separate clusters that began as copies of each other: check the "
     "peer URLs in `trioetcd ctl member list` of both, and stop members that neither one needs"
@@ -74,12 +77,44 @@ def _against_diverged(own: Own, peer: Peer) -> Verdict:
         return replace(refuse("diverged", _OTHER_VOTERS), question=Question.VIEW)
     if not _has_outgrown(own, peer.standing, peer.view):
         return refuse("diverged", _SEPARATE, _SEPARATE)
-    reason = (
+    found = (
         "its data are an earlier copy, from before its cluster grew "
-        f"(member {peer.id:x} knows more voters); "
-        "recovery sets aside the writes that it has accepted since it started from that copy"
+        f"(member {peer.id:x} at {','.join(peer.shown_urls)} knows more voters)"
     )
-    return Verdict(Action.GIVE_WAY, "outgrown", reason)
+    if peer.has_leader or _rejoins_without_loss(own, peer):
+        effect = (
+            "recovery sets aside the writes that it has accepted since it started from that copy"
+        )
+        return Verdict(Action.GIVE_WAY, "outgrown", f"{found}; {effect}")
+    # The other members may be gone for good, and this copy all that the operator has left.
+    reason = (
+        f"{found}; that member has no leader, so this one keeps its data, and refuses clients "
+        "while that member runs; to continue with this copy, stop that member; to continue with "
+        "the later data, start the other members or, if there are none, restart that member with "
+        "--force-new-cluster, and let this one join it with an empty data directory"
+    )
+    return Verdict(Action.STOP_SERVING, "outgrown", reason, Refused(Status.UNAVAILABLE, _NO_LEADER))
+
+
+def _rejoins_without_loss(own: Own, peer: Peer) -> bool:
+    """Whether the other one of two voters can heal this member, and has all of its writes."""
+    return peer.has_own_writes and is_only_source(own, peer.id, peer.standing)
+
+
+def is_only_source(own: Own, peer: NodeID, theirs: Standing) -> bool:
+    """Whether this member is a copy from before the peer became the second of two voters.
+
+    That peer can never have a leader without this member.  It needs none to heal this member,
+    because every quorum of two includes it, so it has all that the cluster has committed.  The
+    snapshot has to lie beyond this member's log, which only a leader could arrange.
+    """
+    return (
+        own.standing.voters == {own.id}
+        and theirs.voters == {own.id, peer}
+        and not theirs.token
+        and theirs.commit > own.standing.last_entry[1]
+        and is_later_state(own, theirs)
+    )
 
 
 def _has_outgrown(own: Own, theirs: Standing, view: ClusterView) -> bool:

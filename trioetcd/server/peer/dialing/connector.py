@@ -62,7 +62,7 @@ class PeerConnector:
         """Open a channel whose connection closes if a ping has no response for `ping_timeout`.
 
         Raises:
-            Unreachable: the peer URL does not work, and there is no tunnel.
+            Unreachable: the peer URL does not work, and neither does a tunnel.
         """
         try:
             address = parse_url(url)
@@ -77,12 +77,17 @@ class PeerConnector:
                 return
         if not (may_tunnel and self.has_tunnel):
             raise Unreachable(failure.error, maybe_sent=False)
-        async with self._open(self.tunnels, address, *pings) as channel:
-            self.tunneled.add(channel)
-            try:
-                yield channel
-            finally:
-                self.tunneled.remove(channel)
+        for inner_url in self.tunnels.urls_for(url):
+            async with self._open(self.tunnels, parse_url(inner_url), *pings) as channel:
+                self.tunneled.add(channel)
+                try:
+                    if await _connects(channel):
+                        self.tunnels.note_working(inner_url)
+                        yield channel
+                        return
+                finally:
+                    self.tunneled.remove(channel)
+        raise Unreachable(failure.error, maybe_sent=False)
 
     @asynccontextmanager
     async def _open(
@@ -206,7 +211,9 @@ class PeerConnector:
                     if (scheme := await call.receive()) is not None:
                         self._idle_offer, status = trio.CancelScope(), Status.OK
                         task_status.started(status)
-                        await settings.tunnel_listeners.serve(call, scheme, channel.remote_address)
+                        await settings.tunnel_listeners.serve(
+                            call, scheme, channel.remote_address, is_secure=channel.address.secure
+                        )
             except EtcdError as error:
                 status = error.status
                 if str(error).startswith(UnlistedURL.text) and not self._is_unlisted:
@@ -214,6 +221,14 @@ class PeerConnector:
                     settings.log.warning(str(error), remote_peer_id=f"{self._peer:x}")
         if status is not Status.OK:
             task_status.started(status)
+
+
+async def _connects(channel: Channel) -> bool:
+    try:
+        await channel.connected()
+    except EtcdError:
+        return False
+    return True
 
 
 def failure_of_call(error: EtcdError) -> DialFailure:

@@ -41,7 +41,8 @@ class LinkSettings:
     """Settings and callbacks that all links of a member share.  Times in seconds."""
 
     own: NodeID
-    own_urls: tuple[str, ...]
+    own_urls: tuple[str, ...]  # that it advertises
+    listed_urls: Callable[[], tuple[str, ...]]  # see `OwnAddress.listed`
     cluster_id: int
     network: Network
     rng: random.Random
@@ -70,16 +71,19 @@ class LinkSettings:
 
     @cached_property
     def tunnel_listeners(self) -> TunnelListeners:
-        return TunnelListeners(self.own_urls)
+        return TunnelListeners(self.listed_urls)
 
     def introduction(self, peer: NodeID) -> Headers:
         """The metadata of every call to a member."""
-        return Introduction(self.cluster_id, self.own, peer, self.own_urls).headers()
+        return self._introduce(peer).headers()
 
     def stream_introduction(self, peer: NodeID) -> Headers:
         """The metadata of a stream that is opened now."""
+        return self._introduce(peer)._replace(standing=self.standing()).headers()
+
+    def _introduce(self, peer: NodeID) -> Introduction:
         ids = self.cluster_id, self.own, peer
-        return Introduction(*ids, self.own_urls, standing=self.standing()).headers()
+        return Introduction(*ids, self.own_urls, listed_urls=self.listed_urls())
 
     def pause(self, failures: int) -> float:
         """Seconds to wait before the next attempt, after so many consecutive failures."""

@@ -5,19 +5,20 @@ dial back responds with the scheme of the member's URL.  From then on the call's
 bytes of a connection from the peer to the member's peer port, and the member opens its next call.
 
 A tunnel replaces only TCP.  The TLS handshake and gRPC run inside it, so both sides check
-certificates and callers exactly as on a connection that was dialed.
+certificates and callers as on a connection that was dialed.  A member that has just got a new
+address, or has just turned TLS on, does not fit its listed URL; see `TunnelEnd`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import trio
 
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import BadURL, EtcdError
 from trioetcd.wire.net.memory_network import MemoryNetwork, memory_stream_pair
 from trioetcd.wire.net.network import Address, NetworkError, parse_url
 
@@ -31,6 +32,32 @@ class TunnelCall(Protocol):
     async def send(self, message: bytes) -> None: ...
 
     async def receive(self) -> bytes | None: ...
+
+
+class TunnelEnd(NamedTuple):
+    """What is known about the member that offers a tunnel."""
+
+    advertised_urls: tuple[str, ...] = ()
+    is_secure: bool = True  # the offer has come over TLS
+
+    def urls_for(self, listed_url: str) -> list[str]:
+        """The URLs that a connection through the tunnel may use.  Pure.
+
+        Such a URL only says whether to use TLS, and which host the certificate has to name.  A
+        member's certificate may name its new host instead of the listed one.  TLS is left out only
+        if the member is listed without it, or if this member accepts calls without it anyway.
+        """
+        secure = [_with_scheme("https", url) for url in self.advertised_urls]
+        plain = [] if self.is_secure else [_with_scheme("http", listed_url)]
+        return list(dict.fromkeys(filter(None, [listed_url, *secure, *plain])))
+
+
+def _with_scheme(scheme: str, url: str) -> str:
+    """Empty unless the URL has a host and a port."""
+    with suppress(BadURL):
+        if not (address := parse_url(url)).path:
+            return f"{scheme}://{address}"
+    return ""
 
 
 @dataclass
@@ -48,6 +75,15 @@ class TunnelNetwork:
     def __init__(self) -> None:
         self._offer: _Offer | None = None
         self._offered = trio.lowlevel.ParkingLot()
+        self._end = TunnelEnd()  # of the latest offer
+        self._working_url = ""
+
+    def urls_for(self, listed_url: str) -> list[str]:
+        """Like `TunnelEnd.urls_for`, beginning with the URL that has worked last."""
+        return sorted(self._end.urls_for(listed_url), key=lambda url: url != self._working_url)
+
+    def note_working(self, url: str) -> None:
+        self._working_url = url
 
     @property
     def has_offer(self) -> bool:
@@ -57,10 +93,11 @@ class TunnelNetwork:
         while self._offer is None:
             await self._offered.park()
 
-    async def serve(self, call: TunnelCall) -> None:
+    async def serve(self, call: TunnelCall, end: TunnelEnd) -> None:
         """Handle a `Tunnel` call.  It replaces an earlier idle call, whose process may be gone."""
         self.discard_offer()
         offer = self._offer = _Offer()
+        self._end = end
         self._offered.unpark_all()
         try:
             await offer.decided.wait()
@@ -95,19 +132,28 @@ class TunnelNetwork:
 class TunnelListeners:
     """The listeners at which the tunnels that this member has offered reach its peer port."""
 
-    def __init__(self, own_urls: Sequence[str]) -> None:
-        self._own_urls = own_urls
+    def __init__(self, listed_urls: Callable[[], Sequence[str]]) -> None:
+        self._listed_urls = listed_urls
         self._network = MemoryNetwork()
 
     async def listen(self, *, secure: bool) -> list[trio.abc.Listener[trio.abc.Stream]]:
-        """Listen for tunnels with TLS, or without TLS if this member advertises such a peer URL."""
-        if not secure and all(parse_url(url).secure for url in self._own_urls):
-            return []
         return await self._network.listen(Address(path=(_TLS if secure else _PLAIN).decode()))
 
-    async def serve(self, call: TunnelCall, scheme: bytes, remote_address: str) -> None:
+    def accepts(self, scheme: bytes, *, is_secure: bool) -> bool:
+        """Whether a tunnel may use this scheme; `is_secure` says whether its own call uses TLS.
+
+        A plain tunnel would bypass the certificate checks of a member that has only TLS.  It is
+        accepted only while the cluster still lists one of the two members without TLS.  etcd's
+        members then receive messages on the connections that they have dialed, too.
+        """
+        is_listed_plain = any(url.startswith(("http:", "unix:")) for url in self._listed_urls())
+        return scheme == _TLS or (scheme == _PLAIN and (is_listed_plain or not is_secure))
+
+    async def serve(
+        self, call: TunnelCall, scheme: bytes, remote_address: str, *, is_secure: bool
+    ) -> None:
         """Pass a tunnel to the listener for its scheme, as a connection from `remote_address`."""
-        if scheme in (_PLAIN, _TLS):
+        if self.accepts(scheme, is_secure=is_secure):
             with suppress(NetworkError):  # the peer sees that its connection closes
                 remote = self._network.host(remote_address)
                 async with await remote.connect(Address(path=scheme.decode())) as stream:

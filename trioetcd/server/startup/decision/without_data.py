@@ -57,7 +57,7 @@ def has_heard_most(settings: NodeSettings, survey: Survey) -> bool:
 
 def started_member(view: ClusterView, settings: NodeSettings) -> Member | None:
     """The member that has run under this one's name and peer URL."""
-    own = view.member_at(settings.peer_urls)
+    own = view.member_at(settings.initial_peer_urls)
     if own is None or own.name != settings.name:
         return None
     # `--join` gets the list for clients, which cannot show that a member without URLs has run.
@@ -151,7 +151,8 @@ def _as_initial_member(settings: NodeSettings, survey: Survey) -> Plan:
         # With another token or other members, the operator wants a new cluster, not this one.
         is_meant = view.cluster_id == cluster_id(ids) or any(map(view.member, ids))
         if found.has_published and is_meant:
-            return _recover(settings, view, found)
+            is_alone = len(members) == 1 and survey.lacks_leader
+            return _awaiting_leader(survey) if is_alone else _recover(settings, view, found)
     if all(view.cluster_id == cluster_id(ids) and view.awaits(own.id) for view in views):
         return _late_member()
     for view, found in listings:
@@ -164,6 +165,16 @@ def _as_initial_member(settings: NodeSettings, survey: Survey) -> Plan:
         "restart this member"
     )
     return Plan(Action.WAIT, "not-expected", reason, is_warning=True)
+
+
+def _awaiting_leader(survey: Survey) -> Plan:
+    """A member that would be a quorum by itself records nothing on the word of leaderless ones."""
+    reason = (
+        f"it has no data, and the member at {next(iter(survey.histories))} has seen it run but has "
+        "no leader: to recover the data, start the other members of that cluster; to begin a new "
+        "cluster, stop that member"
+    )
+    return Plan(Action.WAIT, "missing-members", reason, is_warning=True)
 
 
 def _late_member() -> Plan:
