@@ -72,6 +72,14 @@ groups:
           summary: "members were bootstrapped or restored separately, and reject each other"
           remedy: "keep the data of all members; trioetcd ctl doctor shows their origins"
 
+      - alert: EtcdRefusedPeer
+        expr: max by (urls, rule) (trioetcd_refused_peer{job="etcd"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "members refuse the machine at {{ $labels.urls }}, which runs with old or copied data"
+          remedy: "stop that machine if it was started by mistake; trioetcd ctl doctor says what is wrong with it"
+
       - alert: EtcdNoSpaceAlarm
         expr: max(etcd_debugging_server_alarms{job="etcd", alarm_type="NOSPACE", server_id!="d15c"}) > 0
         for: 1m

@@ -12,7 +12,7 @@ from tests.architecture.source import ROOT, sources
 from tests.cli.ctl.terminal import Terminal
 from tests.wire.certificates import forge
 from trioetcd import TLSSettings, open_node
-from trioetcd.cli.ctl.doctor import histories
+from trioetcd.cli.ctl.doctor import histories, refused_peers
 from trioetcd.cli.ctl.doctor.diagnosis import KINDS, Certificate, diagnose
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.cli.ctl.monitor.prometheus import Samples, parse, quantile
@@ -462,6 +462,28 @@ def test_no_member_is_to_be_removed_while_there_are_two_histories(survivor):
     assert "CRITICAL members have different histories" in found
     assert "m2: origin a1, revision 0, refuses 3" in found
     assert "member remove" not in found
+
+
+def refusing(rule: str, peer: str) -> str:
+    labels = f'id="{peer}",rule="{rule}",urls="https://old:2380",host="192.0.2.7"'
+    return f"trioetcd_refused_peer{{{labels}}} 1\n"
+
+
+@pytest.mark.parametrize("rule", refused_peers._RULES)
+def test_a_refused_machine_gets_one_finding_with_its_address(rule: str):
+    is_rival = rule.endswith("history")
+    metrics = GOOD + refusing(rule, "f9") + 'trioetcd_foreign_member{id="f9"} 1' * is_rival
+    [finding] = histories.findings(cluster(member(2, metrics), member(3, metrics)))
+    assert "the machine at https://old:2380" in finding.what
+    assert "192.0.2.7; refused by m2, m3" in finding.evidence
+    assert (finding.severity.name == "CRITICAL") == (rule in ("older-history", "outgrown"))
+    assert all(line.startswith("# ") for line in finding.fix)
+
+
+def test_a_listed_member_with_another_history_is_not_called_a_stray_machine():
+    metrics = GOOD + refusing("other-history", "3") + 'trioetcd_foreign_member{id="3"} 1'
+    [finding] = histories.findings(cluster(member(2, metrics), member(3)))
+    assert "different histories" in finding.what
 
 
 def test_a_member_of_unknown_origin_with_other_data_may_have_the_only_older_ones():

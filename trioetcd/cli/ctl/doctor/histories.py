@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from trioetcd.cli.ctl.doctor import refused_peers
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, name_of
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.wire.errors import LogIncomplete, OtherHistory
@@ -34,7 +35,10 @@ _RESTORE_GIVEN_UP = (
 
 def findings(facts: ClusterFacts) -> Iterator[Finding]:
     yield from _incomplete_logs(facts)
+    yield from refused_peers.findings(facts)
     if have_split(facts):
+        if _is_split_by_strays(facts):
+            return
         what = "members have different histories: they were bootstrapped or restored separately"
         yield Finding(Severity.CRITICAL, what, _evidence(facts), CHOOSE_A_HISTORY)
         return
@@ -80,6 +84,14 @@ def have_split(facts: ClusterFacts) -> bool:
     origins = set(filter(None, map(origin_of, facts.members)))
     refusing = (one.error == OtherHistory.text or _foreign(one) for one in facts.members)
     return len(origins) > 1 or any(refusing)
+
+
+def _is_split_by_strays(facts: ClusterFacts) -> bool:
+    """Whether the findings about refused machines already explain all signs of two histories."""
+    strays = {refusal.id for refusal in refused_peers.refusals(facts)}
+    foreign = {member for one in facts.members for member in _foreign(one)}
+    origins = set(filter(None, map(origin_of, facts.members)))
+    return bool(strays) and foreign <= strays and len(origins) <= 1
 
 
 def origin_of(one: MemberFacts) -> str:

@@ -13,7 +13,8 @@ from trioetcd.wire.net.network import DialStep
 _REFUSES_PEERS = (LogIncomplete.text, OtherHistory.text)  # such members have their own findings
 _AFTER_UPDATE = (
     "# after `member update`: restart the member with that URL in its settings, or, if the URL is "
-    "wrong, update it again before any restart"
+    "wrong, update it again before any restart",
+    "# if the member has a new address: trioetcd ctl member update ID --peer-urls=URL",
 )
 # For each step, what has happened and what to check.
 _STEPS = {
@@ -61,7 +62,7 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
             evidence += (
                 f"; messages use connections that {name_of(peer)} has opened, or its former URL"
             )
-            fix += (_AFTER_UPDATE,)
+            fix += _AFTER_UPDATE
         names = ", ".join(sorted(map(name_of, callers)))
         is_expected = peer.is_learner and peer in unstarted
         yield Finding(

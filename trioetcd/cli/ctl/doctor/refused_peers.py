@@ -1,0 +1,96 @@
+"""Findings about other machines that members refuse until an operator acts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from trioetcd.cli.ctl.doctor.findings import Finding, Severity, name_of
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts
+
+_STOP = "# stop the process on that machine, and move its data directory away"
+_SEPARATE = (
+    "belongs to a separate cluster that began as a copy of this one",
+    "# if no cluster needs that machine, stop it, and move its data directory away",
+    "# otherwise correct the peer URLs in its cluster; see docs/operate/staging.md",
+)
+# For each rule of docs/internals/peers.md, what is wrong with the machine, and the remedy.
+_RULES = {
+    "other-history": ("runs with data from another bootstrap or restore", _STOP),
+    "older-history": (
+        "still runs the cluster from before this member was bootstrapped or restored",
+        "# to return to that cluster, start this member with an empty data directory",
+        "# to keep this member's data instead, stop the members of that cluster",
+    ),
+    "outgrown": (
+        "has later data than this member's copy, but no leader",
+        "# to continue with this member's copy, stop that machine",
+        "# to continue with the later data, start the other members of its cluster; if they are "
+        "lost, see docs/operate/members.md, The majority is lost",
+    ),
+    "twin": (
+        "runs as a second process of a member",
+        "# stop that process; if it is a clone, see docs/operate/staging.md",
+    ),
+    "unlisted-url": (
+        "was left behind by a `member update`",
+        _STOP,
+        "# if the member has not moved, see docs/operate/members.md, Move a member to another "
+        "address",
+    ),
+    "outdated": (
+        "has later data than this cluster, but no leader",
+        "# if the cluster was rolled back on purpose, start that machine with an empty data "
+        "directory",
+    ),
+    "removed": (
+        "has removed the other members from its list, but has no leader",
+        "# if it was started with --force-new-cluster by mistake, stop it; otherwise stop them",
+    ),
+    "forced-apart": _SEPARATE,
+    "diverged": _SEPARATE,
+}
+STOPS_CLIENTS = ("older-history", "outgrown")
+
+
+class Refusal(NamedTuple):
+    rule: str
+    id: str
+    urls: str
+    host: str
+
+
+def refusals(facts: ClusterFacts) -> dict[Refusal, list[str]]:
+    """The refused machines, each with the names of the members that refuse it.
+
+    A listed member with another history is left out, because no side is the stray one then.
+    """
+    listed = {f"{one.member_id:x}" for one in facts.members}
+    found: dict[tuple[str, str], tuple[Refusal, list[str]]] = {}
+    for one in facts.members:
+        samples = one.metrics.values.get("trioetcd_refused_peer", {}) if one.metrics else {}
+        for labels in map(dict, samples):
+            refusal = Refusal(*(labels.get(name, "") for name in Refusal._fields))
+            if refusal.rule in _RULES and (
+                refusal.rule != "other-history" or refusal.id not in listed
+            ):
+                first, names = found.get((refusal.id, refusal.urls), (refusal, []))
+                worst = refusal if refusal.rule in STOPS_CLIENTS else first
+                found[refusal.id, refusal.urls] = worst, sorted({*names, name_of(one)})
+    return dict(found.values())
+
+
+def findings(facts: ClusterFacts) -> Iterator[Finding]:
+    for refusal, names in refusals(facts).items():
+        what, *fix = _RULES[refusal.rule]
+        stops_clients = refusal.rule in STOPS_CLIENTS
+        evidence = [f"member {refusal.id}"]
+        evidence += [f"it calls from {refusal.host}"] if refusal.host else []
+        evidence += [f"refused by {', '.join(names)}"]
+        evidence += ["clients are refused while it runs"] if stops_clients else []
+        yield Finding(
+            Severity.CRITICAL if stops_clients else Severity.WARNING,
+            f"the machine at {refusal.urls} {what}",
+            "; ".join(evidence),
+            tuple(fix),
+        )
