@@ -26,14 +26,15 @@ import trio
 from trioetcd.client.errors import CallTimeout, WatchCompacted
 from trioetcd.client.kv import KV
 from trioetcd.client.transport.calls import Streaming, retry_forever
-from trioetcd.client.transport.credentials import STALE
-from trioetcd.client.transport.endpoints import Endpoints
+from trioetcd.client.transport.credentials import STALE, TokenRefusals
+from trioetcd.client.transport.endpoints import READ, Endpoints
 from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.client.values import ALL, KeyValue, Listing, key_value
 from trioetcd.wire.errors import BY_TEXT, EtcdError, PermissionDenied, Refused, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall, SliceFormat
 from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.grpc.health_probe import HAS_LEADER
+from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 
@@ -126,10 +127,10 @@ SILENT_SECONDS = 5.0  # for a silent server to confirm a watch, before another o
 BUSY_SECONDS = 60.0  # the same for a server that sends messages: it may have thousands to confirm
 ASK_AGAIN_SECONDS = 0.25  # between progress requests without an answer; doubled each time
 MAX_ASK_AGAIN_SECONDS = 5.0  # limit of that time
-NEEDS_TOKEN = (*STALE, PermissionDenied)  # servers also answer PermissionDenied to an expired token
+NEEDS_TOKEN = (*STALE, PermissionDenied)  # etcd 3.4 and early 3.5 deny a watch with a bad token
 RESTORED = "the store's revision has gone back, as after a restore: read the keys and watch again"
 T = TypeVar("T")
-_WATCH = "/etcdserverpb.Watch/Watch"
+_WATCH, _RANGE = "/etcdserverpb.Watch/Watch", "/etcdserverpb.KV/Range"
 ALL_WATCHES = -1  # the watch id in answers to progress requests
 _EVENTS = 11 << 3 | 2  # the tag of WatchResponse.events
 _SLICING = SliceFormat(_EVENTS, more=b"\x38\x01")  # fragment=True
@@ -150,6 +151,7 @@ class Watching(Streaming, Generic[T]):
         self._wanted = wanted
         self._is_patient = is_patient  # true for every watch once it is confirmed
         self._is_confirmed = False  # the server has confirmed the watch of `_stream`
+        self._metadata: Headers = ()  # the token of `_stream`
         self._store_revision = 0  # at the confirmation
         self._ready: deque[T] = deque()  # items of the last message, which bounds their size
         self._closed = False
@@ -225,7 +227,7 @@ class Watching(Streaming, Generic[T]):
             answer = None if message is None else self._decode(message)
         except EtcdError as error:
             self._drop()
-            if not classify(error).is_transient:
+            if not self._endpoints.will_pass(error):
                 raise
             return
         if answer is None:  # the server is stopping
@@ -233,9 +235,14 @@ class Watching(Streaming, Generic[T]):
             return
         if answer.canceled:
             self._drop()
-            await self._canceled(answer)
+            # A gRPC proxy creates the watch again at another member, which checks the token.
+            if not self._may_be_for_token(_refusal(answer.cancel_reason)):
+                await self._canceled(answer)
         else:
             self._handle(answer)
+
+    def _may_be_for_token(self, error: EtcdError) -> bool:
+        return isinstance(error, NEEDS_TOKEN) and self._endpoints.can_log_in
 
     def _decode(self, message: bytes) -> etcdserverpb.WatchResponse:
         return self._endpoints.decode(etcdserverpb.WatchResponse, message)
@@ -288,36 +295,55 @@ class Watching(Streaming, Generic[T]):
 
     async def _connect(self) -> None:
         """Watch from `next_revision` on, at any endpoint.  May be cancelled and called again."""
-        retry, renewed = self._endpoints.retry, False
+        retry = self._endpoints.retry
+        refusals = self._endpoints.token_refusals(is_patient=self._is_patient)
         round_ = 0
         while not self._is_confirmed:
             try:
-                if self._stream is None:
-                    self._stream = await self._created(renewed)
-                await self._confirm(self._stream)
-            except NEEDS_TOKEN as error:
-                if renewed:
-                    self._endpoints.advise(error)
-                    raise
-                renewed = True
+                await self._try_to_connect(refusals)
             except EtcdError as error:
                 self._connect_error = error
                 self._drop()
                 if self._endpoints.passes_over(error):
                     continue
-                if not classify(error).is_transient:
+                waits_for_token = self._is_patient and self._endpoints.will_pass(error)
+                if not (waits_for_token or classify(error).is_transient):
                     raise
                 await trio.sleep(retry.pause(min(round_, 10), self._endpoints.rng))
                 round_ += 1
                 if not self._is_patient and round_ >= retry.rounds:
                     raise
 
-    async def _created(self, renew: bool) -> ClientStreamingCall:
+    async def _try_to_connect(self, refusals: TokenRefusals) -> None:
+        """Create the watch, and repeat that while servers refuse its token."""
+        if self._stream is None:
+            self._metadata = await self._endpoints.metadata()
+        while True:
+            try:
+                self._stream = self._stream or await self._created()
+                await self._confirm(self._stream)
+                return
+            except NEEDS_TOKEN as error:
+                self._drop()
+                self._connect_error = error
+                if isinstance(error, PermissionDenied) and self._endpoints.can_log_in:
+                    await self._require_permission()
+                self._metadata = await self._endpoints.next_token(refusals, error, self._metadata)
+
+    async def _require_permission(self) -> None:
+        """Raise PermissionDenied if the user may not read the keys, as a watch requires.
+
+        The refusal of a read tells a missing permission from a bad token, in all releases of etcd.
+        """
+        key, range_end = self._wanted.key or ALL, self._wanted.range_end
+        request = etcdserverpb.RangeRequest(key=key, range_end=range_end, count_only=True)
+        await self._endpoints.call(
+            _RANGE, request.SerializeToString(), etcdserverpb.RangeResponse, READ
+        )
+
+    async def _created(self) -> ClientStreamingCall:
         """Open a stream and send the request for this watch."""
-        metadata = await self._endpoints.metadata()
-        if renew:
-            metadata = await self._endpoints.renew(metadata)
-        stream = await self._endpoints.open_stream(_WATCH, HAS_LEADER + metadata)
+        stream = await self._endpoints.open_stream(_WATCH, HAS_LEADER + self._metadata)
         with suppress(trio.BrokenResourceError):  # the stream is closed; `receive` raises why
             request = self._wanted.request(self.next_revision)
             stream.send_nowait(with_prefix(self._endpoints.prefix, _WATCH, request))
@@ -370,8 +396,8 @@ class Watch(Watching[Batch]):
         self._has_watched = False
         super().__init__(endpoints, wanted, is_patient=is_patient)
 
-    async def _created(self, renew: bool) -> ClientStreamingCall:
-        stream = await super()._created(renew)
+    async def _created(self) -> ClientStreamingCall:
+        stream = await super()._created()
         stream.slice_messages(_SLICING)
         return stream
 

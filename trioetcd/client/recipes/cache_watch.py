@@ -20,7 +20,6 @@ from trioetcd.process import forks
 from trioetcd.wire.errors import EtcdError, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import Channel
-from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.pb import etcdserverpb
 
 # Of silence: before a progress request, before a second one, and before the stream is given up.
@@ -58,7 +57,7 @@ class CacheWatch(Watch):
                     await self.__aenter__()
                     return
                 except EtcdError as error:
-                    if not wait or not classify(error).is_transient:
+                    if not wait or not self._endpoints.will_pass(error):
                         raise
                     if round_ == 0:
                         prefix = shown(self._wanted.key)

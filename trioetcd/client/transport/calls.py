@@ -19,7 +19,6 @@ from trioetcd.client.transport.endpoints import (
 from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
-from trioetcd.wire.grpc.client.failures import classify
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -54,7 +53,9 @@ class Calls:
                 stream.done_sending()
             return [self._endpoints.decode(kind, message) async for message in stream]
 
-        return await self._endpoints.converse(path, await self._endpoints.metadata(), ask)
+        return await self._endpoints.logged_in(
+            lambda metadata: self._endpoints.converse(path, metadata, ask)
+        )
 
 
 async def call(
@@ -74,7 +75,7 @@ async def retry_forever(endpoints: Endpoints, read: Callable[[], Awaitable[T]]) 
         try:
             return await read()
         except EtcdError as error:
-            if not classify(error).is_transient:
+            if not endpoints.will_pass(error):
                 raise
         await trio.sleep(endpoints.retry.pause(round_, endpoints.rng))
     raise AssertionError("unreachable")

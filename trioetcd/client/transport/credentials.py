@@ -1,5 +1,9 @@
 """Tokens of users: requested once for all waiting calls, and again when a token expires.
 
+A refusal does not prove that a token has expired.  A member of Go's etcd also refuses a new token
+until it has applied the login, and the token of a further login would be just as new.  So
+`TokenRefusals` takes turns between logging in and trying the same token after a pause.
+
 Source: etcd client/v3/client.go (getToken), retry_interceptor.go (shouldRefreshToken).
 """
 
@@ -7,6 +11,8 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable
+from enum import Enum, auto
+from math import inf
 
 import trio
 
@@ -25,9 +31,52 @@ AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
 # Errors after which a new token may help; the last one if authentication was off when the client
 # asked for a token.
 STALE = (InvalidAuthToken, AuthOldRevision, UserEmpty)
+MAX_AUTH_CHANGES = 20  # of users and roles during a single call
 
 Kind = type[etcdserverpb.AuthenticateResponse]
 Call = Callable[[str, bytes, Kind, Headers], Awaitable[etcdserverpb.AuthenticateResponse]]
+
+
+class Step(Enum):
+    """What to do about a refused token."""
+
+    LOG_IN = auto()
+    PAUSE = auto()  # and then send the same token again
+    GIVE_UP = auto()
+
+
+class TokenRefusals:
+    """The refused tokens of one call or stream.  Pure: callers pass the time.
+
+    A call that is refused for its token has had no effect, so it may be repeated.  The same holds
+    for a call during which users or roles changed, also of users with certificates.
+    """
+
+    def __init__(self, seconds: float, *, has_token: bool) -> None:
+        """`seconds`: for how long to keep trying after the first refusal."""
+        self.pauses = 0
+        self._seconds = seconds
+        self._has_token = has_token
+        self._until = inf
+        self._refusals = 0
+        self._changes = 0  # of users or roles
+
+    def next_step(self, error: EtcdError, now: float) -> Step:
+        if isinstance(error, AuthOldRevision) and self._changes < MAX_AUTH_CHANGES:
+            self._changes += 1
+            return Step.LOG_IN
+        if not self._has_token:
+            return Step.GIVE_UP
+        self._refusals += 1
+        if self._refusals == 1:
+            self._until = now + self._seconds
+            return Step.LOG_IN
+        if now >= self._until or isinstance(error, UserEmpty):  # no token reaches the member
+            return Step.GIVE_UP
+        if self._refusals % 2:
+            return Step.LOG_IN
+        self.pauses += 1
+        return Step.PAUSE
 
 
 class GivenToken:
@@ -37,6 +86,10 @@ class GivenToken:
 
     def __init__(self, token: str) -> None:
         self._metadata: Headers = ((b"token", token.encode()),)
+
+    @property
+    def latest(self) -> Headers:
+        return self._metadata
 
     async def metadata(self, call: Call) -> Headers:
         return self._metadata
@@ -65,6 +118,11 @@ class Credentials:
         self._password = password
         self._metadata: Headers | None = None  # None: not logged in yet
         self._under_way: _LogIn | None = None
+
+    @property
+    def latest(self) -> Headers:
+        """The header fields with the token; empty before the first login."""
+        return self._metadata or ()
 
     async def metadata(self, call: Call) -> Headers:
         """The header fields with the token, after logging in if needed."""

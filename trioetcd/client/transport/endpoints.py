@@ -20,7 +20,13 @@ from google.protobuf.message import DecodeError
 
 from trioetcd.client.errors import CallTimeout, advise, fate_of_write, log
 from trioetcd.client.transport.channels import ServerChannel
-from trioetcd.client.transport.credentials import STALE, Credentials, GivenToken
+from trioetcd.client.transport.credentials import (
+    STALE,
+    Credentials,
+    GivenToken,
+    Step,
+    TokenRefusals,
+)
 from trioetcd.client.transport.endpoint import Endpoint
 from trioetcd.client.transport.health import Condition
 from trioetcd.client.transport.lifetime import Lifetime
@@ -31,6 +37,7 @@ from trioetcd.wire.errors import (
     MEMBER_REFUSALS,
     AuthOldRevision,
     EtcdError,
+    InvalidAuthToken,
     NoAnswer,
     NoLeader,
     NotSupportedForLearner,
@@ -46,7 +53,6 @@ from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.tasks import checkpoint_if_late
 
 DAMAGED_ROUNDS = 6  # after which even a patient client reports that all its endpoints are damaged
-MAX_AUTH_CHANGES = 20  # of users and roles during a single call
 
 T = TypeVar("T")
 Server = Endpoint[ServerChannel]
@@ -219,6 +225,10 @@ class Endpoints:
 
     # -- As the `Owner` of the endpoints
 
+    @property
+    def probe_token(self) -> Headers | None:
+        return None if self._credentials is None else self._credentials.latest
+
     def start_soon(self, task: Callable[[], Awaitable[None]]) -> None:
         if self.supervisor is not None:
             self.supervisor.start_soon(task)
@@ -296,7 +306,7 @@ class Endpoints:
                             continue
                         retries = retries or _RetryState(self, call_kind is WRITE)
                         if given is None and isinstance(error, STALE):
-                            metadata = await retries.new_token(error, metadata)
+                            metadata = await retries.next_token(error, metadata)
                         else:
                             await retries.next_try(error)
             raise CallTimeout(maybe_sent=is_sent) from failure
@@ -308,14 +318,13 @@ class Endpoints:
             raise fate from error
 
     async def logged_in(self, call: Callable[[Headers], Awaitable[T]]) -> T:
-        """Make a call with a token, and again with a new token if the server refuses the first."""
-        metadata = await self.metadata()
-        retries = _RetryState(self, is_write=False)
+        """Make a call with a token, and repeat it while the server refuses the token."""
+        metadata, refusals = await self.metadata(), self.token_refusals()
         while True:
             try:
                 return await call(metadata)
             except STALE as error:
-                metadata = await retries.new_token(error, metadata)
+                metadata = await self.next_token(refusals, error, metadata)
 
     async def _ask(self, path: str, request: bytes, kind: Kind[A], metadata: Headers) -> A:
         return await self.call(path, request, kind, LOCAL, metadata)
@@ -332,8 +341,13 @@ class Endpoints:
                 error.add_note(f"The client connects {notes[0]}.")
 
     @property
-    def has_credentials(self) -> bool:
-        return self._credentials is not None
+    def can_log_in(self) -> bool:
+        return isinstance(self._credentials, Credentials)
+
+    def will_pass(self, error: EtcdError) -> bool:
+        """Whether a long operation should wait and try again: after an outage, or for a token."""
+        is_token = isinstance(error, InvalidAuthToken | AuthOldRevision)
+        return (is_token and self.can_log_in) or classify(error).is_transient
 
     async def metadata(self) -> Headers:
         """Header fields for a streaming call."""
@@ -341,11 +355,26 @@ class Endpoints:
             return ()
         return await self._credentials.metadata(self._ask)
 
-    async def renew(self, stale: Headers) -> Headers:
-        """`metadata` with a new token, after the server refused the last one."""
-        if self._credentials is None:
-            return ()
-        return await self._credentials.renew(self._ask, stale)
+    def token_refusals(self, *, is_patient: bool = False) -> TokenRefusals:
+        """The state for `next_token`.  A call without a timeout tries for `Retry.seconds`."""
+        if not self.can_log_in:
+            return TokenRefusals(0.0, has_token=self._credentials is not None)
+        seconds = self.retry.seconds if self.timeout == inf else self.timeout
+        return TokenRefusals(inf if is_patient else seconds, has_token=True)
+
+    async def next_token(
+        self, refusals: TokenRefusals, error: EtcdError, refused: Headers
+    ) -> Headers:
+        """The header fields for the attempt after `error`; raises `error` if there is none."""
+        step = refusals.next_step(error, trio.current_time())
+        if step is Step.GIVE_UP:
+            self.advise(error)
+            raise error
+        if step is Step.PAUSE:
+            await trio.sleep(self.retry.pause(refusals.pauses - 1, self.rng))
+        elif self._credentials is not None:
+            return await self._credentials.renew(self._ask, refused)
+        return refused
 
     async def open_stream(self, path: str, metadata: Headers) -> ClientStreamingCall:
         """Open a stream at the first endpoint that can be reached.  The caller must cancel it.
@@ -390,8 +419,7 @@ class _RetryState:
         self._tries = 0  # failed attempts since the last new token
         self._unseen = 0  # of these, the last ones that no server has processed
         self._damaged = 0  # or the last ones that met a damaged member, or a full one
-        self._changes = 0  # changes of users or roles that have refused it
-        self._is_renewed = False
+        self._refusals = endpoints.token_refusals()
         self._until = trio.current_time() + endpoints.retry.seconds
 
     async def next_try(self, error: EtcdError) -> None:
@@ -412,22 +440,10 @@ class _RetryState:
         if place == places - 1:
             await trio.sleep(retry.pause(round_, self._endpoints.rng))
 
-    async def new_token(self, error: EtcdError, stale: Headers) -> Headers:
-        """Get a new token if the old one was refused; raises `error` if it has another cause.
-
-        A call that is refused for its token has had no effect, so it may be repeated.  The same
-        holds for a call during which users or roles changed, also of users with certificates.
-        """
-        if isinstance(error, AuthOldRevision):
-            self._changes += 1
-            gives_up = self._changes > MAX_AUTH_CHANGES
-        else:
-            gives_up = self._is_renewed or not self._endpoints.has_credentials
-            self._is_renewed = True
-        if gives_up:
-            raise error
+    async def next_token(self, error: EtcdError, refused: Headers) -> Headers:
+        """See `Endpoints.next_token`."""
         self._tries = 0
-        return await self._endpoints.renew(stale)
+        return await self._endpoints.next_token(self._refusals, error, refused)
 
 
 if TYPE_CHECKING:

@@ -79,6 +79,8 @@ _BY_STATUS = {
     Status.INTERNAL: Failure(Fate.UNKNOWN, is_transient=True),  # also for a malformed request
     Status.UNKNOWN: Failure(Fate.UNKNOWN),  # any error that etcd has given no status
 }
+# Go's etcd passes these errors of Raft on without a status, while a member stops or hands over.
+_HANDOVER = "raft proposal dropped", "raft: stopped"
 
 
 def classify(error: EtcdError) -> Failure:
@@ -90,6 +92,9 @@ def classify(error: EtcdError) -> Failure:
         return Failure(Fate.REFUSED, is_transient=True)
     if isinstance(error, NotSupportedForLearner):
         return Failure(Fate.REFUSED, blames_endpoint=True)
+
+    if error.status is Status.UNKNOWN and error.text in _HANDOVER:
+        return _BY_STATUS[Status.UNAVAILABLE]
 
     fate, blames_endpoint, _ = _BY_STATUS.get(error.status, _REFUSAL)
     if not isinstance(error, NoAnswer):  # etcd's own response, or a web server's
@@ -123,7 +128,8 @@ def from_status(status: Status, text: str) -> EtcdError:
         return error
     if text.startswith(QuotaExceeded.START):
         return QuotaExceeded(text)
-    kind = Unanswered if _BY_STATUS.get(status, _REFUSAL).is_transient else Refused
+    is_outage = _BY_STATUS.get(status, _REFUSAL).is_transient or text in _HANDOVER
+    kind = Unanswered if is_outage else Refused
     return kind(status, text)
 
 

@@ -57,6 +57,11 @@ def test_every_grpc_status():
         assert (error.status, error.text) == (status, "new words")
 
 
+@pytest.mark.parametrize("text", ["raft proposal dropped", "raft: stopped"])
+def test_a_handover_of_go_is_an_interruption(text):
+    check(from_status(Status.UNKNOWN, text), INTERRUPTED)
+
+
 def test_a_known_text_gives_its_class_and_keeps_what_the_server_has_sent():
     for text, known in BY_TEXT.items():
         for status in (known.status, Status.ABORTED):
