@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
@@ -11,12 +12,15 @@ import pytest
 import trio
 
 from tests.interop.etcd_process import VERSIONS, etcd_process
+from tests.interop.secure_cluster import secure_cluster
 from trioetcd import Client, Node, NodeSettings, open_client, open_node
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 SERVERS = ("trioetcd", *(pytest.param(one, marks=pytest.mark.realtime) for one in VERSIONS))
 EMBEDDED = "embedded"  # trioetcd, with `node.client()` instead of a client with a socket
+# A kind of server, such as "etcd-3.5.1".  If it is set, each test gets a `secure_cluster` of it.
+SECURE_CLUSTER = os.environ.get("TRIOETCD_SECURE_CLUSTER")
 
 
 @asynccontextmanager
@@ -37,13 +41,18 @@ def pytest_generate_tests(metafunc):
     """Run each test with all servers, and a test of the fixture `client` over both channels."""
     if "url_and_opener" in metafunc.fixturenames:
         kinds = (*SERVERS, EMBEDDED) if "client" in metafunc.fixturenames else SERVERS
+        if SECURE_CLUSTER:
+            kinds = (pytest.param("secure_cluster", marks=pytest.mark.realtime),)
         metafunc.parametrize("url_and_opener", kinds, indirect=True)
 
 
 @pytest.fixture
 async def url_and_opener(request, tmp_path):
     """A server's client URL, and the function that opens the client under test."""
-    if request.param == EMBEDDED:
+    if SECURE_CLUSTER:
+        async with secure_cluster(SECURE_CLUSTER, tmp_path) as cluster:
+            yield cluster.plain_url, cluster.client
+    elif request.param == EMBEDDED:
         async with open_node(NodeSettings(bcrypt_cost=4), listen=["http://127.0.0.1:0"]) as node:
             yield node.client_urls[0], node.client
     else:

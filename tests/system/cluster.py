@@ -41,6 +41,7 @@ class Member:
         self.home = cluster.home / name
         self.client_port, self.peer_port, self.proxy_port = (free_port() for _ in range(3))
         self.address = Address("127.0.0.1", self.client_port)
+        self.flags: list[str] = []  # its own, which override the cluster's
         self.process: subprocess.Popen[bytes] | None = None
         self._cluster = cluster
 
@@ -67,6 +68,7 @@ class Member:
             f"--initial-cluster-state={'existing' if joins else 'new'}",
             "--logger=zap",
             *self._cluster.flags,
+            *self.flags,
         ]
         with open(self.home / "log", "ab") as log:
             self.process = subprocess.Popen(

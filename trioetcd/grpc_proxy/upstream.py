@@ -232,6 +232,10 @@ class Upstream:
     def endpoints(self) -> Iterable[Member]:
         return self.members.values()
 
+    @property
+    def probe_token(self) -> Headers:
+        return ()  # the proxy has no user, and its certificate has no name
+
     def start_soon(self, task: Callable[[], Awaitable[None]]) -> None:
         self._nursery.start_soon(task)
 

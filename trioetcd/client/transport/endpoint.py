@@ -25,11 +25,12 @@ from trioetcd.client.transport.health import (
     Remedy,
     condition_after,
 )
+from trioetcd.client.transport.probes import LOCAL, PLAIN, Probe, ProbeChoice
 from trioetcd.wire.errors import EtcdError, NoLeader
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.grpc.client.connection import ChannelConnection
-from trioetcd.wire.grpc.health_probe import LOCAL_PROBE, PROBE, PROBE_FIELDS, PROBE_PATH
+from trioetcd.wire.grpc.health_probe import PROBE_FIELDS
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.tasks import background_tasks
 
@@ -51,6 +52,10 @@ class Owner(Protocol):
     @property
     def endpoints(self) -> Iterable[Endpoint[ServerChannel]]: ...
 
+    @property
+    def probe_token(self) -> Headers | None:
+        """See `ProbeChoice.choose`."""
+
     def start_soon(self, task: Callable[[], Awaitable[None]], /) -> None: ...
 
     def on_verdict(self, endpoint: Endpoint[ServerChannel]) -> None:
@@ -68,6 +73,9 @@ class Endpoint(Generic[C]):
         self._owner = owner
         # A member in this process has no alternative, and no connection that could fall silent.
         self._remote: Channel | None = channel if isinstance(channel, Channel) else None
+        self._choice = ProbeChoice(
+            has_certificate=self._remote is not None and self._remote.has_certificate
+        )
         self._now = trio.lowlevel.current_clock().current_time
         self._pause = trio.CancelScope()  # of the task, until the next probe
         self._probing = trio.CancelScope()  # of the probe that is under way
@@ -142,11 +150,13 @@ class Endpoint(Generic[C]):
             self._wakes_at = inf
 
     async def _probe(self, channel: Channel) -> None:
+        probe = self._choice.choose(self._owner.probe_token, is_troubled=self.health.is_troubled)
         self.health.probe_sent(self._now())
         async with background_tasks() as timers:
             self._probing = timers.cancel_scope
             timers.start_soon(self._time_probe, channel, timers)
-            error = await _read(channel, PROBE)
+            error = await _read(channel, probe)
+            self._choice.note(probe, error)
             self.health.probe_ended(self._now(), error)
         await self._act(channel)
 
@@ -163,7 +173,7 @@ class Endpoint(Generic[C]):
 
         async def read_locally() -> None:
             nonlocal is_silent
-            while not isinstance(error := await _read(channel, LOCAL_PROBE), NoLeader):
+            while not isinstance(error := await _read(channel, LOCAL), NoLeader):
                 is_silent = False
                 await trio.sleep(MOVE_SECONDS)
             self.health.probe_ended(self._now(), error)
@@ -198,7 +208,7 @@ class Endpoint(Generic[C]):
     def _interrupt(self, channel: Channel, *, also_writes: bool) -> None:
         def ends(path: str, metadata: Headers) -> bool:
             name = path.rpartition("/")[2]
-            is_spared = name in _CHORES or metadata == PROBE_FIELDS
+            is_spared = name in _CHORES or metadata[: len(PROBE_FIELDS)] == PROBE_FIELDS
             return not is_spared and (also_writes or name in READS)
 
         channel.interrupt(ends, f"{channel.address} does not serve: {self.health.reason}")
@@ -223,9 +233,9 @@ class Endpoint(Generic[C]):
                 self._probing.cancel()  # it asks the old connection
 
 
-async def _read(channel: Channel, request: bytes) -> EtcdError | None:
+async def _read(channel: Channel, probe: Probe) -> EtcdError | None:
     try:
-        await channel.unary(PROBE_PATH, request, metadata=PROBE_FIELDS)
+        await channel.unary(probe.path, probe.request, metadata=probe.metadata)
     except EtcdError as error:
         return error
     return None
@@ -235,7 +245,7 @@ async def _serves(link: ChannelConnection) -> bool:
     if not link.protocol.has_capacity():
         return False
     try:
-        await link.call(PROBE_PATH, PROBE, PROBE_FIELDS)
+        await link.call(PLAIN.path, PLAIN.request, PLAIN.metadata)
     except EtcdError as error:
         return condition_after(error) is Condition.SERVING
     return True

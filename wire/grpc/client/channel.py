@@ -154,6 +154,11 @@ class Channel:
         return any(connection.is_transferring for connection in self._running)
 
     @property
+    def has_certificate(self) -> bool:
+        """Whether it shows a client certificate to its server."""
+        return self._tls is not None and bool(self._tls.settings.shown_to_servers[0])
+
+    @property
     def proxy_note(self) -> str:
         """For errors: the HTTP proxy through which it connects; empty if there is none."""
         return proxy_note(self._network, self.address)
