@@ -1,6 +1,8 @@
 """Handlers without workers, and their store."""
 
+import signal
 import time
+from contextlib import suppress
 from datetime import timedelta
 
 import pytest
@@ -157,6 +159,46 @@ def test_an_agent_that_has_lost_the_cluster_does_not_close_the_job(server, creat
     server.start()
     assert not lost.shutdown()
     assert not other.is_closed()
+
+
+def shut_down_after(error, handler) -> bool:
+    """Shut the handler down as torchrun does, while the error propagates."""
+    with suppress(type(error)):
+        try:
+            raise error
+        finally:
+            is_closed = handler.shutdown()
+    return is_closed
+
+
+def test_an_agent_that_leaves_closes_the_run_only_if_the_job_has_ended(server, create, threads):
+    processes = require_module("torch.distributed.elastic.multiprocessing.api")
+    errors = require_module("torch.distributed.elastic.multiprocessing.errors")
+    distributed = require_module("torch.distributed")
+    signalled = processes.SignalException("signal", signal.SIGTERM)
+    *leaving, early, failed = handlers = [create(server.url, (5, 5)) for _ in range(5)]
+    infos = meet(threads, handlers)
+
+    assert not create(server.url, (5, 5)).shutdown()  # a spare
+    for handler, error in zip(leaving, (KeyboardInterrupt(), signalled, OSError()), strict=True):
+        assert not shut_down_after(error, handler)
+    with pytest.raises(distributed.DistStoreError):  # the other workers have not finished
+        infos[3].store.wait(["exit barrier"], timedelta(seconds=0.1))
+    assert not early.shutdown()
+    assert failed._heartbeat._run.folder == create(server.url, (5, 5))._heartbeat._run.folder
+
+    failure = errors.ProcessFailure(0, 1, 1, "no file")
+    assert shut_down_after(errors.ChildFailedError("train.py", {0: failure}), failed)
+
+
+def test_an_agent_that_was_dropped_does_not_close_the_run(server, create, monkeypatch):
+    dropped = create(server.url, **SHORT_LEASE)
+    dropped.next_rendezvous()
+    monkeypatch.setattr(dropped._heartbeat, "_renew_agent", lambda client: None)
+    other = create(server.url)
+    other.next_rendezvous()
+    assert not dropped.shutdown()
+    assert other.shutdown()
 
 
 def test_an_agent_that_was_taken_for_dead_joins_again(server, create, threads, monkeypatch):

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import os
 import pickle
+import sys
 from datetime import UTC, datetime, timedelta
 
 from torch import distributed
+from torch.distributed.elastic.multiprocessing.errors import ChildFailedError
 from torch.distributed.elastic.rendezvous import (
     RendezvousConnectionError,
     RendezvousInfo,
@@ -58,13 +60,13 @@ class Handler(DynamicRendezvousHandler):
             run = join_run(connection, settings, parameters.run_id, _is_closed)
             backend = Backend(run)
             holder = StateHolder(backend, torch_settings, run, repr(node))
-            super().__init__(node, torch_settings, backend.name, Store(run), holder)
+            self._run_store = Store(run)
+            super().__init__(node, torch_settings, backend.name, self._run_store, holder)
             self._heartbeat = Heartbeat(run, repr(node), settings.agent_ttl)
         except BaseException:
             connection.client.close()
             raise
         self._is_in_round = False  # the latest `next_rendezvous` has succeeded
-        self._is_disconnected = False  # the latest `next_rendezvous` could not use the cluster
 
     def next_rendezvous(self) -> RendezvousInfo:
         """Join rounds until one is complete and all its participants are present."""
@@ -73,7 +75,7 @@ class Handler(DynamicRendezvousHandler):
         # rank 0 does not publish again, and survivors keep the address of a dead rank 0.  Without
         # the cached address, each round gets a new TCPStore, which also has no stale keys.
         self._bootstrap_store_info = None
-        self._is_in_round = self._is_disconnected = False
+        self._is_in_round = False
         for _ in range(MAX_ROLL_CALLS):
             try:
                 info = super().next_rendezvous()
@@ -85,9 +87,6 @@ class Handler(DynamicRendezvousHandler):
                     "agents, and they did not meet within join_timeout. Check that all agents "
                     "are running, and have the same --rdzv-id and etcd_prefix."
                 ) from None
-            except RendezvousConnectionError:
-                self._is_disconnected = True
-                raise
             else:
                 self._is_in_round = True
                 return info
@@ -103,23 +102,40 @@ class Handler(DynamicRendezvousHandler):
         except RendezvousConnectionError as error:
             log.warning("The workers continue, but no agent can join them. %s", error)
             return 0
-        is_dropped = self._this_node not in self._state_holder.state.participants
-        return waiting + (self._is_in_round and is_dropped)
+        return waiting + (self._is_in_round and self._is_dropped)
+
+    @property
+    def _is_dropped(self) -> bool:
+        return self._this_node not in self._state_holder.state.participants
 
     def is_closed(self) -> bool:
         return self._heartbeat.is_closed or super().is_closed()
 
     def shutdown(self) -> bool:
-        """Close the rendezvous, and release the connection.  Return whether the first succeeded.
-
-        An agent that exits because it has lost the cluster leaves the job open for the others.
-        """
+        """Leave the run, and close it if the job has ended.  Return whether it is closed."""
         try:
-            if self._heartbeat.is_closed or self._is_disconnected:
-                return bool(self._state_holder.state.closed)
-            return bool(super().shutdown())
+            if not self._heartbeat.is_closed and self._has_job_ended():
+                return bool(super().shutdown())
+            return bool(self._state_holder.state.closed)
         finally:
             self._heartbeat.close()
+
+    def _has_job_ended(self) -> bool:
+        """Whether the workers of all agents have finished, or this agent's have failed for good.
+
+        torchrun shuts its handler down on nearly every exit, and in 2.6 and 2.7 even after a
+        signal.  Only the exception that it is handling tells why.  An agent whose workers have
+        finished first waits for the other agents, and exits alone if that wait times out.
+        """
+        if not self._is_in_round or not isinstance(sys.exception(), ChildFailedError | None):
+            return False
+        if self._run_store.has_timed_out:
+            return False
+        try:
+            self._state_holder.sync()
+        except RendezvousConnectionError:
+            return False
+        return not self._is_dropped  # otherwise the job continues without this agent
 
     def _start_heartbeats(self) -> None:
         """Do nothing, because `Heartbeat` replaces torch's timer."""

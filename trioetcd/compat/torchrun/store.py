@@ -22,6 +22,7 @@ class Store(distributed.Store):
     def __init__(self, run: Run) -> None:
         super().__init__()
         self._run = run
+        self.has_timed_out = False  # in its latest wait
 
     def set(self, key: str, value: str | bytes) -> None:
         self._run.put(STORE + key, _to_bytes(value))
@@ -70,6 +71,7 @@ class Store(distributed.Store):
         values = []
         for key in keys:
             found = self._run.wait(STORE + key, deadline - time.monotonic())
+            self.has_timed_out = found is None
             if found is None:
                 raise distributed.DistStoreError(f"wait timeout after {seconds:g} s, key: {key}")
             values.append(found.value)
