@@ -147,6 +147,7 @@ class Busy:
 
     answers_at: float
     silence: float = 0.0
+    is_congested: bool = False
 
     async def receive(self) -> bytes:
         await trio.sleep_until(self.answers_at)

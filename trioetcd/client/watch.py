@@ -501,7 +501,7 @@ async def first_answer(stream: ClientStreamingCall) -> bytes | None:
         with trio.move_on_after(SILENT_SECONDS):
             return await stream.receive()
         await trio.lowlevel.checkpoint()  # lets the connection read messages that came meanwhile
-        if stream.silence >= SILENT_SECONDS:
+        if stream.silence >= SILENT_SECONDS and not stream.is_congested:
             break
     return None
 

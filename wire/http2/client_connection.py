@@ -19,6 +19,7 @@ from trioetcd.wire.http2.client_stream import ClientStream, H
 from trioetcd.wire.http2.frames import (
     HEADER_BYTES,
     MAX_WINDOW,
+    TRANSFER_BYTES,
     Code,
     ConnectionFault,
     Type,
@@ -70,7 +71,7 @@ class ClientConnection(Generic[H]):
         # Totals of what has arrived, which show that the server is alive.
         self.data_bytes = 0
         self.pongs = 0
-        self.window_updates = 0  # of streams
+        self.window_updates = 0  # of streams, and those of the connection from TRANSFER_BYTES on
         self._next_id = 1
         self._last_sent_id = 0  # the last stream of which the server may have seen a part
         self._buffer = b""  # an incomplete frame
@@ -201,6 +202,10 @@ class ClientConnection(Generic[H]):
         if self._queue.ready:
             self._pump()
 
+    @property
+    def has_partial_frame(self) -> bool:
+        return bool(self._buffer)
+
     def _read(self, buffer: bytes) -> int:
         """Handle all whole frames; return where they end."""
         at = 0
@@ -259,6 +264,8 @@ class ClientConnection(Generic[H]):
                 self._controls.spend()
             case events.PingAckReceived():
                 self.pongs += 1
+            case events.WindowUpdated(stream_id=0, delta=int(increment)):
+                self.window_updates += increment >= TRANSFER_BYTES
             case events.RemoteSettingsChanged():
                 self._controls.spend()
                 self._settings_changed()

@@ -22,6 +22,7 @@ from trioetcd.wire.http2.frames import (
     HEADER,
     HEADER_BYTES,
     MAX_FRAME_BYTES,
+    TRANSFER_BYTES,
     Code,
     Flag,
     Type,
@@ -171,7 +172,10 @@ class FastClientConnection(ClientConnection[H]):
             self._put(_pack_header(_PING, _ACK, 0) + payload)
             self._controls.spend()
             return True
-        return first == _WINDOW_UPDATE and self._h2.take_window(0, int.from_bytes(payload))
+        if first == _WINDOW_UPDATE and self._h2.take_window(0, count := int.from_bytes(payload)):
+            self.window_updates += count >= TRANSFER_BYTES
+            return True
+        return False
 
     def _read_part(self, stream: ClientStream[H], first: int, flags: int, payload: bytes) -> bool:
         """Handle one frame of a stream, and update h2's state; False if h2 has to see the frame."""

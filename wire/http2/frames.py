@@ -11,6 +11,9 @@ MAX_FRAME_BYTES = 16384  # SETTINGS_MAX_FRAME_SIZE that we announce: the smalles
 STREAM_MASK = 0x7FFF_FFFF
 DEFAULT_WINDOW = 65535  # RFC 9113 §6.9.2
 MAX_WINDOW = (1 << 31) - 1
+# A window update of this size shows that a transfer is in progress.  Go's servers also send smaller
+# ones, for ordinary calls.
+TRANSFER_BYTES = 4096
 
 # Length and type share the first four bytes, so a header is three numbers.
 HEADER = struct.Struct(">IBI")

@@ -14,6 +14,7 @@ from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cached_property
+from math import inf
 from typing import NamedTuple, Protocol, TypeGuard
 
 import trio
@@ -28,6 +29,7 @@ PIECE_BYTES = 4096  # of longer data, to a stream that does not count what the p
 LINGER_SECONDS = 1.0  # for the peer to close its half; grpc-go's value
 LINGER_BYTES = 1 << 20  # that the peer may still send
 READ_BYTES = 65536
+SAMPLE_SECONDS = 0.5  # at least, between two samples of an `UploadMeter`; more than a round trip
 
 SendNow = Callable[[bytes], int]
 """Sends a prefix of the bytes without waiting, and returns its length, which may always be 0.
@@ -146,6 +148,34 @@ def _received_by_peer(stream: trio.abc.Stream) -> Callable[[], int] | None:
     if isinstance(stream, CheckedStream):
         return lambda: stream.sent_bytes
     return _received_by_peer(stream.transport) if _is_layered(stream) else acknowledged_by(stream)
+
+
+class UploadMeter:
+    """Tells whether a slow network is delivering output that is queued in a TCP socket.
+
+    The system of a frozen peer acknowledges bytes too, but it does so at once or not at all.  So
+    only a queue counts that has become shorter between two samples without running empty.
+    """
+
+    def __init__(self, stream: trio.abc.Stream) -> None:
+        self._stream = stream.transport if _is_layered(stream) else stream
+        self._sampled_at = -inf
+        self._acknowledged = self._queued = 0  # at that time
+
+    def has_advanced(self, now: float, unwritten: int) -> bool:
+        """Take a sample.  `unwritten`: bytes that wait for the socket.  False without a count."""
+        if not isinstance(self._stream, trio.SocketStream) or self._stream.socket.fileno() < 0:
+            return False
+        if now < self._sampled_at + SAMPLE_SECONDS:
+            return False
+        try:
+            acknowledged = portability.acknowledged_bytes(self._stream.socket)
+            queued = portability.unacknowledged_bytes(self._stream.socket) + unwritten
+        except OSError:
+            return False
+        has_advanced = 0 < acknowledged - self._acknowledged < self._queued
+        self._sampled_at, self._acknowledged, self._queued = now, acknowledged, queued
+        return has_advanced
 
 
 # -- Receiving

@@ -445,6 +445,16 @@ def acknowledged_bytes(connected: Socket) -> int:
     raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
 
 
+def unacknowledged_bytes(connected: Socket) -> int:
+    """How many bytes were written and are not acknowledged yet; only Linux tells."""
+    if sys.platform == "linux":
+        import termios  # its TIOCOUTQ is SIOCOUTQ of tcp(7)
+
+        found = fcntl.ioctl(connected.fileno(), termios.TIOCOUTQ, bytes(4))
+        return int.from_bytes(found, sys.byteorder)
+    raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+
+
 def is_readable(connected: Socket) -> bool:
     """Whether a socket has input, or its peer has closed it."""
     if sys.platform == "win32":

@@ -90,11 +90,16 @@ class CacheWatch(Watch):
             return await stream.receive()
         # Silence proves nothing before the first response: some releases of etcd ignore these
         # requests until the store has changed.
-        for seconds in repeat(SILENCE_SECONDS[0]) if self._heard_at is None else SILENCE_SECONDS:
-            with trio.move_on_after(seconds):
-                return await stream.receive()
-            self._send_for_progress(stream)
-        return None
+        waits = repeat(SILENCE_SECONDS[0]) if self._heard_at is None else SILENCE_SECONDS
+        while True:
+            was_congested = False  # on a slow link, messages wait behind other transfers
+            for seconds in waits:
+                with trio.move_on_after(seconds):
+                    return await stream.receive()
+                was_congested |= stream.is_congested
+                self._send_for_progress(stream)
+            if not was_congested:
+                return None
 
     def _handle(self, answer: etcdserverpb.WatchResponse) -> None:
         if self._heard_at is not None or answer.watch_id == ALL_WATCHES:

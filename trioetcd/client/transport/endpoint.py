@@ -165,16 +165,17 @@ class Endpoint(Generic[C]):
         """Report each second that the probe takes, and give it up in the end.
 
         Counting sleeps keeps a blocked event loop from looking like a stalled member.  A second,
-        serializable read does the same for a congested network: until its response has overtaken
-        the probe's, a transfer restarts the count.  That read also notices if the member loses its
-        leader meanwhile, which the waiting probe is not told.
+        serializable read does the same for a congested network: a transfer restarts the count
+        until two such reads in a row have overtaken the probe.  One may have waited in the same
+        queue as the probe.  That read also notices if the member loses its leader meanwhile, which
+        the waiting probe is not told.
         """
-        is_silent = True
+        overtaken = 0
 
         async def read_locally() -> None:
-            nonlocal is_silent
+            nonlocal overtaken
             while not isinstance(error := await _read(channel, LOCAL), NoLeader):
-                is_silent = False
+                overtaken += 1
                 await trio.sleep(MOVE_SECONDS)
             self.health.probe_ended(self._now(), error)
             probe.cancel_scope.cancel()
@@ -182,12 +183,12 @@ class Endpoint(Generic[C]):
         await trio.sleep(seconds := 1)
         probe.start_soon(read_locally)
         while True:
-            self.health.probe_overdue(self._now(), seconds, is_silent)
+            self.health.probe_overdue(self._now(), seconds, is_silent=not overtaken)
             if seconds == GIVE_UP_SECONDS:
                 break
             probe.start_soon(self._act, channel)
             await trio.sleep(1)
-            seconds = 1 if is_silent and channel.is_transferring else seconds + 1
+            seconds = 1 if overtaken < 2 and channel.is_transferring else seconds + 1
         probe.cancel_scope.cancel()
 
     # -- Remedies

@@ -42,6 +42,11 @@ class CallConnection(Protocol):
         """Seconds since the last bytes came from the server."""
         ...
 
+    @property
+    def is_congested(self) -> bool:
+        """Whether a transfer advances, behind which requests or responses may wait."""
+        ...
+
     def cancel(self, call: ClientStream[ResponseHeaders]) -> None:
         """Reset the stream, if it is open."""
         ...
@@ -236,6 +241,11 @@ class ClientStreamingCall(ClientCall):
     def silence(self) -> float:
         """Seconds since the last bytes came on this connection, for any call."""
         return self._connection.silence
+
+    @property
+    def is_congested(self) -> bool:
+        """Whether a transfer on this connection advances, behind which a message may wait."""
+        return self._connection.is_congested
 
     async def send(self, message: bytes) -> None:
         """Send a message; waits while too much is unsent.

@@ -34,16 +34,16 @@ from trioetcd.wire.http2.client_fast_path import FastClientConnection
 from trioetcd.wire.http2.client_stream import ClientStream
 from trioetcd.wire.http2.frames import ConnectionFault
 from trioetcd.wire.http2.headers import Headers, encode
-from trioetcd.wire.net.streams import receiver_of, sender_of
+from trioetcd.wire.net.streams import UploadMeter, receiver_of, sender_of
 from trioetcd.wire.tls.errors import handshake_words
 
 # Each read allocates this much.  From 128 KiB on, glibc may map and unmap the block every time,
 # which costs a fifth of a small call.  Source: mallopt(3), M_MMAP_THRESHOLD.
 READ_BYTES = 96 * 1024
 FLUSH_SECONDS = 1.0  # to send GOAWAY to a server that has violated the protocol
-UPLOAD_BYTES = 16 * 1024  # of a request that can keep a slow network busy
-# The longest gaps in a transfer: between DATA frames, and between the server's window updates.
-DOWNLOAD_GAP_SECONDS, UPLOAD_GAP_SECONDS = 1.0, 5.0
+BULK_BYTES = 16 * 1024  # of a request, or of responses, that can keep a slow network busy
+# The longest gaps in a transfer: between whole DATA frames, and between other signs of progress.
+FRAME_GAP_SECONDS, TRANSFER_GAP_SECONDS = 1.0, 5.0
 GROUP = 16  # calls whose frames are sent together
 TOO_MANY_PINGS = "too_many_pings"  # debug data in the GOAWAY of servers that get too many pings
 _PING = b"keepaliv"
@@ -72,9 +72,16 @@ class ChannelConnection:
         self._receive = receiver_of(stream)
         self._send_now = sender_of(stream)
         self._unsent = b""  # taken from the protocol; the writer sends it first
-        self._is_sending = False  # the writer waits for the socket, and other output for the writer
+        self._sending = (
+            0  # bytes with which the writer waits for the socket; other output waits too
+        )
         self._unflushed_calls = 0  # calls whose frames are in the protocol's output
-        self._monitor = KeepaliveMonitor(keep_alive, self.protocol.streams, self._ping)
+        self._monitor = KeepaliveMonitor(
+            keep_alive, self.protocol.streams, self._ping, self._note_transfers
+        )
+        self._uploads = UploadMeter(stream)
+        self._downloaded = 0  # the protocol's `data_bytes` at the monitor's `downloaded_at`
+        self._abandoned_at = -inf  # when an upload was last cancelled; its bytes are still sent
         self._answered = 0  # calls that the last read has ended; their callers may call again
         self._writer: trio.lowlevel.Task | None = None  # while it has nothing to do
         self.waiting_calls: trio.lowlevel.ParkingLot | None = None  # None: no call ever waited
@@ -129,11 +136,32 @@ class ChannelConnection:
     @property
     def is_transferring(self) -> bool:
         """Whether messages are flowing, behind which a call may have to wait."""
-        now, has_upload = trio.current_time(), any(one.is_upload for one in self._calls())
-        called_at = self._monitor.called_at  # inf if any input has followed
-        since = self._monitor.read_at if called_at == inf else called_at
-        is_sending = has_upload and now < since + UPLOAD_GAP_SECONDS
-        return is_sending or now < self._monitor.data_at + DOWNLOAD_GAP_SECONDS
+        return self.is_congested or trio.current_time() < self._monitor.data_at + FRAME_GAP_SECONDS
+
+    @property
+    def is_congested(self) -> bool:
+        """Whether a large request, or a frame of the server, is on its way and advances."""
+        self._note_transfers()
+        now = trio.current_time()
+        is_recent = now < self._monitor.received_at + TRANSFER_GAP_SECONDS
+        return (self.protocol.has_partial_frame and is_recent) or self._is_uploading(now)
+
+    def _is_uploading(self, now: float) -> bool:
+        monitor = self._monitor
+        has_call = any(one.is_upload for one in self._calls())
+        if not has_call and self._abandoned_at <= monitor.data_at:
+            return False
+        called_at = -inf if monitor.called_at == inf else monitor.called_at
+        return now < max(monitor.read_at, called_at) + TRANSFER_GAP_SECONDS
+
+    def _note_transfers(self) -> None:
+        """Tell the monitor of progress that the reader does not look for."""
+        now, unwritten = trio.current_time(), self._sending + self.protocol.output_bytes
+        if self._uploads.has_advanced(now, unwritten):
+            self._monitor.read_at = now
+        if self.protocol.data_bytes >= self._downloaded + BULK_BYTES:
+            self._downloaded = self.protocol.data_bytes
+            self._monitor.downloaded_at = self._monitor.data_at
 
     # -- For calls
 
@@ -223,7 +251,7 @@ class ChannelConnection:
         is_alone = not protocol.streams and self._answered <= 1
         literals = b"" if seconds == inf else timeout_field(seconds)
         client_call.target = request
-        if body is not None and len(body) >= UPLOAD_BYTES:
+        if body is not None and len(body) >= BULK_BYTES:
             client_call.is_upload = True
         protocol.open(client_call, request, literals, body)
         if self._monitor.called_at == inf:  # no call has waited for the server
@@ -243,6 +271,8 @@ class ChannelConnection:
 
     def cancel(self, client_call: ClientStream[ResponseHeaders]) -> None:
         if not self.ended:
+            if isinstance(client_call, ClientCall) and client_call.is_upload:
+                self._abandoned_at = trio.current_time()
             self.protocol.reset(client_call)
             self._wake_writer()
             self._wake_waiting_calls()
@@ -331,9 +361,9 @@ class ChannelConnection:
                 if data:
                     sent = self._send_now(data)
                     if sent < len(data):
-                        self._is_sending = True
+                        self._sending = len(data) - sent
                         await self._stream.send_all(data[sent:])
-                        self._is_sending = False
+                        self._sending = 0
                     self._wake_waiting_calls()
                 elif self._flushing is not None:
                     self._flushing.set()
@@ -348,7 +378,7 @@ class ChannelConnection:
 
     def _flush(self) -> None:
         """Send all output now, as far as the socket accepts it; the writer sends the rest."""
-        if self._is_sending or self._unsent:
+        if self._sending or self._unsent:
             return  # the writer is sending, and takes the new output afterwards
         self._unflushed_calls = 0
         data = self.protocol.take()

@@ -2,6 +2,9 @@
 
 Servers close a connection that pings too often, but do not count a ping after they have sent data.
 Such a ping is called free here; others are kept rare.
+
+On a slow link a ping waits behind uploads, and its answer behind downloads.  So its timeout begins
+anew for as long as a transfer advances in either direction.
 Source: grpc-go internal/transport/http2_client.go (keepalive).
 """
 
@@ -13,7 +16,8 @@ from typing import NamedTuple
 
 import trio
 
-BUSY_SECONDS = 30.0  # added to a ping's timeout while the server sends other data before it
+BUSY_SECONDS = 30.0  # added to a ping's timeout while the server sends a trickle of other frames
+LOOK_SECONDS = 1.0  # between two looks at the transfers, while a ping is unanswered
 SILENCE_SECONDS = 1.0  # that a server may leave a call without any bytes before it is pinged
 
 
@@ -31,8 +35,18 @@ class ClientKeepAlive(NamedTuple):
 class KeepaliveMonitor:
     """Keepalive state of one connection."""
 
-    def __init__(self, policy: ClientKeepAlive, streams: Sized, ping: Callable[[], None]) -> None:
-        """`streams` holds the open calls; `ping` sends a ping."""
+    def __init__(
+        self,
+        policy: ClientKeepAlive,
+        streams: Sized,
+        ping: Callable[[], None],
+        note_transfers: Callable[[], None],
+    ) -> None:
+        """`streams` holds the open calls; `ping` sends a ping.
+
+        `note_transfers` brings `read_at` and `downloaded_at` up to date.
+        """
+        self._note_transfers = note_transfers
         self._policy = policy
         self._streams = streams
         self._ping = ping
@@ -40,7 +54,8 @@ class KeepaliveMonitor:
         # Trio times.
         self.received_at = trio.current_time()  # last bytes from the server
         self.called_at = inf  # first call since `received_at`; inf: none
-        self.read_at = -inf  # last sign that the server has read more of a request
+        self.read_at = -inf  # last sign that more of a request has reached the server
+        self.downloaded_at = -inf  # last sign that responses keep the link busy
         self._answered_at = self.received_at  # last answer to a call or ping: the server reads, too
         self.data_at = 0.0  # last part of a response: it makes the next ping free
         self._pinged_at = -inf  # last ping
@@ -117,11 +132,7 @@ class KeepaliveMonitor:
         return self.data_at >= self._pinged_at
 
     async def _ping_answered(self) -> bool:
-        """Send a ping; return whether the server answers it, or a call, in time.
-
-        The answer may come behind other data, so there is more time while that comes.  The ping may
-        wait behind a whole window of requests, so the time begins anew while the server reads them.
-        """
+        """Send a ping; return whether the server answers it, or a call, in time."""
         pinged_at, timeout = trio.current_time(), self._policy.timeout
         if self._ping_is_free:
             self._was_early = False
@@ -130,11 +141,12 @@ class KeepaliveMonitor:
         self._pinged_at = pinged_at
         self._ping()
         while self._answered_at < pinged_at:
-            since = max(pinged_at, self.read_at)
+            self._note_transfers()
+            since = max(pinged_at, self.read_at, self.downloaded_at)
             until = min(max(since, self.received_at), since + BUSY_SECONDS) + timeout
             if trio.current_time() >= until:
                 return False
-            with trio.move_on_at(until):
+            with trio.move_on_at(min(until, trio.current_time() + LOOK_SECONDS)):
                 await self._changed.park()
             await trio.lowlevel.checkpoint()  # lets the reader handle what has come
         return True

@@ -111,6 +111,7 @@ class _ClientSide:
 
     receive_bytes = ChannelOptions().receive_bytes
     silence = 0.0  # a server in the same loop cannot vanish unnoticed
+    is_congested = False
 
     def __init__(self, pipe: StreamPipe) -> None:
         self._pipe = pipe

@@ -177,7 +177,7 @@ class FastPath(UnaryResponses):
                 calls += 1
                 message_bytes += count
             else:
-                stop = self._read_data(stream, buffer, at)
+                stop = self._read_data(stream, buffer, at, now)
                 if stop == at:
                     break
                 calls_left -= 1  # it may have become a call
@@ -190,7 +190,7 @@ class FastPath(UnaryResponses):
             self._bypassed = 0
         return at
 
-    def _read_data(self, stream_id: int, buffer: bytes, at: int) -> int:
+    def _read_data(self, stream_id: int, buffer: bytes, at: int, now: float) -> int:
         """Pass on the DATA frames of a stream that follow each other; return where they end."""
         if stream_id in self.incomplete:
             self.adopt(stream_id)
@@ -215,6 +215,8 @@ class FastPath(UnaryResponses):
         if payloads:
             data = b"".join(payloads)
             self._bypassed += len(data)
+            if not ends:
+                self._streams.note_upload(len(data), now)
             stream.receive_data(data, len(data), ends == _END_STREAM)
         return end
 

@@ -25,6 +25,7 @@ from trioetcd.wire.http2.frames import (
     HEADER_BYTES,
     MAX_FRAME_BYTES,
     MAX_WINDOW,
+    TRANSFER_BYTES,
     Code,
     Flag,
     Type,
@@ -37,6 +38,7 @@ from trioetcd.wire.http2.send_queue import Piece, SendQueue
 
 PIECE_BYTES = 4096  # shorter DATA is joined as it comes, since each piece takes memory of its own
 _FIRST, _LAST = Flag.END_HEADERS, Flag.END_HEADERS | Flag.END_STREAM  # flags of HEADERS
+PROGRESS_SECONDS = 0.5  # between two signs to a client that its upload is arriving
 _encode = lru_cache(maxsize=8)(encode)  # nearly all responses have the same headers and trailers
 
 
@@ -94,6 +96,20 @@ class Streams:
         self.answers = 0  # responses and DATA frames, until the connection has counted them
         self.room = trio.lowlevel.ParkingLot()  # streams that wait for `Backlog.has_room`
         self.is_acknowledged = False  # the peer has acknowledged our first SETTINGS
+        self._progress_due = math.inf  # see `note_upload`
+
+    def note_upload(self, count: int, now: float) -> None:
+        """Note DATA of a request that continues, and now and then give its window back at once.
+
+        On a slow link the client's pings wait behind its upload, and our windows are so wide that
+        it would hear nothing else for a long time.
+        """
+        if self._progress_due == math.inf:
+            self._progress_due = now + PROGRESS_SECONDS
+        elif now >= self._progress_due and count >= TRANSFER_BYTES:
+            self._progress_due = now + PROGRESS_SECONDS
+            self.h2.increment_flow_control_window(count)
+            self.put_h2()
 
     def put(self, data: bytes) -> None:
         """Add frames to the output."""
