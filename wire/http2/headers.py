@@ -7,31 +7,29 @@ table does not change, the same bytes mean the same headers, and `HeaderDecoder`
 The server's encoder never changes the peer's table, so responses can be built from constants and
 sent in any order.  The client's encoder uses the table, so that its blocks are short and repeat.
 
-This is the adapter for the hpack library, whose tables and Huffman code it uses.  The decoding loop
-is our own, because the library takes about five times as long for the headers of Go's clients (nine
-fields, of which the timeout is new with every call).
+The decoding loop is our own, because the hpack library takes about five times as long for the
+headers of Go's clients (nine fields, of which the timeout is new with every call).
 Source: RFC 7541.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable
-from functools import lru_cache
 from itertools import chain
 from typing import Any, Generic, TypeVar
 
-from hpack import Encoder
-from hpack.exceptions import HPACKError
-from hpack.huffman_table import (
-    HUFFMAN_COMPLETE,
-    HUFFMAN_EMIT_SYMBOL,
-    HUFFMAN_FAIL,
-    HUFFMAN_TABLE,
-    decode_huffman,
-)
-from hpack.table import HeaderTable
+from hpack import Encoder, HPACKError
 
 from trioetcd.wire.http2.frames import Code, ConnectionFault
+from trioetcd.wire.http2.hpack_tables import (
+    FIELD_BYTES,
+    SHORT_BYTES,
+    STATIC,
+    DynamicTable,
+    encode_length,
+    expand,
+    expand_short,
+)
 
 Headers = tuple[tuple[bytes, bytes], ...]
 
@@ -39,7 +37,6 @@ MAX_LIST_BYTES = 64 * 1024  # SETTINGS_MAX_HEADER_LIST_SIZE; as much as over HTT
 CACHED_BLOCKS = 64  # a client that sends more different ones gains little
 SIZE_UPDATE = b"\x20"  # sets the size of our dynamic table to 0, RFC 7541 §6.3
 TABLE_BYTES = 4096  # SETTINGS_HEADER_TABLE_SIZE, the default
-FIELD_BYTES = 32  # that a field counts in addition to name and value, RFC 7541 §4.1
 INTEGER_OCTETS = 4  # of a long integer after its prefix; no valid one here has more
 # A string that fits the table may take so many bytes in a block: Huffman codes have up to 30 bits.
 TABLE_STRING_BYTES = TABLE_BYTES * 30 // 8
@@ -47,9 +44,7 @@ MAX_REFERENCES = 2048  # indexed fields that are skipped in a block that is too 
 MAX_LITERALS = 16384  # literal fields that are skipped in a block that is too large
 LEADING_FIELDS = 32  # indexed ones that are decoded together, before their size is checked
 _TOO_LONG = bytes(TABLE_BYTES)  # stands for any string that does not fit the table
-_CACHED_STRING_BYTES = 64
-_STATIC = HeaderTable.STATIC_TABLE
-_DYNAMIC = len(_STATIC) + 1  # the first index of the dynamic table
+_DYNAMIC = len(STATIC) + 1  # the first index of the dynamic table
 _FIRST = 0x80 | _DYNAMIC  # the byte that names that entry
 _ONE_BYTE = bytes(range(0x81, 0xFF))  # each is a whole indexed field
 
@@ -75,8 +70,7 @@ class BlockDecoder:
         """`list_bytes` limits a block's fields, as SETTINGS_MAX_HEADER_LIST_SIZE counts them."""
         self.changes = 0  # of the table; each may change what earlier blocks mean
         self._list_bytes = list_bytes
-        self._table = HeaderTable()
-        self._table.maxsize = TABLE_BYTES
+        self._table = DynamicTable(TABLE_BYTES)
 
     def decode(self, block: bytes) -> Headers:
         """Decode the fields of a whole block.
@@ -91,10 +85,10 @@ class BlockDecoder:
             raise BadBlock(str(error)) from error
 
     def _decode(self, block: bytes) -> Headers:
-        entries = self._table.dynamic_entries
+        entries = self._table.entries
         # Nearly all fields are indexed in one byte, and come before the others.
         indexed = block[: len(block) - len(block.lstrip(_ONE_BYTE))][:LEADING_FIELDS]
-        fields = [_STATIC[i - 0x81] if i < _FIRST else entries[i - _FIRST] for i in indexed]
+        fields = [STATIC[i - 0x81] if i < _FIRST else entries[i - _FIRST] for i in indexed]
         at, end = len(fields), len(block)
         left = self._list_bytes - sum(map(len, chain(*fields))) - at * FIELD_BYTES
         if left < 0:
@@ -103,7 +97,7 @@ class BlockDecoder:
         while at < end:
             start, first = at, block[at]
             if 0x80 < first < 0xFF:  # indexed, in one byte
-                field = _STATIC[first - 0x81] if first < _FIRST else entries[first - _FIRST]
+                field = STATIC[first - 0x81] if first < _FIRST else entries[first - _FIRST]
                 at += 1
             elif first == 0xFF and block[at + 1] < 0x80:  # in two: timeouts have filled the table
                 field = entries[block[at + 1] + 0xFF - _FIRST]
@@ -125,7 +119,7 @@ class BlockDecoder:
                     raise TooManyHeaders
                 field = name, value
                 if first & 0x40:
-                    self._table.add(name, value)
+                    self._table.add(field)
                     self.changes += 1
             fields.append(field)
             left -= len(field[0]) + len(field[1]) + FIELD_BYTES
@@ -172,7 +166,7 @@ class BlockDecoder:
     def _add(self, block: bytes, added: list[_Unread]) -> None:
         """Add the last entries that fit the table, after one more that evicts all older ones."""
         fields: list[tuple[bytes, bytes]] = []
-        left = self._table.maxsize
+        left = self._table.max_bytes
         for name, value_at in reversed(added):
             key = _string(block, name, TABLE_STRING_BYTES)[0] if isinstance(name, int) else name
             value = _string(block, value_at, TABLE_STRING_BYTES)[0]
@@ -182,22 +176,22 @@ class BlockDecoder:
             left -= len(key) + len(value) + FIELD_BYTES
             if left < 0:
                 break
-        for key, value in reversed(fields):
-            self._table.add(key, value)
+        for field in reversed(fields):
+            self._table.add(field)
             self.changes += 1
 
     def _entry(self, index: int) -> tuple[bytes, bytes]:
         if index >= _DYNAMIC:
-            return self._table.dynamic_entries[index - _DYNAMIC]
+            return self._table.entries[index - _DYNAMIC]
         if index == 0:
             raise BadBlock("index 0")
-        return _STATIC[index - 1]
+        return STATIC[index - 1]
 
     def _resize(self, block: bytes, at: int) -> int:
         size, at = _integer(block, at, 0x1F)
         if size > TABLE_BYTES:
             raise BadBlock(f"table of {size} bytes")
-        self._table.maxsize = size
+        self._table.resize(size)
         self.changes += 1
         return at
 
@@ -228,35 +222,8 @@ def _string(block: bytes, at: int, maximum: int) -> tuple[bytes | None, int]:
         return None, end
     text = block[at:end]
     if first & 0x80:
-        text = _expanded(text) if length <= _CACHED_STRING_BYTES else decode_huffman(text)
+        text = expand_short(text) if length <= SHORT_BYTES else expand(text)
     return text, end
-
-
-@lru_cache(maxsize=4096)
-def _expanded(text: bytes) -> bytes:
-    """Like `decode_huffman`, an octet at a time."""
-    state = flags = 0
-    decoded = b""
-    for octet in text:
-        state, flags, symbols = _octet(state, octet)
-        decoded += symbols
-    if text and not flags & HUFFMAN_COMPLETE:
-        raise BadBlock("incomplete Huffman string")
-    return decoded
-
-
-@lru_cache(maxsize=4096)
-def _octet(state: int, octet: int) -> tuple[int, int, bytes]:
-    """Decode eight bits of a Huffman string; return the next state, its flags and the symbols."""
-    symbols = b""
-    flags = 0
-    for half in (octet >> 4, octet & 0x0F):
-        state, flags, symbol = HUFFMAN_TABLE[state * 16 + half]
-        if flags & HUFFMAN_FAIL:
-            raise BadBlock("invalid Huffman string")
-        if flags & HUFFMAN_EMIT_SYMBOL:
-            symbols += bytes((symbol,))
-    return state, flags, symbols
 
 
 T = TypeVar("T")
@@ -353,24 +320,11 @@ def encode(headers: Iterable[tuple[bytes, bytes]]) -> bytes:
             block += _STATUS_200
             continue
         block.append(0)
-        block += _length(len(name))
+        block += encode_length(len(name))
         block += name
-        block += _length(len(value))
+        block += encode_length(len(value))
         block += value
     return bytes(block)
-
-
-def _length(n: int) -> bytes:
-    """Encode the length of a string without Huffman code, RFC 7541 §5.1, §5.2."""
-    if n < 127:
-        return bytes((n,))
-    out = bytearray((127,))
-    n -= 127
-    while n >= 128:
-        out.append(n & 0x7F | 0x80)
-        n >>= 7
-    out.append(n)
-    return bytes(out)
 
 
 # -- The client's encoder: headers of similar calls take a dozen bytes instead of about 170.
@@ -393,20 +347,27 @@ class RequestEncoder:
         self._fields_of = fields_of
         self._encoder = Encoder()
         self._known: dict[Request, bytes] = {}
+        self._size = self._least_size = TABLE_BYTES  # of the table, since the last block
 
     def resize(self, maximum: int) -> None:
         """Limit the table to `maximum` bytes, as the server's SETTINGS say."""
-        encoder, size = self._encoder, min(maximum, TABLE_BYTES)
-        if size != encoder.header_table_size:  # else hpack would forget an update that is due
-            encoder.header_table_size = size
-            # The next block announces only the smallest size and the last, RFC 7541 §4.2.
-            encoder.table_size_changes = sorted({min(encoder.table_size_changes), size})
+        size = min(maximum, TABLE_BYTES)
+        if size != self._size:
+            self._size, self._least_size = size, min(self._least_size, size)
             self._known.clear()
+
+    def _apply_sizes(self) -> None:
+        """The next block announces only the smallest size and the last, RFC 7541 §4.2."""
+        for size in self._least_size, self._size:
+            if size != self._encoder.header_table_size:  # else hpack forgets an update that is due
+                self._encoder.header_table_size = size
+        self._least_size = self._size
 
     def encode(self, request: Request) -> bytes:
         block = self._known.get(request)
         if block is None:
             fields = self._fields_of(request)
+            self._apply_sizes()
             block = self._encoder.encode(fields, huffman=False)  # which is slow on both sides
             is_known = len(block) == len(fields)
             if not is_known or len(self._known) >= MAX_CACHED_BLOCKS:
