@@ -48,7 +48,7 @@ from trioetcd.wire.tls.files import (
     parse_roots,
     system_roots,
 )
-from trioetcd.wire.tls.pyopenssl_adapter import clear_errors
+from trioetcd.wire.tls.records import clear_errors
 from trioetcd.wire.tls.settings import (
     ALPN,
     DEFAULT_SUITES,

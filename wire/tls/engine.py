@@ -20,7 +20,7 @@ from OpenSSL import SSL, crypto
 
 from trioetcd.wire.certificates.names import OwnerNames, parse_ip
 from trioetcd.wire.tls.errors import PeerRefused, TLSFailure, go_message
-from trioetcd.wire.tls.pyopenssl_adapter import RecordBuffers, clear_errors
+from trioetcd.wire.tls.records import buffers_of, clear_errors
 from trioetcd.wire.tls.settings import RECORD_BYTES
 
 PeerVerifier = Callable[[list[bytes]], OwnerNames]
@@ -58,7 +58,7 @@ class TLSEngine:
             if name := _sni(server_name):
                 self._ssl.set_tlsext_host_name(name)
         self._verify = verify  # None once the peer is accepted
-        self._buffers = RecordBuffers(self._ssl)
+        self._buffers = buffers_of(self._ssl)
         self.feed, self.drain = self._buffers.feed, self._buffers.drain
         self.peer_names = OwnerNames()  # empty until the peer is verified
         self.is_drained = False  # `read` would return None until the next `feed`

@@ -2,7 +2,7 @@
 
 pyOpenSSL's public methods convert their arguments, allocate a buffer per call and raise an
 exception when there is nothing to read.  With them a put over TLS needs a tenth more CPU time for a
-lone client, and a quarter more for ten.  pyproject.toml allows only tested minor releases.
+lone client, and a quarter more for ten.  `records.py` uses this module only with tested releases.
 """
 
 from __future__ import annotations

@@ -16,6 +16,7 @@ from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.engine import TLSEngine
 from trioetcd.wire.tls.errors import TLSFailure
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
+from trioetcd.wire.tls.records import PublicBuffers, clear_errors_publicly
 from trioetcd.wire.tls.settings import RECORD_BYTES
 
 Pair = tuple[TLSEngine, TLSEngine]
@@ -44,8 +45,12 @@ class Engines:
         return ClientTLS(self.client, NullLog()).engine(server_name), server.engine()
 
 
-@pytest.fixture
-def engines(tmp_path: Path) -> Engines:
+@pytest.fixture(params=["installed", "untested"])
+def engines(request, monkeypatch, tmp_path: Path) -> Engines:
+    """With the installed release of pyOpenSSL, and as if that release had not been tested."""
+    if request.param == "untested":
+        monkeypatch.setattr("trioetcd.wire.tls.engine.buffers_of", PublicBuffers)
+        monkeypatch.setattr("trioetcd.wire.tls.engine.clear_errors", clear_errors_publicly)
     return Engines(tmp_path)
 
 
