@@ -10,6 +10,8 @@ from typing import TypeVar
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
+from trioetcd.wire.pb.pool import is_repeated
+
 # Unlike a length in front of each part, a separator stays valid when the fuzzer inserts bytes.
 SEPARATOR = b"\xf5|\xf5"
 OPEN, CLOSE = b"\xf5(", b"\xf5)"
@@ -80,7 +82,7 @@ def filled(kind: type[M], depth: int = 2) -> M:
             value = filled(GetMessageClass(field.message_type), depth - 1)
         else:
             continue
-        fields[field.name] = [value] if field.is_repeated else value
+        fields[field.name] = [value] if is_repeated(field) else value
     return kind(**fields)
 
 

@@ -3,16 +3,18 @@
 A program that embeds a node may import another etcd client, and that client registers
 `rpc.proto` in protobuf's default pool.  In a pool of our own the two cannot collide.
 
-This is the adapter for protobuf: no other module uses its private attributes.
+This is the adapter for protobuf: no other module uses its private attributes.  They are needed only
+with its pure-Python parser, for which pyproject.toml has an upper bound where it is the only one.
 """
 
 from __future__ import annotations
 
+import warnings
 from contextlib import suppress
 from typing import Any
 
 from google.protobuf import descriptor_pool, message_factory
-from google.protobuf.descriptor import EnumDescriptor
+from google.protobuf.descriptor import EnumDescriptor, FieldDescriptor
 from google.protobuf.internal import api_implementation, enum_type_wrapper
 from google.protobuf.message import DecodeError
 
@@ -41,6 +43,14 @@ def find(package: str, name: str) -> Any:
     raise AttributeError(f"{package} has no {name}")
 
 
+def is_repeated(field: FieldDescriptor) -> bool:
+    """Whether a field is a list or a map.  protobuf 5 has only `label`, and 7 lacks it."""
+    try:
+        return bool(field.is_repeated)
+    except AttributeError:
+        return bool(getattr(field, "label") == field.LABEL_REPEATED)  # noqa: B009
+
+
 def word_of(kind: EnumDescriptor | None, value: int) -> str:
     """The name of an enum's value, or, as in Go, its number if it is unknown."""
     known = None if kind is None else kind.values_by_number.get(value)
@@ -52,6 +62,11 @@ def word_of(kind: EnumDescriptor | None, value: int) -> str:
 
 
 MAX_TAG_BYTES = 5  # of a field's tag, which is a varint of 32 bits
+_UNTESTED = (
+    "trioetcd has not been tested with this release of protobuf's pure-Python parser, and a member "
+    "may read unusual requests differently from other members.  Use protobuf's C parser, or an "
+    "older release."
+)
 
 _seen: set[str] = set()
 
@@ -63,10 +78,13 @@ def align(kind: Any) -> None:
         return
     _seen.add(descriptor.full_name)
     _refuse_bad_text(kind)
-    _accept_long_tags(kind._fields_by_tag)
+    if hasattr(kind, "_fields_by_tag"):
+        _accept_long_tags(kind._fields_by_tag)
+    else:
+        warnings.warn(_UNTESTED, RuntimeWarning, stacklevel=1)
     for field in descriptor.fields:
         if field.message_type is not None:
-            align(field.message_type._concrete_class)
+            align(message_factory.GetMessageClass(field.message_type))
 
 
 def _refuse_bad_text(kind: Any) -> None:

@@ -11,6 +11,7 @@ from base64 import b64encode
 from typing import TYPE_CHECKING, Any
 
 from trioetcd.client import KeyValue
+from trioetcd.wire.pb.pool import is_repeated
 
 if TYPE_CHECKING:
     from google.protobuf.descriptor import FieldDescriptor
@@ -24,7 +25,7 @@ def go_json(message: Message | None) -> dict[str, Any]:
         return {}
     shown: dict[str, Any] = {}
     for field, value in message.ListFields():
-        if field.is_repeated:
+        if is_repeated(field):
             found: Any = [_value(field, one) for one in value]
         else:
             found = _value(field, value)

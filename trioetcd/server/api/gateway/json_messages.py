@@ -22,6 +22,7 @@ from google.protobuf.message import Message
 
 from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.server.api.gateway.json_text import BadJSON, Real, read_only
+from trioetcd.wire.pb.pool import is_repeated
 
 _WIDE = {
     FieldDescriptor.TYPE_INT64: "int64",
@@ -82,7 +83,7 @@ def fields_in_pieces(message: Message) -> Iterator[bytes]:
             yield (before + _field_encoder(field)(value)).encode()
         else:
             yield f'{before}"{field.name}":'.encode()
-            yield from _list_in_pieces(value) if field.is_repeated else in_pieces(value)
+            yield from _list_in_pieces(value) if is_repeated(field) else in_pieces(value)
         before = ","
     yield b"{}" if before == "{" else b"}"
 
@@ -115,7 +116,7 @@ def _object(message: Message) -> str:
 def _field_encoder(field: FieldDescriptor) -> Callable[[Any], str]:
     """Return the function that writes a value of the field, after the field's name."""
     name, show = f'"{field.name}":', _value_encoder(field)
-    if field.is_repeated:
+    if is_repeated(field):
         return lambda values: f"{name}[{','.join(map(show, values))}]"
     if field.type in _WIDE:  # most fields
         return f'{name}"%d"'.__mod__
@@ -169,7 +170,7 @@ def _fill(message: Message, value: Any) -> Slices[None]:
         field = fields.get(name)
         if field is None or given is None:
             continue
-        if field.is_repeated:
+        if is_repeated(field):
             if not isinstance(given, list):
                 raise _mismatch(given, "[]json.RawMessage")
             values = getattr(message, field.name)
