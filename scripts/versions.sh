@@ -2,7 +2,8 @@
 # Runs the tests with other versions than those in scripts/requirements.txt.
 #
 #   ./scripts/versions.sh lowest                    the lowest allowed version of each dependency
-#   ./scripts/versions.sh 3.13                      python3.13, with the newest versions
+#   ./scripts/versions.sh newest                    the newest version of each, even beyond its bound
+#   ./scripts/versions.sh 3.13                      python3.13, with the newest allowed versions
 #   ./scripts/versions.sh lowest tests/actors/mvcc  some tests only
 #   ./scripts/versions.sh lowest short              the clients, and what leans on dependencies most, as in CI
 #   ./scripts/versions.sh 3.14 library              the clients and embedding, as in CI
@@ -12,7 +13,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 [ $# -gt 0 ] || {
-    sed -n '2,10s/^# \{0,1\}//p' "$0"
+    sed -n '2,11s/^# \{0,1\}//p' "$0"
     exit 2
 }
 which=$1
@@ -33,6 +34,9 @@ LIBRARY=(tests/client tests/compat tests/blocking/test_{client,handles,programs}
 if [ "$which" = lowest ]; then
     PYTHON=${PYTHON:-python3}
     resolution=lowest-direct
+elif [ "$which" = newest ]; then
+    PYTHON=${PYTHON:-python3}
+    resolution=highest
 else
     PYTHON=$(./scripts/cpython.sh "$which")
     resolution=highest
@@ -51,8 +55,14 @@ python=$home/venv/bin/python
 "$PYTHON" -m venv --without-pip "$home/venv"
 # The package works with these libraries without depending on them, so their bounds are tested too.
 grep -oE '"(pydantic|pydantic-settings)>=[^"]+' pyproject.toml | tr -d '"' >"$home/optional.in"
+needs=pyproject.toml
+if [ "$which" = newest ]; then
+    needs=$home/needs.in
+    sed -nE '/^dependencies = /,/^]/s/^ *"([^";]+)",.*/\1/p' pyproject.toml >"$needs"
+    sed -i -E 's/,<[0-9.]+//' "$needs" "$home/optional.in"
+fi
 $uv pip compile -q --python "$python" --resolution $resolution --no-header --no-annotate \
-    --no-emit-index-url --no-emit-find-links pyproject.toml "$home/optional.in" --output-file "$home/versions"
+    --no-emit-index-url --no-emit-find-links "$needs" "$home/optional.in" --output-file "$home/versions"
 $uv pip install -q --python "$python" -r "$home/versions" -c "$home/versions" \
     hatchling editables "${TOOLS[@]}"
 $uv pip install -q --python "$python" --no-deps --no-build-isolation -e .
