@@ -16,6 +16,7 @@ from packaging.utils import canonicalize_name
 from tests.architecture.source import ROOT, statements, tree_of
 
 MAX_DEPENDENCIES = 20
+UNBOUNDED = {"trio", "hpack", "protobuf", "pyOpenSSL"}  # they would hold other packages back
 OURS = {"trioetcd", "actors", "wire"}
 OF_PYPY = {"pypyjit"}  # in PyPy's standard library
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
@@ -30,7 +31,8 @@ DEV_NEEDS = [*EXTRAS["dev"], *EXTRAS["docs"], *EXTRAS["tracing"], *EXTRAS["s3"]]
 def test_dependencies_are_few_and_pinned():
     assert len(NEEDS) <= MAX_DEPENDENCIES
     for need in (*NEEDS, *DEV_NEEDS):
-        assert re.fullmatch(r"[\w.-]+>=[\d.]+,<[\d.]+", need), need
+        upper = r"(,!=[\d.*]+)?" if Requirement(need).name in UNBOUNDED else r",<[\d.]+"
+        assert re.fullmatch(rf"[\w.-]+>=[\d.]+{upper}", need), need
 
 
 def test_other_bounds_are_for_pypy_and_for_the_same_packages():
@@ -61,7 +63,8 @@ def test_every_dependency_is_locked_at_one_version_within_its_bounds():
     ("package", "broken"),
     [
         ("h2", "4.2.0"),  # watches break
-        ("protobuf", "6.30.2"),  # the gateway breaks
+        ("protobuf", "6.30.2"),  # CVE-2025-4565, for which 6.30 has no patch
+        ("protobuf", "5.29.5"),  # CVE-2026-0994 is fixed in 5.29.6
         ("PyJWT", "2.10.1"),  # accepts a P-384 key for ES256
         ("h11", "0.14.0"),  # CVE-2025-43859
         ("dnspython", "2.6.0"),  # CVE-2023-29483 is fixed in 2.6.1

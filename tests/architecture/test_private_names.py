@@ -20,13 +20,13 @@ from tests.architecture.source import (
     sources,
     tree_of,
 )
-from tests.architecture.test_packaging import NEEDS, locked_version
+from tests.architecture.test_packaging import LIMITS, NEEDS, locked_version
+from trioetcd.wire.tls import records
 
 ADAPTERS = {
     "asyncio": "trioetcd/process/asyncio_internals.py",
     "trio": "trioetcd/process/trio_internals.py",
     "h2": "wire/http2/h2_adapter.py",
-    "hpack": "wire/http2/headers.py",
     "protobuf": "wire/pb/pool.py",
     "pyOpenSSL": "wire/tls/pyopenssl_adapter.py",
     "torch": "trioetcd/compat/torchrun/handler.py",
@@ -94,11 +94,17 @@ def test_only_adapters_use_private_names_of_libraries():
     assert set(found) == set(ADAPTERS.values())
 
 
-@pytest.mark.parametrize("library", sorted(ADAPTERS.keys() - {"asyncio", "torch"}))  # no bounds
-def test_the_version_bound_ends_at_the_tested_minor_release(library: str):
-    need = next(need for need in map(Requirement, NEEDS) if need.name == library)
+@pytest.mark.parametrize(
+    ("library", "needs"), [("h2", list(map(Requirement, NEEDS))), ("protobuf", LIMITS)]
+)
+def test_the_version_bound_ends_at_the_tested_minor_release(library: str, needs: list[Requirement]):
+    need = next(need for need in needs if need.name == library)
     major, minor, *_ = Version(locked_version(library)).release
     assert f"<{major}.{minor + 1}" in map(str, need.specifier)
+
+
+def test_the_adapter_for_pyopenssl_is_used_up_to_the_tested_minor_release():
+    assert Version(locked_version("pyOpenSSL")).release[:2] == records.NEWEST_TESTED
 
 
 def test_the_server_does_not_import_the_adapter_for_trio():
