@@ -45,7 +45,7 @@ class PublicBuffers:
             self._connection.bio_write(data)
 
     def drain(self) -> bytes:
-        parts = []
+        parts: list[bytes] = []
         with suppress(SSL.WantReadError):
             while not parts or len(parts[-1]) == READ_BYTES:
                 parts.append(self._connection.bio_read(READ_BYTES))
