@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterable, Mapping
 from ipaddress import IPv6Address
 from itertools import islice
 
-from trioetcd.actors.cluster.member import NOWHERE, Member, auto_promoted_id, member_id
+from trioetcd.actors.cluster.member import Member, auto_promoted_id, member_id
 from trioetcd.actors.cluster.membership import ERA_SERIALS, MANY_LEARNERS, Membership
 from trioetcd.actors.cluster.urls import check_urls
 from trioetcd.actors.cluster.versions import REPLICAS, Formats, is_below, parse_version
@@ -83,14 +83,6 @@ def first_of_next_era(membership: Membership) -> int:
     """A replica's id above all that lost entries can have given out."""
     last = membership.last_serial(default=1 << 31)  # above every first serial number
     return replica_id((last // ERA_SERIALS + 1) * ERA_SERIALS)
-
-
-def era_marker(membership: Membership) -> Member:
-    """The member that is added and removed again to begin a new era; its id stays on record.
-
-    It has a URL because etcd panics on an addition without one.
-    """
-    return Member(first_of_next_era(membership), NOWHERE, is_learner=True)
 
 
 def addition(member: Member) -> ConfChange:

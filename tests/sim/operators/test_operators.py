@@ -42,16 +42,22 @@ def test_a_clone_gets_no_member_while_its_original_responds_at_its_listed_url(ke
     run_story(play, 1)
 
 
-def test_production_does_not_give_way_to_a_clone_that_has_grown_while_it_was_down():
+def test_a_member_that_a_clone_adds_while_its_original_is_down_never_starts():
     async def play(operator, site):
         staging = await operator.clone(site, "staging", forces=False, keeps_url=False)
         await stop(*site.machines)
-        await grow(operator, staging, 2)
-        operator.abandon(*staging.machines)
+        new = operator.new_machine()
+        added = await staging.require("MemberAdd", peerURLs=[new.listed_url], isLearner=True)
+        listed = {one.name or new.member.name: tuple(one.peerURLs) for one in added.members}
+        new.configure(initial_cluster=listed, joins=True)
+        operator.abandon(new, *staging.machines)
+        new.start()
+        await trio.sleep(3)
         site.machines[0].start()
         await site.check()
         async with keep_watching(site):
             await trio.sleep(5)
+        assert new.member.node is None
 
     run_story(play, 1)
 

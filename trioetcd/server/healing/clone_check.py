@@ -6,8 +6,8 @@ looks exactly as if it had been rolled back (`decision/voters.py`).  Only the co
 difference, because the listed URL does not lead to it.
 
 If another process responds there, the copy refuses the new member.  If none does, this member may
-just as well be behind NAT.  It then accepts the new member, but first begins a new *era*, as
-`--force-new-cluster` does.  No member gives way to another era, so an original would be safe.
+just as well be behind NAT, so it accepts.  A new member looks for its cluster only at the listed
+URLs, so it never finds a copy there.
 
 A copy can change its member list only if it has a quorum, so at first it is its cluster's only
 voter.  Later, `member update` could hand out the original's address again.
@@ -19,11 +19,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from trioetcd.actors.cluster.urls import share_address
 from trioetcd.wire.errors import Refused, Status
 
 if TYPE_CHECKING:
-    from trioetcd.actors.cluster.member import Member
     from trioetcd.actors.raft.types import NodeID
     from trioetcd.server.healing.decision.facts import Own
     from trioetcd.server.healing.inquiries import Inquiries
@@ -45,16 +43,6 @@ def why_not_to_add(own: Own, responders: frozenset[int]) -> str:
     )
 
 
-def may_be_clone(own: Own, listing: Member, responders: frozenset[int]) -> bool:
-    """Whether nothing ties this process to its listed URL.  Pure.
-
-    Silence there proves nothing: a clone's original may be down, but a member behind NAT cannot
-    dial itself either.  It is enough that the operator has given the listed URL to this process,
-    in its flags or with `member update`.
-    """
-    return not (responders or share_address(listing.peer_urls, own.urls) or own.standing.is_moving)
-
-
 def is_separate(own: Own, theirs: Standing) -> bool:
     """Whether a process with this cluster's ids has a leader among other voters.  Pure.
 
@@ -71,18 +59,16 @@ class CloneCheck:
     inquiries: Inquiries
     listens: bool  # at its peer URLs; an embedded member need not
 
-    async def before_addition(self) -> bool:
-        """Return whether the cluster has to begin a new era before it gets another voter."""
+    async def before_addition(self) -> None:
         own = self.report.facts()
         if own.listing is None or own.standing.voters != {own.id}:
-            return False
+            return
         responders = await self._responders(own, own.listing.peer_urls)
         # A new member of an earlier release dials the advertised URLs, too.
         unlisted = tuple(url for url in own.urls if url not in own.listing.peer_urls)
         responders |= await self._responders(own, unlisted) - {own.standing.process}
         if reason := why_not_to_add(own, responders):
             raise Refused(Status.FAILED_PRECONDITION, reason)
-        return self.listens and may_be_clone(own, own.listing, responders)
 
     async def before_update(self, member: NodeID, urls: Sequence[str]) -> None:
         own = self.report.facts()

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import MEMBERS, MEMBERS_REMOVED
-from trioetcd.actors.cluster.change_checks import addition, era_marker, promotion, update
+from trioetcd.actors.cluster.change_checks import addition, first_of_next_era, promotion, update
 from trioetcd.actors.cluster.member import NOWHERE, Member, member_id
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.raft.core.configuration import Configuration
@@ -71,7 +71,8 @@ def go_on_alone(
         return None
     # Its id stays among the removed ones, and tells earlier replicas to keep their data.  It also
     # keeps a forced copy from giving way to members that were added after the copy was made.
-    marker = era_marker(future.membership)
+    # etcd panics on an addition without peer URLs.
+    marker = Member(first_of_next_era(future.membership), NOWHERE, is_learner=True)
     changes += [addition(marker), ConfChange.removal(marker.id)]
     last_index, last_term = (
         (entries[-1].index, entries[-1].term) if entries else (snapshot.index, snapshot.term)

@@ -25,13 +25,12 @@ from trioetcd.actors.cluster.change_checks import (
     check_replica_limit,
     check_replica_support,
     check_urls_for_etcd,
-    era_marker,
     new_member,
     new_replica,
     promotion,
     update,
 )
-from trioetcd.actors.cluster.member import NOWHERE, Member
+from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.versions import Formats, is_below
 from trioetcd.actors.kernel import ActorStopped
@@ -168,7 +167,7 @@ class ClusterService:
             unix_seconds=int(self._unix_seconds()),
             auto_promote=auto_promote,
         )
-        needs_new_era = await self._clone_check.before_addition()
+        await self._clone_check.before_addition()
         if self._strict:
             with self._logging_refusal("add", "majority", requested_member_add=f"{member.id:x}"):
                 check_add(self._membership, member, self._connected())
@@ -177,19 +176,8 @@ class ClusterService:
             # etcd members allow one learner.
             max_learners = 1 if self._links.etcd_members else self._max_learners
             check_learners(self._membership, member, max_learners)
-        if needs_new_era:
-            await self._begin_era()
         await self._change(addition(member))
         return self._added(member)
-
-    async def _begin_era(self) -> None:
-        """Add and remove the marker of `--force-new-cluster`; see `clone_check.py`."""
-        async with self._adding_replica:
-            # An attempt that was interrupted has left its marker in the list.
-            left = (one for one in self._membership.replicas if one.peer_urls == NOWHERE)
-            if (marker := next(left, None)) is None:
-                await self._change(addition(marker := era_marker(self._membership)))
-            await self._change(ConfChange.removal(marker.id))
 
     async def add_replica(self, call: UnaryCall) -> bytes:
         """Add a replica.  It changes no quorum, so voters may be down."""
@@ -359,8 +347,6 @@ class ClusterService:
         check_learner_ready(None if learner is None else learner.match, own.match)
         if known.is_replica:
             await self._require_fit(known)
-            if await self._clone_check.before_addition():
-                await self._begin_era()
         await self.propose_promotion(member)
 
     async def propose_promotion(self, member: NodeID) -> None:

@@ -57,8 +57,9 @@ def has_heard_most(settings: NodeSettings, survey: Survey) -> bool:
 
 def started_member(view: ClusterView, settings: NodeSettings) -> Member | None:
     """The member that has run under this one's name and peer URL."""
-    own = view.member_at(settings.initial_peer_urls)
-    if own is None or own.name != settings.name:
+    listed = map(view.member_at, (settings.peer_urls, settings.initial_peer_urls))
+    own = next((one for one in listed if one and one.name == settings.name), None)
+    if own is None:
         return None
     # `--join` gets the list for clients, which cannot show that a member without URLs has run.
     return own if own.has_published or (settings.join and not settings.client_urls) else None
