@@ -1,7 +1,12 @@
-"""A pytest plugin that reports the wall time and the CPU time of the slowest test files."""
+"""A pytest plugin that reports the wall time and the CPU time of the slowest test files.
+
+If the variable TRIOETCD_TEST_PROGRESS names a file, a line is appended to it for each finished
+test, with these fields between tabs: time of day, outcome, wall seconds, CPU seconds and test ID.
+"""
 
 import os
-from collections import Counter
+import time
+from collections import Counter, defaultdict
 
 import pytest
 
@@ -16,6 +21,33 @@ def pytest_addoption(parser):
         metavar="N",
         help="show the wall time and the CPU time of the N slowest files",
     )
+
+
+def pytest_configure(config):
+    # Removed from the environment, so that workers and nested runs of pytest add no lines.
+    if path := os.environ.pop("TRIOETCD_TEST_PROGRESS", None):
+        config.pluginmanager.register(_Progress(os.path.abspath(path)))
+
+
+class _Progress:
+    """Appends a line to a file after the setup, call and teardown of each test."""
+
+    def __init__(self, path):
+        self._path = path
+        self._reports = defaultdict(list)  # of the running tests
+
+    def pytest_runtest_logreport(self, report):
+        self._reports[report.nodeid].append(report)
+        if report.when in ("setup", "call"):  # the report of a crashed worker has neither
+            return
+        reports = self._reports.pop(report.nodeid)
+        outcome = next((one.outcome for one in reports if not one.passed), "passed")
+        wall = sum(one.duration for one in reports)
+        cpu = sum(getattr(one, "cpu_seconds", 0) for one in reports)
+        with open(self._path, "a", encoding="utf-8") as file:
+            file.write(
+                f"{time.strftime('%X')}\t{outcome}\t{wall:.2f}\t{cpu:.2f}\t{report.nodeid}\n"
+            )
 
 
 def _cpu_seconds():
