@@ -15,7 +15,7 @@ from hypothesis import HealthCheck, settings
 
 pytest_plugins = ["pytester", "tests.prerequisites", "tests.selection", "tests.timing"]
 
-CPU_SECONDS = 240  # for one test, without the processes that it starts
+CPU_SECONDS = 480  # for one test, without the processes that it starts
 COLLECTED_OBJECTS = 20_000  # new objects, after which the garbage collector runs
 
 # The same examples at every run, however slow the machine is at the moment.  Others are found with

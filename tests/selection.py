@@ -2,9 +2,15 @@
 
 A test belongs to the slow set if it is marked `slow` or `realtime`. Plain `pytest` runs the quick
 set, `pytest -m slow` the slow set, and `pytest -m ""` both.
+
+CI leaves the slow tests that are marked `scheduled` to a scheduled workflow. The marker `sweep`
+names the cases of a parametrized test that stay in CI, and marks all its other cases `scheduled`:
+
+    @pytest.mark.sweep(3)                   # the first case, the last, and one in the middle
+    @pytest.mark.sweep("etcd-3.5", "xfs")   # the cases whose ID contains one of these texts
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from textwrap import fill
 
 import pytest
@@ -30,15 +36,36 @@ def pytest_addoption(parser):
 def pytest_collection_modifyitems(config, items):
     """Add the implied markers before `-m` selects, and count what it leaves out."""
     items.sort(key=lambda item: not item.nodeid.startswith(LONG_FOLDERS))
+    _shorten_sweeps(items)
     for item in items:
         if item.nodeid.startswith(REALTIME_FOLDERS):
             item.add_marker("realtime")
-        if item.get_closest_marker("realtime"):
+        if item.get_closest_marker("realtime") or item.get_closest_marker("scheduled"):
             item.add_marker("slow")
     slow = {item for item in items if item.get_closest_marker("slow")}
     yield
     if config.option.markexpr == "not slow":
         config.stash[LEFT_OUT] = dict(Counter(map(_folder, slow)))
+
+
+def _shorten_sweeps(items):
+    sweeps = defaultdict(list)
+    for item in items:
+        if item.get_closest_marker("sweep"):
+            sweeps[item.parent, item.originalname].append(item)
+    for cases in sweeps.values():
+        for case in set(cases) - _sample(cases, *cases[0].get_closest_marker("sweep").args):
+            case.add_marker("scheduled")
+
+
+def _sample(cases, *wanted):
+    """Return the cases that stay in CI. If no ID matches, all stay, so that none drops out."""
+    match wanted:
+        case [int(count)]:
+            step = (len(cases) - 1) / max(count - 1, 1)
+            return {cases[round(number * step)] for number in range(count)}
+    matching = {case for case in cases for text in wanted if text in case.name.partition("[")[2]}
+    return matching or set(cases)
 
 
 def _folder(item):

@@ -20,7 +20,7 @@ def test_realtime(): assert "realtime" not in FAILING
 @pytest.fixture
 def run(pytester, monkeypatch):
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    pytester.makeini("[pytest]\nmarkers =\n slow\n realtime")
+    pytester.makeini("[pytest]\nmarkers =\n slow\n realtime\n scheduled\n sweep")
 
     def run(source, *arguments):
         pytester.makepyfile(source)
@@ -34,6 +34,26 @@ def test_markers_select_the_sets_and_the_summary_counts_the_rest(run, markers, p
     result = run(f"{SUITE}FAILING = ''", "-m", markers)
     result.assert_outcomes(passed=passed)
     assert ("left out: 2 slow tests" in result.stdout.str()) == (markers == "not slow")
+
+
+@pytest.mark.parametrize(
+    ("wanted", "in_ci"),
+    [("1", "a"), ("3", "ace"), ("9", "abcde"), ("'b', 'e'", "be"), ("'renamed'", "abcde")],
+)
+def test_a_sweep_keeps_some_cases_in_ci_and_schedules_the_others(run, wanted, in_ci):
+    source = f"""
+        import pytest
+
+        @pytest.mark.sweep({wanted})
+        @pytest.mark.parametrize("letter", "abcde")
+        def test_sweep(letter): pass
+    """
+
+    def letters(markers):
+        return re.findall(r"\[(\w)\] PASSED", run(source, "-v", "-m", markers).stdout.str())
+
+    assert letters("not slow") == list(in_ci)
+    assert letters("slow and scheduled") == sorted(set("abcde") - set(in_ci))
 
 
 @pytest.mark.parametrize(
@@ -76,3 +96,14 @@ def test_the_slowest_files_are_listed_with_the_cpu_time_of_their_child_processes
     result = run(source, "--slowest-files=1")
     [row] = [line for line in result.outlines if re.fullmatch(r" +\S+s +\S+s  \w+\.py", line)]
     assert float(row.split()[1].removesuffix("s")) >= 0.2
+
+
+def test_each_finished_test_is_appended_to_the_progress_file(run, monkeypatch, tmp_path):
+    monkeypatch.setenv("TRIOETCD_TEST_PROGRESS", str(progress := tmp_path / "progress"))
+    run(f"{SUITE}FAILING = 'slow'")
+    rows = [line.split("\t") for line in progress.read_text().splitlines()]
+    assert [(outcome, test.partition("::")[2]) for _, outcome, _, _, test in rows] == [
+        ("passed", "test_quick"),
+        ("failed", "test_slow"),
+        ("passed", "test_realtime"),
+    ]
