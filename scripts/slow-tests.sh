@@ -2,6 +2,9 @@
 # Runs everything that ./scripts/test.sh leaves out, in the .venv which that script has made.
 # This is the second half of `./scripts/test.sh --all`. It installs system packages on Debian.
 #
+#   ./scripts/slow-tests.sh            what CI runs: a few cases of each sweep
+#   ./scripts/slow-tests.sh --sweeps   what the scheduled workflow runs: all cases, and the soak scripts
+#
 # What the machine cannot provide is skipped with a message. If CI is set, that is a failure.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -22,6 +25,39 @@ ON_PYPY=(tests/cli/serve/test_whole_life.py tests/testing/test_nodes.py tests/cl
     tests/wire/pb/test_lenient_parser.py tests/wire/tls/test_engine.py)
 TORCH=torch==2.13.0 # for tests/interop/torchrun; too large for scripts/requirements.txt
 ONLY_REALTIME_FAILED=75 # pytest's exit status; see tests/selection.py
+SOAK_SECONDS=900        # after which a soak script has failed
+# A brief run of each script in scripts/soak.
+SOAK=(
+    "auto_reclaim --megabytes 8 --quotas 4"
+    "backup --seconds 20"
+    "bit_flips --rounds 3"
+    "certificates --count 20"
+    "client_faults --server trioetcd --cuts 100"
+    "client_suites aetcd"
+    "crash --rounds 5"
+    "disk_damage --faults 2 --sample 50"
+    "join_pauses"
+    "leases --seconds 40 --leases 5000 --connections 50"
+    "mixed_cluster"
+    "move_pauses --kind etcd-3.5.1 --rounds 1"
+    "replica_costs further"
+    "simulate_raft --seeds 100"
+    "snapshots --keys 5000 --flips 20"
+    "stutter .venv/bin/python -m pytest -q tests/wire/tls"
+)
+
+# Which tests run on this Python, on PyPy and with other versions, and where types are checked.
+case $* in
+"")
+    SLOW="slow and not scheduled" PYPY="not scheduled" VERSIONS="not slow" PLATFORMS=(win32)
+    SOAK=()
+    ;;
+--sweeps) SLOW=slow PYPY="" VERSIONS="not realtime" PLATFORMS=(darwin win32) ;;
+*)
+    echo "usage: $0 [--sweeps]" >&2
+    exit 2
+    ;;
+esac
 
 work=$(mktemp -d)
 touch "$work/reruns"
@@ -77,11 +113,11 @@ run_pytest() {
 }
 
 slow_tests() {
-    run_pytest .venv -m slow --slowest-files 40 "$@"
+    run_pytest .venv -m "$SLOW" --slowest-files 40 "$@"
 }
 
 pypy_tests() {
-    run_pytest .venv-pypy -m "" "${ON_PYPY[@]}" "$@"
+    run_pytest .venv-pypy -m "$PYPY" "${ON_PYPY[@]}" "$@"
 }
 
 # Real-time tests can fail because other tests keep the machine busy. If no other test of the
@@ -97,11 +133,18 @@ stage() {
     echo "== $1 (started after $SECONDS seconds)"
 }
 
+exit_if_failed() {
+    [ ${#failed[@]} -gt 0 ] || return 0
+    printf 'Failed: %s\n' "${failed[@]}" >&2
+    exit 1
+}
+
 # These stages spend much of their time on downloads and on work that uses only one core, so they
 # run concurrently with the slow tests. They use no workers, which would take the same ports as the
 # workers of the slow tests (see tests/free_port.py).
 other_environments() {
     local platform
+    [ -z "${TRIOETCD_TEST_PROGRESS:-}" ] || TRIOETCD_TEST_PROGRESS+=.other
     stage "PyPy"
     if ./scripts/pypy.sh; then
         first_run pypy_tests
@@ -111,17 +154,17 @@ other_environments() {
 
     stage "Python 3.14"
     if ./scripts/cpython.sh 3.14; then
-        ./scripts/versions.sh 3.14 library -n 0
+        ./scripts/versions.sh 3.14 library -n 0 -m "$VERSIONS"
     else
         skip "Python 3.14, which could not be installed."
     fi
 
     stage "The lowest versions of the dependencies"
-    ./scripts/versions.sh lowest short -n 0
+    ./scripts/versions.sh lowest short -n 0 -m "$VERSIONS"
 
-    for platform in darwin win32; do
+    for platform in "${PLATFORMS[@]}"; do
         stage "Types on $platform"
-        .venv/bin/mypy --platform $platform --cache-dir .mypy_cache/$platform
+        .venv/bin/mypy --platform "$platform" --cache-dir ".mypy_cache/$platform"
     done
     echo "The other environments passed after $SECONDS seconds."
 }
@@ -153,13 +196,17 @@ stage "Waiting for the other environments, whose output follows"
 wait "$background" || failed+=("the other environments")
 background=
 cat "$work/log"
-if [ ${#failed[@]} -gt 0 ]; then
-    printf 'Failed: %s\n' "${failed[@]}" >&2
-    exit 1
-fi
+exit_if_failed
 
 for tests in $(<"$work/reruns"); do
     stage "The real-time tests that failed, once more"
     "$tests" --last-failed
 done
+
+for run in "${SOAK[@]}"; do
+    stage "Soak: $run"
+    # shellcheck disable=SC2086 # a script's name and its arguments
+    timeout $SOAK_SECONDS .venv/bin/python -m scripts.soak.$run || failed+=("soak: $run")
+done
+exit_if_failed
 echo "The slow tests passed in $SECONDS seconds."

@@ -53,4 +53,5 @@ if [ $# -gt 0 ]; then
 fi
 echo "Lint, types and the quick tests passed in $SECONDS seconds."
 echo "Left out: the slow tests counted above (long simulations, clusters of real processes, the browser,"
-echo "earlier releases, the manual's procedures), PyPy and other Pythons. ./scripts/test.sh --all runs them."
+echo "earlier releases, the manual's procedures), PyPy and other Pythons. ./scripts/test.sh --all runs them,"
+echo "except for most cases of the long sweeps, which ./scripts/slow-tests.sh --sweeps adds."
