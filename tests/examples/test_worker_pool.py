@@ -46,6 +46,7 @@ async def until_empty(client, prefix: str) -> None:
 
 
 @pytest.mark.realtime
+@pytest.mark.sweep("trioetcd")
 async def test_no_item_is_lost_when_workers_and_the_leader_are_deployed_and_killed(url):
     items, processes = [f"item{number}" for number in range(30)], {}
 
@@ -112,6 +113,7 @@ async def test_it_continues_after_a_long_outage(autojump_clock):
             nursery.cancel_scope.cancel()
 
 
+@pytest.mark.sweep("3.5")
 async def test_settings_are_followed_while_it_runs(url):
     with trio.fail_after(SECONDS):
         async with (

@@ -50,6 +50,7 @@ READS = (
 )
 
 
+@pytest.mark.sweep("trioetcd")
 @pytest.mark.parametrize("kind", ["trioetcd", "etcd-3.5.1"])
 def test_at_one_server_every_byte_is_the_same(kind: str, tmp_path: Path):
     """Nothing is masked but a lease's remaining time, the programs' names and NEWER_JSON."""

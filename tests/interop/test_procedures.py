@@ -136,7 +136,7 @@ def assert_cluster(members: list[Machine], *keys: str) -> None:
         }
 
 
-@pytest.fixture(params=["etcd-3.5.1", "trioetcd"])
+@pytest.fixture(params=[pytest.param("etcd-3.5.1", marks=pytest.mark.scheduled), "trioetcd"])
 def machines(request, tmp_path: Path) -> Iterator[Machines]:
     with closing(Machines(request.param, tmp_path)) as machines:
         yield machines

@@ -58,6 +58,7 @@ async def accepts_write(cluster: Cluster, member: FaultyMember) -> bool:
 # -- Copies from before the cluster grew
 
 
+@pytest.mark.sweep(3)
 @pytest.mark.parametrize("writes_alone", [1, 150])
 @pytest.mark.parametrize(("own_terms", "other_terms"), [(0, 0), (4, 0), (0, 4)])
 def test_the_first_member_rejoins_whatever_it_has_done_alone(writes_alone, own_terms, other_terms):

@@ -150,6 +150,7 @@ def test_a_member_repairs_itself_under_load(state: str, bucket: str):
 
 
 @pytest.mark.slow
+@pytest.mark.sweep(2)
 @pytest.mark.parametrize(
     ("is_running", "real_storage"), [(True, False), (True, True), (False, True)]
 )
@@ -365,6 +366,7 @@ async def raise_alarm(member: FaultyMember, blamed: int) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.sweep(4)
 @pytest.mark.parametrize("damaged", [(0,), (1,), (0, 1), (1, 2)])  # the leader is 0
 @pytest.mark.parametrize("check", ["corrupt_check_interval", "compact_hash_check_interval", ""])
 def test_a_comparison_of_hashes_repairs_the_damaged_members_and_blames_none(check, damaged):

@@ -31,6 +31,7 @@ def test_a_single_member_keeps_its_promises_when_it_loses_power(seed: int):
 
 @pytest.mark.slow
 @pytest.mark.timeout(1500)  # dozens of seeds, each of which can take seconds
+@pytest.mark.scheduled
 def test_every_feature_and_every_fault_takes_effect():
     """Run the seeds that choose something which has had no effect yet."""
     missing, runs = {*FEATURES, *FAULTS}, 0

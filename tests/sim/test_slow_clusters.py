@@ -15,6 +15,7 @@ def timeouts(election_timeout: float) -> dict[str, float]:
 
 
 @pytest.mark.slow
+@pytest.mark.sweep(3)
 @pytest.mark.parametrize(
     ("members", "election_timeout", "round_trip", "sync"),
     [

@@ -157,6 +157,7 @@ def test_a_leader_stays_if_its_entries_wait_for_the_disks_of_the_followers():
     run_scenario(7, play)
 
 
+@pytest.mark.sweep(2)
 @pytest.mark.parametrize(("seed", "pause"), [(1, 1.3), (2, 1.3), (3, 1.3), (4, 2.0), (5, 3.0)])
 def test_members_that_are_short_of_cpu_keep_their_links(seed, pause):
     async def starve(cluster: Cluster, member: FaultyMember) -> None:

@@ -72,6 +72,7 @@ def stopped_members(tmp_path_factory: pytest.TempPathFactory) -> tuple[Member, M
     return trio.run(prepare)
 
 
+@pytest.mark.sweep(4)
 @pytest.mark.parametrize(
     "faults",
     [

@@ -136,6 +136,7 @@ class Fault:
         return response
 
 
+@pytest.mark.sweep("trioetcd")
 @pytest.mark.parametrize("kind", ["lost-response", "late-request", "interruption"])
 @pytest.mark.parametrize("recipe", RECIPES)
 def test_a_recipe_survives_a_fault_of_any_request(server, admin, recipe, kind):

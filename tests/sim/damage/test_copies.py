@@ -98,6 +98,7 @@ def test_healings_since_the_copies_were_made_do_not_count():
     scenario(play)
 
 
+@pytest.mark.sweep(2)
 @pytest.mark.parametrize("operations", range(1, 30, 4))
 def test_a_power_loss_while_the_latest_copy_resumes_changes_nothing(operations):
     async def play(cluster: Cluster) -> None:

@@ -363,6 +363,7 @@ def without(name: str, otherwise: Action | None):
 
 
 @pytest.mark.slow
+@pytest.mark.sweep(6)
 @pytest.mark.parametrize("rule", STORIES)
 def test_the_rule_prevents_a_loss(rule: str, monkeypatch):
     play, members, loss, otherwise = STORIES[rule]

@@ -57,6 +57,7 @@ async def test_items_run_together_again_after_a_single_crash(local, autojump_clo
 
 
 @both_ways
+@pytest.mark.sweep(2)
 @pytest.mark.parametrize("seconds", [28, 33, 100])
 def test_jobs_that_succeed_as_an_outage_begins_are_acknowledged_after_it(way, seconds):
     done = []

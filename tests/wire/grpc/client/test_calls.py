@@ -127,6 +127,7 @@ def test_an_answer_means_the_same_whole_and_frame_by_frame(name: str):
     assert all((shown == f"answer: {answer!r}") == is_good for shown in found)
 
 
+@pytest.mark.sweep(30)
 @pytest.mark.parametrize(
     "seed", [*range(10), *(pytest.param(n, marks=pytest.mark.slow) for n in range(10, 100))]
 )

@@ -70,6 +70,7 @@ def test_no_run_violates_a_rule(name):
 
 
 @pytest.mark.slow
+@pytest.mark.sweep(2)
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_planted_bug_is_noticed(monkeypatch, bug):
     method, old, new, scenario, violation = BUGS[bug]
