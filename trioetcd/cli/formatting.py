@@ -6,17 +6,20 @@ Source: github.com/dustin/go-humanize (bytes.go), github.com/olekukonko/tablewri
 from __future__ import annotations
 
 import re
+import unicodedata
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
 
 FORMATS = ("fields", "json", "protobuf", "simple", "table")
 SHOWN_VALUE = 120  # characters
-LONG = 30  # characters of a cell on one line
+LONG = 30  # columns of a cell on one line
 # Control characters other than tab and line feed; marks, overrides and isolates of bidirectional
 # text; line and paragraph separators.
 _UNSAFE = r"\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069"
 _IN_TEXT, _IN_LINE = re.compile(f"[{_UNSAFE}]"), re.compile(rf"[{_UNSAFE}\t\n]")
+# What is drawn as part of the emoji before it: a skin tone, or an emoji after a zero-width joiner.
+_JOINED = re.compile("\u200d[\u2600-\u2bff\U0001f000-\U0001faff]|(?<=.)[\U0001f3fb-\U0001f3ff]")
 _ASCII_BORDERS = ("+++", "+++", "+++", "-", "|")  # top, middle, bottom, horizontal, vertical
 _BOX_BORDERS = ("┌┬┐", "├┼┤", "└┴┘", "─", "│")
 
@@ -47,6 +50,22 @@ def _escape(found: re.Match[str]) -> str:
     return f"\\x{code:02x}" if code < 0x100 else f"\\u{code:04x}"
 
 
+def display_width(text: str) -> int:
+    """The columns that a text takes on a terminal.  Source: Unicode Standard Annex 11."""
+    if text.isascii():
+        return len(text)
+    shown = _JOINED.sub("", unicodedata.normalize("NFC", text))
+    return sum(
+        2 if unicodedata.east_asian_width(character) in ("W", "F") else 1
+        for character in shown
+        if unicodedata.category(character) not in ("Mn", "Me", "Cf")  # marks on the one before
+    )
+
+
+def _blanks(text: str, width: int) -> str:
+    return " " * (width - display_width(text))
+
+
 @dataclass(frozen=True)
 class Table:
     columns: Sequence[str]
@@ -62,7 +81,7 @@ class Table:
         else:
             rows = [row for cells in self.rows for row in _lines(cells)]
         columns = zip(self.columns, *(rows if boxed else self.rows), strict=True)
-        width = len if boxed else _width
+        width = display_width if boxed else _width
         widths = [max((len(title), *map(width, cells))) for title, *cells in columns]
         *corners, dash, bar = _BOX_BORDERS if boxed else _ASCII_BORDERS
         dashes = [dash * (width + 2) for width in widths]
@@ -74,12 +93,18 @@ class Table:
     def plain(self) -> str:
         """The table without borders, with cells to the left and each row on one line."""
         rows = [[title.upper() for title in self.columns], *self.rows]
-        widths = [max(map(len, cells)) for cells in zip(*rows, strict=True)]
-        return "".join("  ".join(map(str.ljust, row, widths)).rstrip() + "\n" for row in rows)
+        widths = [max(map(display_width, cells)) for cells in zip(*rows, strict=True)]
+        padded = (map(_to_the_left, row, widths) for row in rows)
+        return "".join("  ".join(cells).rstrip() + "\n" for cells in padded)
+
+
+def _to_the_left(cell: str, width: int) -> str:
+    return cell + _blanks(cell, width)
 
 
 def _width(cell: str) -> int:
-    return len(cell) if len(cell) <= LONG else max(LONG, *map(len, wrapped(cell)))
+    width = display_width(cell)
+    return width if width <= LONG else max(LONG, *map(display_width, wrapped(cell)))
 
 
 def _lines(cells: Sequence[str]) -> Iterator[Sequence[str]]:
@@ -88,20 +113,20 @@ def _lines(cells: Sequence[str]) -> Iterator[Sequence[str]]:
 
 
 def wrapped(cell: str) -> list[str]:
-    """The cell as lines of up to LONG characters, as even as possible; longer words stay whole."""
-    if len(cell) <= LONG:
+    """The cell as lines of up to LONG columns, as even as possible; longer words stay whole."""
+    if display_width(cell) <= LONG:
         return [cell]
     words = cell.split(" ")
-    limit = max(LONG, *map(len, words))
+    limit = max(LONG, *map(display_width, words))
     # From the last word to the first: `costs` of the lines from this word on, and in `breaks` the
     # word that begins the next line.  A line costs the square of the blanks at its end.
     costs, breaks = [0] * len(words), [len(words)] * len(words)
     for first in reversed(range(len(words))):
-        if len(" ".join(words[first:])) > limit:
+        if display_width(" ".join(words[first:])) > limit:
             costs[first], breaks[first] = min(
                 ((limit - length) ** 2 + costs[next_], next_)
                 for next_ in range(first + 1, len(words))
-                if (length := len(" ".join(words[first:next_]))) <= limit
+                if (length := display_width(" ".join(words[first:next_]))) <= limit
             )
     found, at = [], 0
     while at < len(words):
@@ -116,7 +141,9 @@ def _centred(title: str, width: int) -> str:
 
 
 def _row(cells: Sequence[str], widths: Sequence[int], bar: str) -> str:
-    padded = [f" {cell:>{width}} {bar}" for cell, width in zip(cells, widths, strict=True)]
+    padded = [
+        f" {_blanks(cell, width)}{cell} {bar}" for cell, width in zip(cells, widths, strict=True)
+    ]
     return bar + "".join(padded)
 
 
