@@ -47,7 +47,8 @@ def test_no_command_is_a_mistake(capsys: pytest.CaptureFixture[str]):
 def test_an_unknown_command_is_named(capsys: pytest.CaptureFixture[str]):
     assert main(["sreve"]) == 1
     err = capsys.readouterr().err
-    assert err.startswith('Error: unknown command "sreve" for "trioetcd"\nUsage:')
+    assert err.startswith('Error: unknown command "sreve" for "trioetcd"\n')
+    assert "\nUsage: trioetcd COMMAND" in err
 
 
 @pytest.mark.parametrize("word", ["-h", "-help", "--help"])

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from importlib import import_module
 from typing import Generic, TypeVar
 
-from trioetcd.cli import ETCD_NAMES
+from trioetcd.cli import ETCD_NAMES, hints
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import HELP, BadFlags, Flag, Flags, Parsed, parse_flags
 from trioetcd.wire.version import RELEASE
@@ -158,14 +158,6 @@ class Catalog(Generic[Run]):
             return 1, Resolution(command, within, reader.remove(arguments, words[:1]))
         return 0, Resolution(None, [], list(arguments))
 
-    def unknown(self, word: str, program: str, within: Sequence[Command[Run]] = ()) -> str:
-        """The error message for a word that is no command of the program, or of a group."""
-        names = [command.path[1] for command in within] or sorted(self.entries)
-        caller = f"{program} {within[0].path[0]}" if within else program
-        near = [name for name in names if name.startswith(word) or _distance(word, name) <= 2]
-        meant = "\n\nDid you mean this?\n\t" + "\n\t".join(near) + "\n" if near else ""
-        return f'unknown command "{word}" for "{caller}"{meant}\nRun \'{caller} --help\' for usage.'
-
     def check_help(self, found: Resolution[Run], flags: Flags, program: str) -> None:
         """Validate a command line that names nothing to run: it has to be a request for help.
 
@@ -175,10 +167,12 @@ class Catalog(Generic[Run]):
         """
         flags = {"help": HELP, **flags, **(found.command.inherited if found.command else {})}
         words = CommandWords(flags, unknown_take_values=True).find(found.arguments)
-        if words:
-            raise CommandFailed(self.unknown(words[0], program, found.within))
-        caller = f"{program} {found.within[0].path[0]}" if found.within else program
+        group = found.within[0].path[0] if found.within else ""
+        caller = f"{program} {group}".rstrip()
         hint = f"Run '{caller} --help' for usage."
+        if words:
+            meant = hints.command(words[0], program, group)
+            raise CommandFailed(f'unknown command "{words[0]}" for "{caller}"{meant}\n{hint}')
         try:
             asked = parse_flags(flags, found.arguments).is_on("help")
         except BadFlags as error:
@@ -197,17 +191,6 @@ class Resolution(Generic[Run]):
     command: Command[Run] | None  # None also for a group without an entry of its own
     within: list[Command[Run]]  # the commands of the group
     arguments: list[str]  # without the words that name the command or group
-
-
-def _distance(word: str, name: str) -> int:
-    """Levenshtein distance: the letters to change, add or remove."""
-    row = list(range(len(name) + 1))
-    for number, letter in enumerate(word, 1):
-        before, row[0] = row[0], number
-        for column, other in enumerate(name, 1):
-            cost = before if letter == other else 1 + min(before, row[column], row[column - 1])
-            before, row[column] = row[column], cost
-    return row[-1]
 
 
 def _complete(word: str, names: Mapping[str, Release]) -> str:

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from importlib import import_module
 
-from trioetcd.cli import ETCD_NAMES
+from trioetcd.cli import ETCD_NAMES, hints
 from trioetcd.cli.standard_streams import (
     OutputLost,
     discard_output,
@@ -31,11 +31,10 @@ Commands:
   ctl         query or change a cluster: etcdctl's commands and flags
   util        work on files: snapshots, data directories, logs, certificates
   version     show the version
-  help        show this help
+  help        show this help, or that of a command
 """
 PROXIES = ("gateway", "grpc-proxy")
 PROGRAMS = ("serve", *PROXIES, "ctl", "util")
-COMMANDS = (*PROGRAMS, "version", "help")
 MISUSED = FAILED = 1  # exit status, as in cobra
 
 # For PyPy's compiler.  It counts how often code runs, and lowers the counts with each collection of
@@ -87,14 +86,31 @@ def _run(arguments: Sequence[str], name: str) -> int:
 
             say(version_text())
             return 0
-        case ["-h" | "--help" | "help", *words] if all(word in COMMANDS for word in words[:1]):
+        case ["help", command, *words] if command in PROGRAMS:
+            return _start(command, [*words, "--help"], f"trioetcd {command}")
+        case ["-h" | "--help" | "help", *words] if all(
+            word in hints.PLAIN_COMMANDS for word in words[:1]
+        ):
             say(USAGE)
             return 0
         case []:
             sys.stderr.write(USAGE)
-        case ["version" | "--version" | "-h" | "--help" | "help", unknown, *_] | [unknown, *_]:
+        case ["version" | "--version", unknown, *_]:
             sys.stderr.write(f'Error: unknown command "{unknown}" for "trioetcd"\n{USAGE}')
+        case ["-h" | "--help" | "help", unknown, *_] | [unknown, *_]:
+            hint = _program_of_flag(unknown) if unknown[:1] == "-" else hints.command(unknown)
+            sys.stderr.write(f'Error: unknown command "{unknown}" for "trioetcd"{hint}\n{USAGE}')
     return MISUSED
+
+
+def _program_of_flag(word: str) -> str:
+    """The hint for a flag that stands where the command belongs."""
+    from trioetcd.cli.ctl.flags import GLOBAL
+    from trioetcd.server.config.flags import BY_NAME
+
+    name = word.lstrip("-").partition("=")[0]
+    programs = [one for one, flags in (("serve", BY_NAME), ("ctl", GLOBAL)) if name in flags]
+    return hints.did_you_mean([f"trioetcd {program} --{name} ..." for program in programs])
 
 
 def _start(command: str, arguments: Sequence[str], program: str) -> int:

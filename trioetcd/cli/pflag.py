@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from trioetcd.cli import hints
 from trioetcd.wire.go import (
     BadValue,
     parse_bool,
@@ -22,7 +23,7 @@ from trioetcd.wire.go import (
 
 
 class BadFlags(Exception):
-    """The arguments cannot be parsed; the message is pflag's."""
+    """The arguments cannot be parsed; the message begins with pflag's."""
 
 
 class HelpAsked(Exception):
@@ -187,7 +188,7 @@ def _long(flags: Flags, word: str, rest: list[str]) -> Named:
     if not name or name.startswith("-"):
         raise BadFlags(f"bad flag syntax: {word}")
     if name not in flags:
-        raise BadFlags(f"unknown flag: --{name}")
+        raise BadFlags(f"unknown flag: --{name}{hints.flag(name, flags)}")
     yield name, text if has_value else _next_word(flags[name], rest, f"--{name}")
 
 

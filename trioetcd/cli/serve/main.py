@@ -20,6 +20,7 @@ import trio
 from trioetcd.actors.cluster.initial_cluster import BadInitialCluster, check_bootstrap, check_join
 from trioetcd.actors.kernel import ThreadWorker, describe
 from trioetcd.actors.wal.disk import RealDisk
+from trioetcd.cli import hints
 from trioetcd.cli.log_output import BadOutput, LineLog, open_log
 from trioetcd.cli.serve.process import ProcessClock, notify_systemd
 from trioetcd.cli.serve.startup import (
@@ -31,7 +32,7 @@ from trioetcd.cli.serve.startup import (
 )
 from trioetcd.cli.standard_streams import say
 from trioetcd.cli.text_lines import read_configuration
-from trioetcd.server.config.flags import USAGE, full_help
+from trioetcd.server.config.flags import BY_NAME, USAGE, full_help
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.config.root_password import check_may_bootstrap
 from trioetcd.server.config.server import ServerConfig, load
@@ -78,7 +79,7 @@ def serve(arguments: Sequence[str], program: str = "trioetcd serve") -> int:
         return 0
     except UsageError as error:
         notes = "".join(f"\n{note}\n" for note in getattr(error, "__notes__", ()))
-        sys.stderr.write(f"{error}\n{USAGE}{notes}")
+        sys.stderr.write(f"{error}{_flag_hint(error)}\n{USAGE}{notes}")
         return MISUSED
     except (ConfigError, BadOutput) as error:
         hint = {"hint": error.__notes__[0]} if hasattr(error, "__notes__") else {}
@@ -103,6 +104,12 @@ def serve(arguments: Sequence[str], program: str = "trioetcd serve") -> int:
         return FATAL
     log_settings(config, log, is_new)
     return run(config, log, is_new)
+
+
+def _flag_hint(error: UsageError) -> str:
+    _, is_unknown, name = str(error).partition("flag provided but not defined: -")
+    current = {one.name for one in BY_NAME.values()}
+    return hints.flag(name, current) if is_unknown else ""
 
 
 def check_initial_cluster(config: ServerConfig) -> None:

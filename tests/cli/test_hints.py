@@ -1,0 +1,69 @@
+"""A mistyped command or flag leads to the right one."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from trioetcd.cli.main import main
+
+LIST_KEYS = "trioetcd ctl get --prefix --keys-only PREFIX"
+HINTS = {
+    "trioetcd doctor": ["trioetcd ctl doctor"],
+    "trioetcd doctro": ["trioetcd ctl doctor"],
+    "trioetcd mem list": ["trioetcd ctl member"],
+    "trioetcd ctl revoke 1": ["trioetcd ctl lease revoke"],
+    "trioetcd ctl lease rm 1": ["revoke"],
+    "trioetcd get a": ["trioetcd ctl get"],
+    "trioetcd rm a": ["trioetcd ctl del"],
+    "trioetcd help get": ["trioetcd ctl get"],
+    "trioetcd snapshot save a": ["trioetcd ctl snapshot", "trioetcd util snapshot"],
+    "trioetcd sreve": ["serve"],
+    "trioetcd start": ["serve"],
+    "trioetcd --data-dir=a": ["trioetcd serve --data-dir ..."],
+    "trioetcd --endpoints a get b": ["trioetcd ctl --endpoints ..."],
+    "trioetcd ctl backup": ["trioetcd util backup", "trioetcd ctl snapshot save"],
+    "trioetcd ctl certs init": ["trioetcd util certs"],
+    "trioetcd ctl ls": [LIST_KEYS],
+    "trioetcd ctl rm a": ["del"],
+    "trioetcd ctl delete a": ["del"],
+    "trioetcd ctl GET a": ["get"],
+    "trioetcd ctl gte a": ["get"],
+    "trioetcd ctl members": ["member"],
+    "trioetcd ctl health": ["trioetcd ctl endpoint health"],
+    "trioetcd ctl serve": ["trioetcd serve"],
+    "trioetcd ctl member ls": ["list"],
+    "trioetcd ctl member rm a": ["remove"],
+    "trioetcd ctl user rm a": ["delete"],
+    "trioetcd ctl member doctor": [],
+    "trioetcd ctl xyzzy": [],
+    "trioetcd util snapshot save a": ["trioetcd ctl snapshot save"],
+    "trioetcd util doctor": ["trioetcd ctl doctor"],
+    "etcdctl verify": ["etcdutl verify"],
+    "trioetcd serve --datadir a": ["--data-dir"],
+    "trioetcd serve --DATA_DIR=a": ["--data-dir"],
+    "trioetcd serve --listen-client-url a": ["--listen-client-urls"],
+    "trioetcd serve --quota 1": ["--quota-backend-bytes"],
+    "trioetcd serve --xyzzy": [],
+    "trioetcd ctl get a --prefx": ["--prefix"],
+    "trioetcd ctl --endpoint a get b": ["--endpoints"],
+    "trioetcd util defrag --datadir a": ["--data-dir"],
+    "trioetcd gateway start --listen-adr a": ["--listen-addr"],
+}
+
+
+@pytest.mark.parametrize("line", HINTS)
+def test_a_mistake_gets_the_right_hint_or_none(line: str, capsys):
+    name, *words = line.split()
+    assert main(words, name) != 0
+    found = re.search(r"Did you mean this\?\n((?:\t.*\n)+)", capsys.readouterr().err)
+    assert (re.findall(r"\t(.*)", found[1]) if found else []) == HINTS[line]
+
+
+@pytest.mark.parametrize("line", ["ctl", "ctl member add", "util", "util wal", "serve", "gateway"])
+def test_help_before_a_command_shows_its_help(line: str, capsys):
+    assert main([*line.split(), "--help"]) == 0
+    expected = capsys.readouterr().out
+    assert main(["help", *line.split()]) == 0
+    assert capsys.readouterr().out == expected
