@@ -7,6 +7,7 @@ import struct
 import pytest
 import yaml
 
+from tests.cli.ctl.terminal import open_terminal, say
 from trioetcd.cli.ctl.output.kubernetes import Undecodable, is_kubernetes, kind_of, to_yaml
 from trioetcd.cli.ctl.output.value_views import readable, views_of
 from trioetcd.wire.pb.varint import encode
@@ -126,3 +127,22 @@ def test_what_is_broken_is_shown_as_it_is(value: bytes):
     assert views_of(value)
     kind_of(value)
     readable(value)
+
+
+@pytest.mark.slow
+async def test_diff_compares_objects_as_yaml_up_to_now():
+    def config_map(colour: str) -> bytes:
+        return stored("v1", "ConfigMap", (1, METADATA), (2, message((1, "colour"), (2, colour))))
+
+    async with open_terminal() as terminal, terminal.client() as client:
+        await client.put("/registry/changed", config_map("red"))
+        await client.put("/registry/changed", config_map("blue"))
+        await client.put("/registry/new", config_map("\x1b[2J"))
+        await client.put("/registry/torn", config_map("red")[:-3])
+        shown = await say(terminal, "diff", "/registry/", "2", "now")
+        assert shown == await say(terminal, "diff", "/registry/", "2", "0")
+    assert "  -  colour: red\n  +  colour: blue\n" in shown
+    assert "+ /registry/new\n  + apiVersion: v1\n" in shown
+    assert "  + kind: ConfigMap\n" in shown
+    assert "+ /registry/torn\n  + k8s\\x00" in shown
+    assert "\x1b" not in shown

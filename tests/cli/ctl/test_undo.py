@@ -88,6 +88,8 @@ async def test_a_prefix_is_put_back_in_one_revision_after_a_yes():
         (["p", "--to=9"], 1, "revision 9 is in the future"),
         (["p", "--to=2"], 1, "revision 2 is compacted, and nothing was changed"),
         (["p", "--to=1h-ago"], 1, "not known before"),
+        (["p", "--to=1h-ago"], 1, "add --from URL"),
+        (["p", "--to=now"], 128, "--to now would mean the current revision"),
         (["p", "--to=2", "--from="], 128, "needs the URL"),
         (["p", "--to=2", "--history=1"], 128, "need --from"),
         (["p", "--to=3", "-w", "table"], 4, "not supported"),

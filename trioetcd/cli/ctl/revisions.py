@@ -39,8 +39,14 @@ FIRST_PAGE_KEYS, PAGE_KEYS = 16, 500
 PAGE_BYTES = 8 << 20  # that a page has if its values are as large as the largest of the one before
 
 
+class TimeNotRecorded(CommandFailed):
+    """No member knows the revision at a time, as when the time is before their startup."""
+
+
 def parse_moment(text: str) -> int | At | Ago:
-    """A revision or a time.  Raises Misused."""
+    """A revision or a time; `now` is revision 0, the current one.  Raises Misused."""
+    if text.strip().lower() == "now":
+        return 0
     with suppress(BadNumber):
         if (revision := parse_signed(text)) >= 0:
             return revision
@@ -69,16 +75,16 @@ async def revision_at(session: Session, moment: str) -> int:
     return revision
 
 
-def _unknown(moment: str, bounds: Bounds) -> CommandFailed:
+def _unknown(moment: str, bounds: Bounds) -> TimeNotRecorded:
     before, after, _ = bounds
     since = after and format_time(after.unix_seconds + 1)  # the first whole second that is known
     if before is None:
         which = f" (revision {after.revision})" if after and after.revision else ""
-        return CommandFailed(
+        return TimeNotRecorded(
             f"{moment}: the times of revisions are not known before {since}{which}"
         )
     end = f"and revision {after.revision} ({since})" if after else "and now"
-    return CommandFailed(
+    return TimeNotRecorded(
         f"{moment}: the revision at that time is unknown, because every endpoint was down or "
         f"lagging between revision {before.revision} ({format_time(before.unix_seconds)}) {end}; "
         "ask another member, or give a revision"

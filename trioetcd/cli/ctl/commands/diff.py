@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import difflib
+from contextlib import suppress
 
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.output.answer import safe_json_line
 from trioetcd.cli.ctl.output.go_json import kv_json
+from trioetcd.cli.ctl.output.kubernetes import Undecodable, is_kubernetes, to_yaml
+from trioetcd.cli.ctl.output.value_views import READABLE_BYTES
 from trioetcd.cli.ctl.revisions import keys_at, paired, revision_at
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import one_line, printable, shortened
@@ -34,9 +37,32 @@ async def diff(invocation: Invocation) -> None:
     async for old, new in paired(keys_at(session, *span, before), keys_at(session, *span, after)):
         if old is None or new is None or old.mod_revision != new.mod_revision:
             differs = True
-            session.console.print(_pair_json(old, new) if is_json else difference_text(old, new))
+            session.console.print(_pair_json(old, new) if is_json else _decoded_text(old, new))
     if differs and invocation.parsed.is_on("exit-code"):
         raise CommandFailed("", Exit.ERROR)
+
+
+def _decoded_text(old: KeyValue | None, new: KeyValue | None) -> str:
+    """Like `difference_text`, with Kubernetes' objects as YAML."""
+    before, after = (None if kv is None else _as_yaml(kv) for kv in (old, new))
+    if old is not None and new is not None:
+        is_hidden = before and after and before.value == after.value and old.value != new.value
+        return (
+            difference_text(old, new) if is_hidden else difference_text(before or old, after or new)
+        )
+    mark, kv = ("+", after) if old is None else ("-", before)
+    if kv is None:
+        return difference_text(old, new)
+    lines = printable(kv.value).splitlines()
+    return f"{mark} {one_line(kv.key)}\n" + "".join(f"  {mark} {line}\n" for line in lines)
+
+
+def _as_yaml(kv: KeyValue) -> KeyValue | None:
+    """The key with the YAML of its value; None if that is no object of Kubernetes."""
+    if len(kv.value) <= READABLE_BYTES and is_kubernetes(kv.value):
+        with suppress(Undecodable):
+            return kv._replace(value=to_yaml(kv.value).encode(errors="backslashreplace"))
+    return None
 
 
 def difference_text(old: KeyValue | None, new: KeyValue | None) -> str:
@@ -84,7 +110,8 @@ COMMANDS = [
         "Shows which keys differ between two revisions",
         diff,
         "<prefix> <revision> <revision>",
-        "Revision 0 is the current one.  A trioetcd cluster also accepts a time, such as 5m-ago.",
+        "`now` or 0 is the current revision.  A trioetcd cluster also accepts a time, such as "
+        "5m-ago.\nKubernetes' objects are shown as YAML.",
         flags={"exit-code": Flag(False, "exit with status 1 if anything differs")},
     ),
 ]

@@ -13,7 +13,13 @@ from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.diff import difference_text
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.output.answer import own_answer
-from trioetcd.cli.ctl.revisions import members_agree, own_histories, parse_moment, revision_at
+from trioetcd.cli.ctl.revisions import (
+    TimeNotRecorded,
+    members_agree,
+    own_histories,
+    parse_moment,
+    revision_at,
+)
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.ctl.undo.listing import Listing, numbers
 from trioetcd.cli.ctl.undo.plan import FAILURES, Change, Past, Plan, Result, Selection
@@ -27,6 +33,10 @@ from trioetcd.wire.go import go_quote
 from trioetcd.wire.pb import etcdserverpb
 
 TERMINAL_FAILURES = 50  # keys whose failed write is shown on a terminal
+FROM_ARCHIVE = (
+    "members forget the times when they restart, but a backup archive keeps them: add --from URL, "
+    "or give a revision"
+)
 LONG = """
 Keys get their old values back, and keys that were created since are deleted.  The prefix app also
 matches app-new: use app/, or --exact for a single key.  A key is reported and left as it is if it
@@ -95,11 +105,16 @@ async def _find(invocation: Invocation, selection: Selection) -> tuple[int, Past
     session, parsed = invocation.session, invocation.parsed
     moment = parse_moment(parsed.text("to"))
     if moment == 0:
-        raise Misused("--to 0 would mean the current revision; the first revision is 1")
+        raise Misused(
+            f"--to {parsed.text('to')} would mean the current revision; the first revision is 1"
+        )
     if "from" not in parsed.given:
         if parsed.given & {"backup-key-file", "history"}:
             raise Misused("--backup-key-file and --history need --from")
-        return await revision_at(session, parsed.text("to")), None
+        try:
+            return await revision_at(session, parsed.text("to")), None
+        except TimeNotRecorded as error:
+            raise CommandFailed(f"{error}\n{FROM_ARCHIVE}") from error
     if not parsed.text("from"):
         raise Misused("--from needs the URL of a backup archive")
     from trioetcd.cli.util.archive_histories import RunningCluster  # imports the server
