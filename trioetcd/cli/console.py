@@ -130,6 +130,11 @@ class Console:
         else:
             line = self.line()
         self.print("\n")
+        if line.strip() not in (line, ""):
+            self.complain(
+                "warning: the spaces around the password are dropped; --password and "
+                "--new-user-password keep them"
+            )
         return line.strip()
 
     def read(self) -> bytes:

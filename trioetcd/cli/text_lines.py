@@ -6,7 +6,9 @@ Text may have a byte order mark or be UTF-16, as from Windows.
 from __future__ import annotations
 
 import codecs
+import os
 from collections.abc import Iterator
+from contextlib import suppress
 from io import BufferedReader, RawIOBase
 from typing import BinaryIO
 
@@ -50,6 +52,25 @@ class TextLines:
         if self._wide:
             line = line.decode(self._wide, "replace").encode()
         return line.removeprefix(codecs.BOM_UTF8) if self._count == 1 else line
+
+    def has_waiting_text(self) -> bool:
+        """Whether more than blank lines has arrived.  It never waits, and consumes the input."""
+        with suppress(OSError):  # the source cannot be read without waiting
+            waiting = self._source.read(READ_BYTES) if self._source.seekable() else self._peek()
+            return bool(waiting.strip(b" \t\r\n\0"))
+        return False
+
+    def _peek(self) -> bytes:
+        """What has arrived on a pipe, whose writer may keep it open.  Raises OSError."""
+        if not isinstance(self._source, BufferedReader) or os.name != "posix":
+            return b""
+        descriptor = self._source.fileno()
+        was_blocking = os.get_blocking(descriptor)
+        os.set_blocking(descriptor, False)
+        try:
+            return self._source.peek()
+        finally:
+            os.set_blocking(descriptor, was_blocking)
 
     def _whole(self, start: bytes, limit: int) -> bytes:
         """Complete a UTF-16 line: the byte of a line break may be one half of another character."""

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.output import simple
@@ -100,7 +101,9 @@ async def user_add(invocation: Invocation) -> None:
     word = invocation.only_argument("user add command requires user name as its argument")
     name, password = word, ""
     if invocation.parsed.is_on("no-password"):
-        pass
+        if invocation.parsed.text("new-user-password"):
+            unused = "warning: --new-user-password is not used, because of --no-password"
+            invocation.session.console.complain(unused)
     elif invocation.parsed.text("new-user-password"):
         password = invocation.parsed.text("new-user-password")
     elif ":" in word:
@@ -124,14 +127,29 @@ def _ask_password(invocation: Invocation, name: str) -> str:
     """Ask for a password twice.  Raises CommandFailed if the two differ."""
     console = invocation.session.console
     if not invocation.parsed.is_on("interactive"):
-        words = console.line().split()
-        return words[0] if words else ""
+        return _piped_password(console)
     first = console.ask(f"Password of {name}: ")
     if not first:
         raise Misused("empty password")
     if first != console.ask(f"Type password of {name} again for confirmation: "):
         raise Misused("given passwords are different")
     return first
+
+
+def _piped_password(console: Console) -> str:
+    """The first word of standard input, as in etcdctl, with a warning if that is not the line."""
+    line = console.line()
+    password = next(iter(line.split()), "")
+    if not password:
+        console.complain(
+            "warning: the first line of standard input is empty, and so is the password"
+        )
+    elif password != line:
+        console.complain(
+            "warning: as in etcdctl, the password is only the first word of the line; to keep its "
+            "spaces, leave out --interactive=false and pipe the line twice"
+        )
+    return password
 
 
 async def user_delete(invocation: Invocation) -> None:
@@ -212,7 +230,7 @@ async def user_revoke(invocation: Invocation) -> None:
     )
 
 
-_INTERACTIVE = Flag(True, "Read the password from the terminal; if false, from stdin")
+_INTERACTIVE = Flag(True, "Read the password from the terminal; if false, the first word of stdin")
 _USER_COMMANDS = [
     Command(("user",), "User related commands"),
     Command(

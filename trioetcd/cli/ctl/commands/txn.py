@@ -186,6 +186,8 @@ async def txn(invocation: Invocation) -> None:
         success=section("success requests (get, put, del):", operation),
         failure=section("failure requests (get, put, del):", operation),
     )
+    if not console.stdin.isatty() and console.text.has_waiting_text():
+        console.complain("warning: the lines after the third empty line are not used")
     answer = await session.call(
         "/etcdserverpb.KV/Txn", request, etcdserverpb.TxnResponse, is_write=True
     )
