@@ -8,8 +8,9 @@ import pytest
 import trio
 
 from tests.cli.ctl.terminal import Terminal, open_terminal
+from trioetcd.cli.ctl.commands import export_import
 from trioetcd.cli.ctl.commands.export_format import FileHeader, Item, tail
-from trioetcd.cli.ctl.commands.export_import import MARK
+from trioetcd.cli.ctl.commands.export_import import MARK, RECORD
 
 
 @pytest.fixture
@@ -179,3 +180,73 @@ async def test_a_named_pipe_is_read_once(terminal, export):
     os.close(writable)
     with os.fdopen(readable, "rb"):
         assert "1 new" in await imported(terminal, f"/dev/fd/{readable}")
+
+
+REFUSED = "already exist with different values that were not imported"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("later", [("b=2", 0), ("b=2", 20), ("b", 20)], ids=str)
+@pytest.mark.parametrize("imports_before", [0, 1, 2])
+async def test_the_targets_own_key_needs_force_whenever_it_was_written(
+    terminal, export, later, imports_before
+):
+    steps = [("import", export("a=1", 10)), ("import", export("a=2", 20))]
+    steps.insert(imports_before, ("put", "b", "mine"))
+    for words in steps:
+        assert (await terminal.run(*words)).status == 0
+    file = export(f"a=3 {later[0]}", 30, since=later[1])
+    assert f"1 of 2 keys {REFUSED}" in await imported(terminal, file)
+    assert await keys(terminal) == "a=2 b=mine"
+    await imported(terminal, file, "--force")
+    assert "2 keys imported" in await imported(terminal, export("a=4 b=4", 40))
+
+
+@pytest.mark.slow
+async def test_an_imported_key_that_the_target_has_changed_needs_force(terminal, export):
+    await imported(terminal, export("a=1 b=1", 10))
+    await terminal.run("put", "a", "mine")
+    assert "1 changed" in await imported(terminal, export("b=2", 20, since=10))
+    assert REFUSED in await imported(terminal, export("a=3", 30, since=20))
+
+
+@pytest.mark.slow
+async def test_equal_keys_count_as_imported_unless_other_keys_share_their_revision(
+    terminal, export
+):
+    await terminal.run("put", "a", "1")
+    await terminal.run("txn", stdin=b"\nput b 1\nput c mine\n\n\n")
+    await terminal.run("put", "d", "1")
+    assert "nothing is new" in await imported(terminal, export("a=1 b=1 d=1", 10))
+    assert REFUSED in await imported(terminal, export("c=2", 20, since=10))
+    assert "2 changed" in await imported(terminal, export("a=2 d=2", 20, since=10))
+
+
+@pytest.mark.slow
+async def test_a_key_that_is_written_during_the_import_is_kept(terminal, export, monkeypatch):
+    async def write_first(session, *arguments):
+        await (await session.client()).put("b", "mine")
+        return await write(session, *arguments)
+
+    write = export_import._write
+    monkeypatch.setattr(export_import, "_write", write_first)
+    assert "was written by another client" in await imported(terminal, export("a=1 b=1", 10))
+    assert await keys(terminal) == "b=mine"
+
+
+@pytest.mark.slow
+async def test_imports_continue_after_those_of_a_release_without_the_record(terminal, export):
+    await imported(terminal, export("a=1", 10))
+    await terminal.run("del", RECORD.decode())
+    await terminal.run("put", "b", "mine")
+    assert "1 changed" in await imported(terminal, export("a=2", 20, since=10))
+    assert REFUSED in await imported(terminal, export("b=3", 30, since=20))
+
+
+@pytest.mark.slow
+async def test_the_record_does_not_grow_with_the_number_of_imports(terminal, export, monkeypatch):
+    monkeypatch.setattr("trioetcd.cli.ctl.commands.import_record.MANY_RANGES", 2)
+    for number in range(1, 8):
+        assert "1 new" in await imported(terminal, export(f"k{number}=1", number))
+    record = await terminal.run("get", RECORD.decode(), "--print-value-only")
+    assert 0 < len(record.out.split()) <= 2

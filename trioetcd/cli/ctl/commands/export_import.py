@@ -2,15 +2,16 @@
 
 The revision of an imported file is noted at the target, under `MARK`.  So files are imported in
 order, an older file does not undo a newer one, and an interrupted import can be repeated from the
-beginning.  Keys that no import wrote belong to other programs: they are overwritten only if a flag
-says so.
+beginning.  Keys that no import wrote belong to other programs: they are overwritten or deleted only
+if a flag says so.  `ImportRecord` tells them apart.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
-from contextlib import AsyncExitStack, closing, suppress
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
+from dataclasses import dataclass, field
 from functools import partial
 from tempfile import SpooledTemporaryFile
 from typing import IO
@@ -19,8 +20,10 @@ from trioetcd.cli.console import Console, ProgressBar
 from trioetcd.cli.ctl.batches import batches, describe_key, exceeds_limit, run_parallel, send_batch
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.export_format import FileHeader, InvalidLine, Item, read, tail
+from trioetcd.cli.ctl.commands.import_record import ImportRecord
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.output.answer import own_answer
+from trioetcd.cli.ctl.revisions import keys_at
 from trioetcd.cli.ctl.session import Session, error_text
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag
@@ -35,7 +38,7 @@ from trioetcd.wire.errors import (
     PermissionDenied,
 )
 from trioetcd.wire.net.network import reason
-from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 # export
 
@@ -163,6 +166,7 @@ _EXPORT = [
 # import
 
 MARK = b"\0trioetcd/import/"  # followed by the prefix; the value is the revision, in decimal
+RECORD = MARK + b"\0written/"  # followed by the prefix; the value is an `ImportRecord`
 UNFINISHED = 0  # noted while a file is imported, in place of its revision
 PARALLEL_TRANSACTIONS = 8  # a file has each key once, so their order is free
 PROBE_BYTES = 1024  # no server's limit is lower, so files of smaller keys are not probed
@@ -188,6 +192,7 @@ async def _import(invocation: Invocation, path: str, lines: _Lines) -> None:
     client = await session.client()
     with session.limit():
         here = await _revision_here(client, head.prefix)
+        record = await _read_record(client, head.prefix)
     is_forced, is_dry = invocation.parsed.is_on("force"), invocation.parsed.is_on("dry-run")
     if not is_forced:
         _check_order(path, head, here)
@@ -196,14 +201,18 @@ async def _import(invocation: Invocation, path: str, lines: _Lines) -> None:
 
     async def write_all(*, is_dry: bool) -> Tally:
         with ProgressBar(session.console, count) as bar:
-            return await _write_all(session, _items(lines), bar, is_dry=is_dry)
+            writer = _Writer(session, record, is_dry=is_dry, is_forced=is_forced)
+            return await writer.write_all(_items(lines), bar)
 
-    if here is None and not is_forced and not is_dry and await _count(session, head.prefix):
+    if not is_forced and not is_dry and await _count(session, head.prefix):
         _check_owner(await write_all(is_dry=True), count)
-    if not is_dry and not head.since:
-        await _note(session, head.prefix, UNFINISHED)
-    tally = await write_all(is_dry=is_dry)
-    if not is_dry:
+    if is_dry:
+        tally = await write_all(is_dry=True)
+    else:
+        async with _recording(session, record):
+            if not head.since:
+                await _note(session, head.prefix, UNFINISHED)
+            tally = await write_all(is_dry=False)
         if invocation.parsed.is_on("prune"):
             tally["deleted"] = await _prune(session, head.prefix, lines)
         await _note(session, head.prefix, head.revision)
@@ -296,37 +305,129 @@ def _check_order(path: str, head: FileHeader, here: int | None) -> None:
 
 
 def _check_owner(tally: Tally, count: int) -> None:
-    """Raises CommandFailed if keys that no import wrote would be changed."""
-    if tally["changed"]:
+    """Raises CommandFailed if keys that no import wrote would be changed or deleted."""
+    if tally["foreign"]:
         raise CommandFailed(
-            f"{tally['changed']} of {count} keys already exist with different values that were not "
+            f"{tally['foreign']} of {count} keys already exist with different values that were not "
             "imported (--force overwrites them)"
         )
+
+
+# Which keys were imported
+
+
+async def _read_record(client: Client, prefix: bytes) -> ImportRecord:
+    """The record of a prefix; it is empty if there is none, or reading it is forbidden."""
+    with suppress(PermissionDenied):
+        if found := await client.get(RECORD + prefix):
+            return ImportRecord.decode(prefix, found.value)
+        if mark := await client.get(MARK + prefix):  # releases before 0.8 have written only this
+            return ImportRecord(prefix, [(1, mark.mod_revision)])
+    return ImportRecord(prefix)
+
+
+@asynccontextmanager
+async def _recording(session: Session, record: ImportRecord) -> AsyncIterator[None]:
+    """Save the record before and after the writes, and also if they fail halfway."""
+    client = await session.client()
+
+    async def save() -> bool:
+        with suppress(PermissionDenied), session.limit():
+            await client.put(RECORD + record.prefix, record.encode())
+            return True
+        return False
+
+    may_save = await save()  # a mark without a record would be taken for an earlier release's
+    try:
+        yield
+        if may_save and record.needs_review:
+            record.review(await _unrecorded(session, record))
+    except (CommandFailed, EtcdError):
+        with suppress(CommandFailed, EtcdError):  # the first error is the one to report
+            await save()
+        raise
+    await save()
+
+
+async def _unrecorded(session: Session, record: ImportRecord) -> Counter[int]:
+    """The numbers of keys under the prefix that the record lacks, by their last revision."""
+    found = Counter[int]()
+    async for kv in keys_at(session, *prefix_range(record.prefix), 0):
+        if not (kv.key.startswith(MARK) or record.has(kv.key, kv.mod_revision)):
+            found[kv.mod_revision] += 1
+    return found
 
 
 # Writing
 
 
-async def _write_all(
-    session: Session, items: Iterable[Item], bar: ProgressBar, *, is_dry: bool = False
-) -> Tally:
-    """Write keys; those that have the same value and lease already are left alone."""
-    tally = Tally()
+@dataclass
+class _Writer:
+    """One pass over a file.  Keys that have the same value and lease already are left alone."""
 
-    async def write_batch(batch: list[Item]) -> None:
-        due: list[Item] = []
+    session: Session
+    record: ImportRecord
+    is_dry: bool
+    is_forced: bool
+    tally: Tally = field(default_factory=Tally)
 
-        async def compare(items: Sequence[Item]) -> None:
-            due.extend(await _due(session, items, tally))
+    async def write_all(self, items: Iterable[Item], bar: ProgressBar) -> Tally:
+        async def write_batch(batch: list[Item]) -> None:
+            due: dict[Item, int] = {}
+            await send_batch(batch, partial(self._compare, due), _describe, _ABOUT_ONE_KEY)
+            if due and not self.is_dry:
+                await send_batch(list(due), partial(self._write, due), _describe, _ABOUT_ONE_KEY)
+            for _ in batch:
+                bar.advance()
 
-        await send_batch(batch, compare, _describe, _ABOUT_ONE_KEY)
-        if due and not is_dry:
-            await send_batch(due, partial(_write, session), _describe, _ABOUT_ONE_KEY)
-        for _ in batch:
-            bar.advance()
+        await run_parallel(PARALLEL_TRANSACTIONS, batches(items, _size), write_batch)
+        return self.tally
 
-    await run_parallel(PARALLEL_TRANSACTIONS, batches(items, _size), write_batch)
-    return tally
+    async def _compare(self, due: dict[Item, int], items: Sequence[Item]) -> None:
+        """Add the items that differ to `due`, with the revision of the key's present value."""
+        request = etcdserverpb.TxnRequest()
+        for item in items:
+            request.success.add().request_range.key = item.key
+        present = await self.session.call(f"{_KV}/Txn", request, etcdserverpb.TxnResponse)
+        for item, found in zip(items, present.responses, strict=True):
+            kv = next(iter(found.response_range.kvs), None)
+            what, revision = _change(item, kv), kv.mod_revision if kv else 0
+            is_foreign = kv is not None and not self.record.has(item.key, revision)
+            self.tally[what] += 1
+            if what != "same":
+                due[item] = revision
+                self.tally["foreign"] += is_foreign
+                if is_foreign and not (self.is_dry or self.is_forced):
+                    raise _written_by_another([item])
+            elif is_foreign and not self.is_dry and item.key.startswith(self.record.prefix):
+                self.record.note_equal(revision)
+
+    async def _write(self, seen: dict[Item, int], items: Sequence[Item]) -> None:
+        unchanged = {} if self.is_forced else {item.key: seen[item] for item in items}
+        try:
+            revision = await _write(self.session, items, unchanged)
+        except EtcdError as error:
+            if len(items) > 1 or not (unchanged and exceeds_limit(error)):
+                raise
+            revision = await _write(self.session, items)  # the value leaves no space to compare
+        if any(item.value is not None for item in items):  # else the revision may be another's
+            self.record.note_write(revision)
+
+
+def _change(item: Item, kv: mvccpb.KeyValue | None) -> str:
+    if item.value is None:
+        return "same" if kv is None else "deleted"
+    if kv is None:
+        return "new"
+    return "same" if (kv.value, kv.lease) == (item.value, item.lease_id) else "changed"
+
+
+def _written_by_another(items: Sequence[Item]) -> CommandFailed:
+    others = f", or one of the next {len(items) - 1}," if len(items) > 1 else ""
+    return CommandFailed(
+        f"{_describe(items[0])}{others} was written by another client, so the import has stopped "
+        "there (--force overwrites such keys)"
+    )
 
 
 def _size(item: Item) -> int:
@@ -338,37 +439,29 @@ def _describe(item: Item) -> str:
     return f"line {item.line_number}, {key}" if item.line_number else key
 
 
-async def _due(session: Session, items: Sequence[Item], tally: Tally) -> list[Item]:
-    """The items whose present value or lease differs."""
-    request = etcdserverpb.TxnRequest()
-    for item in items:
-        request.success.add().request_range.key = item.key
-    present = await session.call(f"{_KV}/Txn", request, etcdserverpb.TxnResponse)
-    due = []
-    for item, found in zip(items, present.responses, strict=True):
-        kv = next(iter(found.response_range.kvs), None)
-        if item.value is None:
-            what = "same" if kv is None else "deleted"
-        elif kv is None:
-            what = "new"
-        else:
-            what = "same" if (kv.value, kv.lease) == (item.value, item.lease_id) else "changed"
-        tally[what] += 1
-        if what != "same":
-            due.append(item)
-    return due
+async def _write(
+    session: Session, items: Sequence[Item], unchanged: Mapping[bytes, int] | None = None
+) -> int:
+    """Write the items, provided that the `unchanged` keys still have those revisions.
 
-
-async def _write(session: Session, items: Sequence[Item]) -> None:
+    Returns the revision of the write.  Raises CommandFailed or EtcdError.
+    """
     client = await session.client()
     for lease_id, ttl in {item.lease_id: item.ttl for item in items if item.lease_id}.items():
         with suppress(LeaseExists), session.limit():
             await client.grant_lease(ttl, lease_id)
     request = _request(items)
     if isinstance(request, etcdserverpb.PutRequest):
-        await session.call(f"{_KV}/Put", request, etcdserverpb.PutResponse, is_write=True)
-    else:
-        await session.call(f"{_KV}/Txn", request, etcdserverpb.TxnResponse, is_write=True)
+        if not unchanged:
+            put = await session.call(f"{_KV}/Put", request, etcdserverpb.PutResponse, is_write=True)
+            return put.header.revision
+        request = etcdserverpb.TxnRequest(success=[_operation(items[0])])
+    for key, revision in (unchanged or {}).items():
+        request.compare.add(key=key, target=etcdserverpb.Compare.MOD, mod_revision=revision)
+    done = await session.call(f"{_KV}/Txn", request, etcdserverpb.TxnResponse, is_write=True)
+    if not done.succeeded:
+        raise _written_by_another(items)
+    return done.header.revision
 
 
 def _request(items: Sequence[Item]) -> etcdserverpb.PutRequest | etcdserverpb.TxnRequest:
