@@ -177,6 +177,7 @@ def facts_of_all_kinds() -> list[ClusterFacts]:
         for each in different.members:
             each.endpoint = each.endpoint.replace("127.0.0.1", "10.0.0.1")
         found.append(different)
+    found.append(ClusterFacts([replace(member(1), metrics=None), member(2), lost]))  # of etcd
     return found
 
 
@@ -213,7 +214,7 @@ def test_every_command_that_is_named_exists_with_its_flags():
                 flags = {**flags, **command.flags}
             parse_flags(flags, words)
             seen.add(command.name)
-    assert {"reclaim", "member remove", "member promote", "del"} <= seen
+    assert {"reclaim", "member remove", "member add", "member promote", "del"} <= seen
 
 
 # What a shell needs

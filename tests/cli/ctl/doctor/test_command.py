@@ -106,6 +106,7 @@ async def test_missing_or_wrong_credentials_are_reported(terminal):
     for user in ("", "joe:wrong"):
         refused = await terminal.run(f"--user={user}", "doctor")
         assert refused.status == 2
+        assert refused.out.startswith("1 of 1 endpoints answer\n")
         assert "it is running, but rejects this user: check --user and --password" in refused.out
 
 

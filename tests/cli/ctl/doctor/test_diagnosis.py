@@ -13,7 +13,10 @@ from tests.cli.ctl.terminal import Terminal
 from tests.wire.certificates import forge
 from trioetcd import TLSSettings, open_node
 from trioetcd.cli.ctl.doctor import histories, refused_peers
-from trioetcd.cli.ctl.doctor.diagnosis import KINDS, Certificate, diagnose
+from trioetcd.cli.ctl.doctor.diagnosis import Certificate, diagnose
+from trioetcd.cli.ctl.doctor.findings import grouped
+from trioetcd.cli.ctl.doctor.performance import KINDS, needs_second_look
+from trioetcd.cli.ctl.monitor.client_stats import ClientStats
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.cli.ctl.monitor.prometheus import Samples, parse, quantile
 from trioetcd.cli.util.certificates import authority, issue, new_key
@@ -87,17 +90,39 @@ def test_a_healthy_cluster_has_no_findings():
     assert said_of(cluster(), good) == ""
 
 
-def down() -> MemberFacts:
-    return MemberFacts("http://127.0.0.1:32379", 3, "m3", error="connection refused")
+def down(number: int = 3) -> MemberFacts:
+    endpoint = f"http://127.0.0.1:{number}2379"
+    return MemberFacts(endpoint, number, f"m{number}", error="connection refused")
+
+
+def watched(before: str, now: str, number: int = 3) -> MemberFacts:
+    """A member with the metrics of two looks, two seconds apart."""
+    return replace(member(number, now), earlier=member(number, before), asked_at=2.0)
+
+
+def syncs(fast: int, slow: int) -> str:
+    counts = {"0.008": fast, "0.064": fast + slow, "+Inf": fast + slow}
+    others = "".join(line for line in GOOD.splitlines(keepends=True) if "fsync" not in line)
+    name = "etcd_disk_wal_fsync_duration_seconds_bucket"
+    return others + "".join(f'{name}{{le="{le}"}} {count}\n' for le, count in counts.items())
 
 
 def test_a_member_that_is_lost_is_a_warning_and_a_majority_is_critical():
     one = said_of(cluster(down()))
     assert one.startswith("WARNING m3 does not answer (connection refused)")
-    assert "member remove 3" in one
-    two = said_of(ClusterFacts([member(1, leader=0), down(), down()]))
-    assert two.startswith("CRITICAL m3 does not answer")
+    assert "start it with its usual settings and an empty data directory" in one
+    assert "member remove" not in one
+    two = said_of(ClusterFacts([member(1, leader=0), down(2), down()]))
+    assert two.startswith("CRITICAL m2, m3 do not answer, so the cluster has no quorum")
     assert "member remove" not in two
+    assert "empty data directory" not in two
+
+
+def test_a_member_of_etcd_that_has_lost_its_data_is_removed_and_added():
+    etcd = [member(number, f"{GOOD}etcd_server_go_version 1") for number in (1, 2)]
+    found = said_of(ClusterFacts([*etcd, replace(down(), peer_urls=("http://m3:2380",))]))
+    assert "member remove 3 ; #   trioetcd ctl member add m3 --peer-urls=http://m3:2380" in found
+    assert "usual settings" not in found
 
 
 def test_a_silent_member_of_the_majority_is_reported_as_unreachable():
@@ -135,8 +160,18 @@ SICK = {
         "ADVICE the members' data was not compared (permission denied) # pass --user",
     ),
     "fsync": (
-        member(3, GOOD.replace('{le="0.008"} 100', '{le="0.064"} 100')),
+        watched(syncs(95, 5), syncs(190, 10)),
         "WARNING the disk is slow to write the log (99th percentile of m3: 5",
+    ),
+    "fsync, recovered": (watched(syncs(5, 95), syncs(55, 95)), ""),
+    "fsync, an episode at an idle member": (watched(syncs(95, 5), syncs(95, 5)), ""),
+    "fsync, always at an idle member": (
+        watched(syncs(5, 95), syncs(5, 95)),
+        "WARNING the disk is slow to write the log",
+    ),
+    "changes in a week": (
+        replace(member(3, GOOD.replace("seen_total 1", "seen_total 9")), uptime_seconds=6e5),
+        "",
     ),
     "commit": (
         member(
@@ -209,7 +244,8 @@ def test_only_a_majority_of_hashes_blames_a_member(alarmed, hashes, blamed, word
     facts.alarms = [(number, "CORRUPT") for number in alarmed]
     found = said_of(facts)
     assert words in found
-    assert re.findall(r"member remove (\w+)", found) == blamed
+    assert re.findall(r"the data of m(\w+) differs .* --join and --replace", found) == blamed
+    assert "member remove" not in found
     assert ("empty data directory" in found) == bool(blamed)
     assert ("alarm disarm" in found) == bool(alarmed)
 
@@ -221,7 +257,7 @@ def test_an_alarm_alone_blames_no_member(value, words):
     [corrupt] = diagnose(facts, [], NOW)
     assert words in corrupt.what
     assert corrupt.fix[0].startswith("# keep the data of every member")
-    assert "remove" not in said_of(facts)
+    assert not re.search("remove|replace", said_of(facts))
 
 
 def test_learners_and_unlisted_endpoints_make_no_majority():
@@ -230,7 +266,7 @@ def test_learners_and_unlisted_endpoints_make_no_majority():
     unlisted.list_error = "timed out"
     for facts in (with_learner, unlisted):
         assert "no majority agrees" in said_of(facts)
-        assert "member remove" not in said_of(facts)
+        assert "--replace" not in said_of(facts)
 
 
 def test_different_hashes_are_critical_only_where_they_can_be_compared():
@@ -238,7 +274,7 @@ def test_different_hashes_are_critical_only_where_they_can_be_compared():
     facts.members[2].hash = (78, 500, 3)
     found = said_of(facts)
     assert "CRITICAL the data of m3 differs from that of the other members" in found
-    assert "member remove 3" in found
+    assert "--join and --replace" in found
     facts.members[1].hash = (79, 500, 3)
     assert "CRITICAL members hold different data at revision 500" in said_of(facts)
     facts.members[1].hash = (77, 500, 3)
@@ -251,13 +287,14 @@ def test_members_that_do_not_count_or_count_for_nothing_are_named():
     learner.is_learner = True
     found = said_of(cluster(learner))
     assert "ADVICE m3 is a learner (it does not vote) trioetcd ctl member promote 3" in found
-    assert "2 voters, an even number" in found
+    assert "even number" not in found, "the promotion changes that"
+    assert "2 voters, an even number" in said_of(ClusterFacts([member(1), member(2)]))
     facts = cluster()
     facts.unstarted = [pb.Member(ID=0xAB, peerURLs=["http://10.0.0.9:2380"])]
     found = said_of(facts)
     assert "WARNING a member at http://10.0.0.9:2380 was added and has never started" in found
     assert "member remove ab" in found
-    assert "4 voters" in found
+    assert "4 voters" not in found, "that is a consequence"
     facts.unstarted[0].isLearner = True
     found = said_of(facts)
     assert "ADVICE a learner at http://10.0.0.9:2380 was added and has never started" in found
@@ -331,7 +368,7 @@ async def test_certificates_are_read_off_the_wire_and_from_files(tmp_path):
     assert "the certificate of default expires in 4 days" in done.out
     assert "the certificate of this client expires in 2 days" in done.out
     assert f"\n    trioetcd util certs renew root --dir {tmp_path}\n" in done.out
-    assert "does not answer (remote error: tls: certificate required)" in refused.out
+    assert "cannot be reached over TLS (remote error: tls: certificate required)" in refused.out
     assert "it is running, but TLS fails: check --cacert, --cert and --key" in refused.out
     assert "start it again" not in refused.out
     why = f"{node.client_urls[0]}: remote error: tls: certificate required; no --cert was given"
@@ -415,17 +452,61 @@ def test_quantiles_are_those_of_prometheus():
     assert quantile(0.5, Samples().buckets("none")) is None
 
 
-def test_the_cause_of_long_steps_is_named():
-    steps = """
-trioetcd_long_steps_total{kind="reads"} 12
-trioetcd_longest_step_seconds{kind="reads"} 0.25
-trioetcd_long_steps_total{kind="calls"} 3
-trioetcd_longest_step_seconds{kind="calls"} 0.05
-"""
-    said = said_of(cluster(member(3, GOOD + steps)))
-    assert "ADVICE m3 stalled while reading long ranges" in said
-    assert "(12 pauses since it started, up to 250 ms each) # read long ranges in pages" in said
-    assert "decoding" not in said
+def stalls(**counts: int) -> str:
+    return GOOD + "".join(
+        f'trioetcd_long_steps_total{{kind="{kind}"}} {count}\n' for kind, count in counts.items()
+    )
+
+
+def test_stalls_of_all_members_and_kinds_are_one_finding_that_names_the_main_cause():
+    before = stalls(reads=12, calls=900, log=50)
+    members = [watched(before, stalls(reads=16, calls=901, log=51), number) for number in (2, 3)]
+    [said] = said_of(cluster(*members)).splitlines()
+    assert said.startswith("ADVICE m2, m3 stalled, mostly while reading long ranges")
+    assert "m3: 6 in the last 2 s) # read long ranges in pages" in said
+
+
+def test_stalls_that_have_ended_are_not_reported():
+    counts = stalls(**dict.fromkeys(KINDS, 500))
+    assert needs_second_look(cluster(member(3, counts)))
+    assert not needs_second_look(cluster())
+    assert said_of(cluster(member(3, counts))) == ""
+    assert said_of(cluster(watched(counts, counts))) == ""
+
+
+def test_a_slow_disk_explains_its_stalls_and_the_elections():
+    before = syncs(95, 5).replace("seen_total 1", "seen_total 9")
+    now = syncs(100, 50).replace("seen_total 1", "seen_total 9")
+    now += 'trioetcd_long_steps_total{kind="log"} 45'
+    [said] = said_of(cluster(watched(before, now))).splitlines()
+    assert said.startswith("WARNING the disk is slow")
+
+
+def test_a_client_is_reported_only_while_it_is_refused():
+    def refused(count: int) -> list[ClientStats]:
+        return [ClientStats("app", "10.0.0.7:1", 900, 0, 1.0, 0.0, count, throttled=False)]
+
+    one = replace(member(3), clients=refused(5), earlier=replace(member(3), clients=refused(5)))
+    assert said_of(cluster(one)) == ""
+    assert "was throttled by m3" in said_of(cluster(replace(one, clients=refused(6))))
+
+
+def test_what_stops_all_clients_comes_before_the_trouble_of_one_member():
+    facts = cluster(member(2, f"{GOOD}trioetcd_log_healings_total 1"), down())
+    assert said_of(facts).startswith("WARNING m3 does not answer")
+    facts = cluster(replace(down(), error=MemberDamaged.text))
+    facts.alarms = [(1, "NOSPACE")]
+    assert "writes are refused" in said_of(facts).splitlines()[0]
+
+
+def test_a_tls_failure_is_not_merged_with_a_member_that_is_down():
+    errors = ("remote error: tls: bad certificate", "tls: x509: certificate has expired", "refused")
+    members = [replace(down(number), error=error) for number, error in enumerate(errors, 1)]
+    assert [one.what for one in grouped(diagnose(ClusterFacts(members), [], NOW))] == [
+        "m1 cannot be reached over TLS",
+        "m2 has an expired certificate",
+        "m3 does not answer",
+    ]
 
 
 @pytest.mark.slow
@@ -461,7 +542,7 @@ def test_no_member_is_to_be_removed_while_there_are_two_histories(survivor):
     found = said_of(cluster(refusing, survivor))
     assert "CRITICAL members have different histories" in found
     assert "m2: origin a1, revision 0, refuses 3" in found
-    assert "member remove" not in found
+    assert not re.search("member remove|--replace|empty data directory", found)
 
 
 def refusing(rule: str, peer: str) -> str:
@@ -490,7 +571,7 @@ def test_a_member_of_unknown_origin_with_other_data_may_have_the_only_older_ones
     found = said_of(cluster(replace(member(3, GOOD.replace(ORIGIN, "")), hash=(5, 500, 3))))
     assert "only this member has the old data" in found
     assert "m3 reported no origin" in found
-    assert "member remove" not in found
+    assert not re.search("member remove|--replace", found)
 
 
 def test_a_first_member_that_the_others_have_never_seen_is_not_to_be_removed():

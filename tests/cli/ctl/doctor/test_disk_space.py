@@ -46,7 +46,7 @@ def test_what_is_compacted_already_is_only_given_back():
 def test_todays_keys_may_be_too_many():
     facts = all_holding(90, 89, compacted=500)
     [finding] = disk_space.nearly_full(facts)
-    assert finding.fix == (disk_space.FULL_OF_KEYS,)
+    assert finding.fix == (disk_space.FULL_OF_KEYS, f"# then: {disk_space.RECLAIM}")
     facts.alarms = [(2, "NOSPACE")]
     assert list(disk_space.nearly_full(facts)) == []
     [finding] = disk_space.full(facts)
@@ -70,7 +70,8 @@ def test_members_with_wrong_data_compact_nothing():
 
 
 def test_old_revisions_are_left_alone_where_only_free_space_is_given_back():
-    facts = all_holding(300, 20, compacted=3)
+    assert not list(disk_space.fragmented(all_holding(300, 20, compacted=3))), "it is nearly full"
+    facts = cluster(member(3, dbSize=300 * MIB, dbSizeInUse=20 * MIB))
     [finding] = disk_space.fragmented(facts)
     assert finding.fix == (f"{disk_space.RECLAIM} --keep-history",)
 
@@ -98,10 +99,16 @@ def test_a_short_disk_is_compacted_only_if_it_then_has_room(free, missing, copy,
 
 
 def on_disk(
-    one: MemberFacts, free: int, *, directory: str = "data", aside: int | None = 0, missing: int = 1
+    one: MemberFacts,
+    free: int,
+    *,
+    directory: str = "data",
+    aside: int | None = 0,
+    missing: int = 1,
+    room: int = 0,
 ) -> MemberFacts:
-    """The member without room on a disk of 300 MiB.  `aside` None: it runs release 0.3."""
-    figures = {"free": free, "size": 300, "room": 0}
+    """The member on a disk of 300 MiB.  `aside` None: it runs release 0.3."""
+    figures = {"free": free, "size": 300, "room": room}
     lines = [GOOD.replace("2147483648", str(100 * MIB))]
     if aside is not None:
         figures["missing"] = missing
@@ -170,5 +177,10 @@ def test_nothing_is_advised_that_gives_the_disk_no_room(one: MemberFacts, useles
 
 @pytest.mark.parametrize(("free", "warns"), [(90, True), (110, False)])
 def test_missing_space_for_a_defragmentation_is_a_warning(free: int, warns: bool):
-    found = said_of(cluster(on_disk(holding(3, 100, 100, compacted=500), free)))
+    found = said_of(cluster(on_disk(holding(3, 100, 100, compacted=500), free, room=70)))
     assert ("WARNING the disk of m3 has no space for a defragmentation" in found) == warns
+
+
+def test_a_nearly_full_disk_is_one_finding():
+    found = said_of(cluster(on_disk(holding(3, 100, 100, compacted=3), 20)))
+    assert found.count("the disk of m3") == 1

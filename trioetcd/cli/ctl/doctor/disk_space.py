@@ -137,7 +137,7 @@ def full(facts: ClusterFacts) -> Iterator[Finding]:
     members = [member for member in _alarmed(facts) if member != DISKS]
     named = f"alarm NOSPACE of {', '.join(f'{member:x}' for member in members)}"
     disks = "".join(f"; {disk}" for disk in _tight_disks(facts))
-    if DISKS in _alarmed(facts):
+    if DISKS in _alarmed(facts) and not lacks_writing_majority(facts):  # see `stepped_aside`
         evidence = f"too few members have disk space to form a quorum{disks}"
         fix = (
             *_disk_fix(facts),
@@ -150,7 +150,6 @@ def full(facts: ClusterFacts) -> Iterator[Finding]:
     earlier = [one for one in facts.members if one.member_id in members and not can_step_aside(one)]
     if _at_quota(facts):
         what, evidence, fix = "the database is full", named + quotas, _quota_fix(facts)
-        fix += (f"# then: {RECLAIM}",) if is_filled_by_keys(facts) else ()
     elif any(disk.is_nearly_full for one in earlier for disk in disks_of(one)):
         what, evidence = DISK_IS_FULL, named + disks
         fix = (*_disk_fix(facts), f"# then: {KEEP_HISTORY}")
@@ -254,9 +253,12 @@ def nearly_full(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _no_space_to_defragment(facts: ClusterFacts) -> Iterator[Finding]:
+    reported = [] if _alarmed(facts) and DISKS not in _alarmed(facts) else _tight_disks(facts)
     for one, _ in answering_members(facts):
         if not (has_room_for_copy(one) or is_aside(one)):
             disk = disks_of(one)[0]
+            if disk in reported:  # as nearly full
+                continue
             lack = used_of(one) - second_database_room(disk.space)
             yield Finding.about(
                 Severity.WARNING,
@@ -280,7 +282,11 @@ def unmeasured(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _quota_fix(facts: ClusterFacts) -> tuple[str, ...]:
     if is_filled_by_keys(facts):
-        return FULL_OF_KEYS, *(f"#   {line}" for line in facts.largest_prefixes)
+        return (
+            FULL_OF_KEYS,
+            *(f"#   {line}" for line in facts.largest_prefixes),
+            f"# then: {RECLAIM}",
+        )
     return (RECLAIM,)
 
 
@@ -315,7 +321,8 @@ def fragmented(facts: ClusterFacts) -> Iterator[Finding]:
     """Defragmentations that would not fit, and those that would free much."""
     yield from _no_space_to_defragment(facts)
     loose = [one for one, _ in answering_members(facts) if _is_mostly_free(one)]
-    loose = list(filter(has_room_for_copy, loose))
+    reclaimed = [*_at_quota(facts), *(one for one, _ in _tight_data(facts))]  # by other advice
+    loose = [one for one in loose if has_room_for_copy(one) and one not in reclaimed]
     if loose:
         yield Finding(
             Severity.ADVICE,

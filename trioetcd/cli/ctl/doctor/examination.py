@@ -11,13 +11,15 @@ from trioetcd.actors.wal.disk import RealDisk, read_file
 from trioetcd.cli.console import Colours
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.doctor.advice import NAME, Shell, program_name, shell_of
+from trioetcd.cli.ctl.doctor.availability import answers
 from trioetcd.cli.ctl.doctor.contents import add_contents
 from trioetcd.cli.ctl.doctor.diagnosis import Certificate, diagnose
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, finding_json, grouped, name_of
 from trioetcd.cli.ctl.doctor.mixed_cluster import releases
+from trioetcd.cli.ctl.doctor.performance import WATCH_SECONDS, needs_second_look
 from trioetcd.cli.ctl.doctor.replicas import lag_of
 from trioetcd.cli.ctl.endpoints import reason_of
-from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, gather_facts
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, gather_facts, look_again
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.errors import EtcdError
@@ -78,7 +80,7 @@ def _certificates(invocation: Invocation, facts: ClusterFacts) -> list[Certifica
         found += [describe("this client", chain, _here(file))] if chain else []
     if file := tls.trusted_ca_file:
         for ca in certificates_in(read_file(RealDisk(), file)):
-            renew = "# make a new CA, and trust both"
+            renew = "# see docs/certificates.md, Replace the CA"
             found.append(describe(f"the CA in {file}", [ca], renew, is_root=True))
     return found
 
@@ -87,7 +89,7 @@ def _elsewhere(certificate: Parsed) -> str:
     name = shlex.quote(certificate.display_name)
     return (
         f"# on the machine with the CA's key, if trioetcd created it: trioetcd util certs "
-        f"renew {name}"
+        f"renew {name}; then copy the certificate and its key to the member"
     )
 
 
@@ -122,6 +124,8 @@ async def doctor(invocation: Invocation) -> None:
     session = invocation.session
     facts = await gather_facts(session, hashes=True)
     await add_contents(session, facts)
+    if facts.has_leader and needs_second_look(facts):
+        await look_again(session, facts, WATCH_SECONDS)
     found, shell = await examine(invocation, facts)
     colours = Colours(session.console)
     session.show(
@@ -136,11 +140,11 @@ async def doctor(invocation: Invocation) -> None:
 
 
 def _in_words(facts: ClusterFacts, found: list[Finding], shell: Shell, colours: Colours) -> str:
-    answering = sum(one.status is not None for one in facts.members)
-    asked = "endpoints" if facts.proxies and facts.list_error else "members"
+    answering = sum(map(answers, facts.members))
+    asked = "endpoints" if facts.list_error else "members"
     lines = [f"{answering} of {len(facts.members)} {asked} answer\n"]
-    if answering:
-        lines.append(f"releases: {releases(facts)}\n")
+    if known := releases(facts):
+        lines.append(f"releases: {known}\n")
     if facts.replicas:
         lags = (f"{name_of(one)} ({lag_of(one)})" for one in facts.replicas)
         lines.append(f"replicas: {', '.join(lags)}\n")

@@ -26,6 +26,11 @@ def is_go(one: MemberFacts) -> bool:
     return one.metrics is None or GO in one.metrics.values
 
 
+def runs_only_trioetcd(facts: ClusterFacts) -> bool:
+    """Whether trioetcd runs all members that answer."""
+    return not any(is_go(one) for one, _ in answering_members(facts))
+
+
 def programs(pages: Iterable[tuple[str, Samples]]) -> str:
     """Which program runs which member, given names and metrics; empty if one runs them all."""
     names: dict[str, list[str]] = {}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import product
 
@@ -61,6 +61,9 @@ class MemberFacts:
     certificate: bytes | None = None  # DER
     intermediates: tuple[bytes, ...] = ()  # DER
     lag: int | None = None  # of a replica: committed entries that it lacks, as the leader reports
+    uptime_seconds: float = 0.0  # of its process; 0: unknown
+    asked_at: float = 0.0  # when the metrics were read, on Trio's clock
+    earlier: MemberFacts | None = None  # a previous look, to see which counters are still rising
 
     @property
     def release(self) -> str:
@@ -96,6 +99,12 @@ class ClusterFacts:
         """Whether any member knows a leader; without one, calls that need a quorum fail."""
         return any(one.status is not None and one.status.leader for one in self.members)
 
+    def compare_with(self, before: ClusterFacts) -> None:
+        """Use the facts of a previous poll as the members' `earlier` looks."""
+        looks = {one.member_id: replace(one, earlier=None) for one in before.members if one.status}
+        for one in self.members:
+            one.earlier = looks.get(one.member_id)
+
     @property
     def unstarted_voters(self) -> list[etcdserverpb.Member]:
         return [one for one in self.unstarted if not one.isLearner]
@@ -126,6 +135,19 @@ async def gather_facts(session: Session, *, hashes: bool = False) -> ClusterFact
         await add_hashes(session, facts)
     session.silent.clear()  # the facts say why endpoints are silent
     return facts
+
+
+async def look_again(session: Session, facts: ClusterFacts, seconds: float) -> None:
+    """Read the members' counters again after a pause, and keep the first look in `earlier`."""
+
+    async def ask(one: MemberFacts) -> None:
+        one.earlier = replace(one)
+        await _ask_metrics(session, one)
+        await _ask_clients(session, one)
+
+    await trio.sleep(seconds)
+    await ask_all([one for one in facts.members if one.status and one.metrics], ask)
+    session.silent.clear()
 
 
 def _add_silent_outsiders(session: Session, facts: ClusterFacts) -> None:
@@ -252,10 +274,13 @@ async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
     status = await _status_or_reason(session, facts, one.endpoint)
     if isinstance(status, str):
         one.error = status
+        is_reachable = not await _unreachable_reason(session, one.endpoint, facts)
         if one.error in (OtherHistory.text, MemberDamaged.text, LogIncomplete.text):
             await _ask_metrics(session, one)  # they have its origin and its disks
-        elif one.error in _TIMEOUTS and await _login_lacks_leader(session, one.endpoint, facts):
-            one.error = NO_LOGIN  # the status itself needs no leader
+        elif one.error in _TIMEOUTS and session.access.user and is_reachable:
+            await _ask_metrics(session, one)  # they need no login
+            if one.metrics is not None and one.metrics.get("etcd_server_has_leader") == 0:
+                one.error = NO_LOGIN  # the status itself needs no leader
         return
     one.status, one.member_id = status, one.member_id or status.header.member_id
     with suppress(EtcdError, CommandFailed):
@@ -273,16 +298,6 @@ async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
     await _ask_clients(session, one)
 
 
-async def _login_lacks_leader(session: Session, endpoint: str, facts: ClusterFacts) -> bool:
-    """Whether there is a user to log in, and the member's public metrics show no leader."""
-    if not session.access.user or await _unreachable_reason(session, endpoint, facts):
-        return False
-    with suppress(CommandFailed):
-        page = await fetch_page(session, endpoint, "/metrics")
-        return page.status == 200 and parse(page.text).get("etcd_server_has_leader") == 0
-    return False
-
-
 async def _ask_metrics(session: Session, one: MemberFacts) -> None:
     with suppress(CommandFailed):  # gRPC answers, so the member runs
         found = await fetch_page(session, one.endpoint, "/metrics")
@@ -290,7 +305,10 @@ async def _ask_metrics(session: Session, one: MemberFacts) -> None:
         if found.certificates:
             one.certificate, one.intermediates = found.certificates[0], found.certificates[1:]
         if found.status == 200:
-            one.metrics = parse(found.text)
+            one.metrics, one.asked_at = parse(found.text), trio.current_time()
+            started = one.metrics.get("process_start_time_seconds")
+            if started and found.clock is not None:
+                one.uptime_seconds = found.clock + one.asked_at - started
 
 
 async def _ask_clients(session: Session, one: MemberFacts) -> None:

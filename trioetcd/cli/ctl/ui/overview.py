@@ -107,6 +107,8 @@ class Monitor:
         older = {one.endpoint: one.metrics for one in asked}
         scrapes = {at: metrics for at, metrics in older.items() if metrics is not None}
         rows = stats_of(facts, scrapes, seconds)
+        if before is not None:
+            facts.compare_with(before)
         found, shell = await examine(self._invocation, facts)
         await self._probe_actors(facts)
         by_name = {one.name or one.endpoint: one for one in facts.members}
