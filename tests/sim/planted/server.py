@@ -11,6 +11,7 @@ from tests.sim.checks.violations import (
     LostWrite,
     MissedEvent,
     MissedExpiry,
+    NeedlessSurrender,
     OverlappingChanges,
     SelfInflictedDamage,
     SplitBrain,
@@ -483,13 +484,27 @@ MEMBERS = [
 ]
 
 OPERATORS = [
-    _bug(
+    Bug(
         "clone-hands-out-address",
         Disturbance,
-        "trioetcd/server/healing/clone_check.py",
-        "if reason := why_not_to_add(own, responders):",
-        'if reason := "":',
+        [
+            Edit(
+                "trioetcd/server/healing/clone_check.py",
+                "if reason := why_not_to_add(own, responders):",
+                'if reason := "":',
+            ),
+            # Otherwise the new member looks for the clone at the original's address, in vain.
+            Edit("trioetcd/server/peer/protocol.py", "self.listed_urls or self.urls", "self.urls"),
+        ],
         "--operators=clone,add --members=1",
+    ),
+    _bug(
+        "copy-gives-way-without-leader",
+        NeedlessSurrender,
+        f"{VERDICTS}/voters.py",
+        "if peer.has_leader or _rejoins_without_loss(own, peer):",
+        "if True:",
+        "--operators=join,revert --members=1",
     ),
     _bug(
         "clone-outvotes-production",
