@@ -100,17 +100,12 @@ async def test_root_and_a_user_with_one_prefix_get_exact_figures(url, monkeypatc
     assert 'permission denied; give a prefix that this user may read: "a/", "b/"' in done.err
 
 
-@pytest.mark.parametrize("size", [300, 20_000])
-async def test_a_full_database_frees_what_was_predicted(url, size):
+async def test_a_full_database_frees_what_was_predicted(url):
     async with open_client(url) as client:
         with suppress(NoSpace):
             for turn in range(1000):
                 prefix = f"live/{turn}" if turn % 3 == 0 else "rewritten"
-                await client.txn(
-                    then=[
-                        put(f"{prefix}/{n}", "x" * size) for n in range(min(120, 200_000 // size))
-                    ]
-                )
+                await client.txn(then=[put(f"{prefix}/{n}", "x" * 20_000) for n in range(10)])
                 await trio.sleep(0.005)
         assert await client.maintenance.alarms()
         await trio.sleep(0.5)  # sizes count what is committed

@@ -13,10 +13,11 @@ from __future__ import annotations
 import json
 import os.path
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from http import HTTPStatus
-from tempfile import TemporaryDirectory
+from tempfile import TemporaryFile, gettempdir
+from typing import IO
 
 import trio
 
@@ -69,6 +70,19 @@ async def measure(
 
 class _NoSnapshot(Exception):
     """The text says why, as a clause."""
+
+
+class _Downloaded:
+    """A snapshot that has just been written, as the source of a `BoltReader`."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        file.flush()
+        self._file = file
+        self.size = file.tell()
+
+    def read(self, offset: int, count: int) -> bytes:
+        self._file.seek(offset)
+        return self._file.read(count)
 
 
 @dataclass
@@ -124,16 +138,15 @@ class _Meter:
     async def _from_snapshot(self, database: DatabaseFile | None) -> DatabaseFile:
         """Raises _NoSnapshot."""
         try:
-            with TemporaryDirectory(prefix="trioetcd-") as directory:
-                path = f"{directory}/snapshot.db"
-                await self._download(path)
-                with closing(RealDisk().open(path)) as source, open_ledger(self.tally) as ledger:
-                    reader = open_database(source)
-                    for _ in ledger.add_file(reader):
-                        self.progress("bytes", reader.size + reader.size_read, 2 * reader.size)
-                        await trio.lowlevel.checkpoint()
-                    await _run(ledger.settle())
-                    return database or DatabaseFile(reader.size, reader.size_read)
+            # The file has no name, so no copy of the data remains if this process is killed.
+            with TemporaryFile() as file, open_ledger(self.tally) as ledger:
+                await self._download(file)
+                reader = open_database(_Downloaded(file))
+                for _ in ledger.add_file(reader):
+                    self.progress("bytes", reader.size + reader.size_read, 2 * reader.size)
+                    await trio.lowlevel.checkpoint()
+                await _run(ledger.settle())
+                return database or DatabaseFile(reader.size, reader.size_read)
         except PermissionDenied as error:
             raise _NoSnapshot("only root may read it from a snapshot") from error
         except EtcdError as error:
@@ -142,16 +155,14 @@ class _Meter:
             why = reason(error) if isinstance(error, OSError) else error
             raise _NoSnapshot(f"a snapshot cannot be read by way of TMPDIR ({why})") from error
 
-    async def _download(self, path: str) -> None:
-        disk = RealDisk()
-        space = disk.space(os.path.dirname(path))
+    async def _download(self, file: IO[bytes]) -> None:
+        space = RealDisk().space(gettempdir())
         async with self.client.maintenance.snapshot() as chunks:
-            with closing(disk.create(path, 0)) as file:
-                async for chunk in self.session.each(chunks):
-                    if space and space.free < 2 * chunks.total_bytes + SPARE_BYTES:
-                        raise _NoSnapshot("TMPDIR has too little free space for a snapshot")
-                    file.write(chunk)
-                    self.progress("bytes", chunks.received_bytes, 2 * chunks.total_bytes)
+            async for chunk in self.session.each(chunks):
+                if space and space.free < 2 * chunks.total_bytes + SPARE_BYTES:
+                    raise _NoSnapshot("TMPDIR has too little free space for a snapshot")
+                file.write(chunk)
+                self.progress("bytes", chunks.received_bytes, 2 * chunks.total_bytes)
 
     async def _from_watch(self, database: DatabaseFile | None) -> bool:
         """List the keys at the compacted revision, and replay the rest; False if that is long."""
