@@ -257,6 +257,12 @@ async def test_an_unsaved_edit_is_discarded_only_after_a_question(page: Page, sc
         await page.click(*way)
     await page.run("history.back()")
     await page.until("asked == 6 && location.search.endsWith('key=draft/a')")
+    await offline(page, is_offline=True)
+    await page.click("button", "Save")
+    await page.shows("Nothing was changed")
+    await offline(page, is_offline=False)
+    await page.until("document.querySelector('.lost').hidden")
+    page.complaints.clear()  # of the connection
     assert await page.run("document.querySelector('textarea').value") == "unsaved"
     assert not await page.run("dispatchEvent(new Event('beforeunload', {cancelable: true}))")
     await page.run("void (window.confirm = () => (asked++, true))")

@@ -4,7 +4,7 @@ import { Refused, clusters as askClusters, server } from "./api.js";
 import { el, fill, icon, notice, pauseNote } from "./dom.js";
 import { marksPanel, watchMarks } from "./marks.js";
 import { allClusters, followHealth, health, overview, take } from "./views/overview.js";
-import { address, go, here, places } from "./places.js";
+import { address, go, hasEdits, here, places } from "./places.js";
 
 // Each view's script is loaded when it is opened first, or when there is time.
 const VIEWS = {
@@ -128,6 +128,7 @@ server.addEventListener("lost", () => {
 });
 server.addEventListener("back", async () => {
   lost.hidden = true;
+  if (hasEdits()) return; // all that follows would replace the form
   try {
     about = await askClusters();
   } catch (error) {

@@ -39,13 +39,14 @@ addEventListener("popstate", () => {
 
 // -- Unsaved edits
 
-let hasEdits = () => false;
+let isChanged = () => false;
+export const hasEdits = () => isChanged();
 
 /** Ask before the changed fields of a form are discarded.  The result is to be called after a save. */
 export function protect(form) {
   const values = () => JSON.stringify([...form.querySelectorAll("input, textarea")].map((field) => field.value));
   let saved = values();
-  hasEdits = () => form.isConnected && values() !== saved;
+  isChanged = () => form.isConnected && values() !== saved;
   return () => (saved = values());
 }
 
