@@ -2,34 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from math import inf
 
 import trio
+
+from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.net.network import Address
 
 CHUNK_BYTES = 4000
 _ENDED = trio.BrokenResourceError, trio.ClosedResourceError
 
 
 class SlowLink:
-    """With `is_buffered` it reads all input at once, so the sender's system sees no queue."""
+    """It reads all input at once, as tunnels may, so the sender's system sees no queue."""
 
-    def __init__(
-        self, connect: Callable[[], Awaitable[trio.abc.Stream]], rate: float, *, is_buffered: bool
-    ) -> None:
+    def __init__(self, network: MemoryNetwork, server: Address, rate: float) -> None:
         """`rate` is in bytes per second."""
         self.connections = 0
         self.breaks_at = inf  # from this time on, nothing arrives
-        self._connect = connect
+        self.network = network
+        self._server = server
         self._rate = rate
-        self._chunks = inf if is_buffered else 0
 
     async def serve(self, near: trio.abc.Stream) -> None:
         self.connections += 1
-        async with await self._connect() as far, trio.open_nursery() as nursery:
+        async with await self.network.connect(self._server) as far, trio.open_nursery() as nursery:
             for source, target in (near, far), (far, near):
-                sender, queue = trio.open_memory_channel[bytes](self._chunks)
+                sender, queue = trio.open_memory_channel[bytes](inf)
                 nursery.start_soon(self._read, source, sender)
                 nursery.start_soon(self._write, queue, target, nursery.cancel_scope)
 

@@ -23,6 +23,7 @@ from trioetcd.wire.back_pressure.backlog import LIST_BYTES, VALUE_BYTES
 from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.errors import CallReset, UnansweredNotGRPC
+from trioetcd.wire.grpc.health_probe import is_probe
 from trioetcd.wire.grpc.server.handlers import wait_for_admission
 from trioetcd.wire.grpc.server.service import Method, ServerStream, UnaryCall
 from trioetcd.wire.pb import etcdserverpb as pb
@@ -92,6 +93,11 @@ class Forwarder:
         self._requests = requests
 
     async def unary(self, call: UnaryCall) -> bytes:
+        if (
+            is_probe(self._path, call.payload, call.context.metadata)
+            and self._upstream.is_congested
+        ):
+            return b""  # the client cannot see the transfer, and would take the proxy for stalled
         if self._name in _SIZED_BY_REQUEST and (size := self._reservation(call.payload)):
             await wait_for_admission(partial(call.admit, size))
         request = self._requests.prepare(self._path, call.payload)

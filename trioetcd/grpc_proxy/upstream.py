@@ -106,6 +106,11 @@ class Upstream:
         self._requiring_leader: dict[trio.CancelScope, None] = {}
         self.current.want_probe()
 
+    @property
+    def is_congested(self) -> bool:
+        """Whether the current member serves, and calls wait behind a transfer that advances."""
+        return self.current.health.is_serving and self.current.channel.is_congested
+
     # -- Calls and streams
 
     async def call(

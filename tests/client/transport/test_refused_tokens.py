@@ -120,6 +120,7 @@ async def test_a_new_token_is_tried_until_the_member_knows_it(
         assert (await server.admin.get("a")).version == 1 + (operation == "put")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("operation", OPERATIONS)
 async def test_without_a_timeout_the_refusal_is_raised_after_the_retries(
     open_server, operation, autojump_clock

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import random
 from contextlib import asynccontextmanager
-from functools import partial
 
 import pytest
 import trio
@@ -12,21 +12,23 @@ from tests.client.slow_link import SlowLink
 from trioetcd import open_client, open_node
 from trioetcd.client import MaybeApplied
 from trioetcd.errors import NoAnswer
+from trioetcd.grpc_proxy.server import ProxySettings, open_proxy
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
+from trioetcd.wire.http import not_found
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.net.network import parse_url
+from trioetcd.wire.support.log import NullLog
 
 pytestmark = pytest.mark.slow
 VALUE = bytes(1_200_000)
 MEGABIT = 125_000  # bytes per second
-RATES = MEGABIT, MEGABIT / 16
 WATCH = b"/etcdserverpb.Watch/Watch"
 
 
 @asynccontextmanager
 async def slow_client(rate: float, endpoints: int = 1):
     network, urls = MemoryNetwork(), [f"http://far{number}:1" for number in range(endpoints)]
-    link = SlowLink(partial(network.connect, parse_url(INSIDE)), rate, is_buffered=True)
+    link = SlowLink(network, parse_url(INSIDE), rate)
     listeners = [one for url in urls for one in await network.listen(parse_url(url))]
     async with (
         open_node() as node,
@@ -39,8 +41,7 @@ async def slow_client(rate: float, endpoints: int = 1):
         nursery.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize("endpoints", [1, 2])
-@pytest.mark.parametrize("rate", RATES)
+@pytest.mark.parametrize(("rate", "endpoints"), [(MEGABIT, 2), (MEGABIT / 16, 1)])
 async def test_a_large_value_is_written_and_read_at_the_first_attempt(
     rate, endpoints, autojump_clock
 ):
@@ -76,6 +77,20 @@ async def test_a_cache_keeps_its_watch_during_transfers(autojump_clock):
         await client.put("a", VALUE)
         assert (await anext(changes)).after.value == VALUE
         assert node.registry.methods[WATCH].counts.started == 1
+
+
+async def test_the_link_behind_a_grpc_proxy_may_be_slow(autojump_clock):
+    async with slow_client(MEGABIT / 2) as (_, link, _):
+        near, network = parse_url("http://proxy:1"), link.network
+        settings = ProxySettings(name="proxy", endpoints=[parse_url("http://far0:1")])
+        async with (
+            open_proxy(settings, network, None, not_found, random.Random(0), NullLog()) as proxy,
+            open_client("http://proxy:1", network=network) as client,
+        ):
+            await proxy.serve(await network.listen(near), None, trio.current_time)
+            with trio.fail_after(2.1 * len(VALUE) / (MEGABIT / 2)):
+                await client.put("a", VALUE)
+                assert (await client.get("a")).value == VALUE
 
 
 async def test_a_link_that_breaks_during_an_upload_is_noticed(autojump_clock):

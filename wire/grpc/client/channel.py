@@ -154,6 +154,11 @@ class Channel:
         return any(connection.is_transferring for connection in self._running)
 
     @property
+    def is_congested(self) -> bool:
+        """See `ChannelConnection.is_congested`."""
+        return any(connection.is_congested for connection in self._running)
+
+    @property
     def has_certificate(self) -> bool:
         """Whether it shows a client certificate to its server."""
         return self._tls is not None and bool(self._tls.settings.shown_to_servers[0])
