@@ -17,8 +17,19 @@ import pytest
 
 # All tests in these folders drive other programs in real time.
 REALTIME_FOLDERS = ("tests/interop/", "tests/system/")
-# Their files take longest, and run first so that no worker is left alone with one at the end.
-LONG_FOLDERS = (*REALTIME_FOLDERS, "tests/docs/", "tests/promises/", "tests/sim/", "tests/smoke/")
+# The longest files run first, in this order, so that no worker is left alone with one at the end.
+LONGEST = (
+    "tests/docs/",
+    "tests/deploy/",
+    "tests/promises/",
+    "tests/architecture/",
+    "tests/cli/ctl/ui/",
+    "tests/examples/",
+    *REALTIME_FOLDERS,
+    "tests/sim/",
+    "tests/smoke/",
+    "tests/fuzz/",
+)
 ONLY_REALTIME_FAILED = 75  # an exit status: EX_TEMPFAIL
 
 LEFT_OUT = pytest.StashKey[dict[str, int]]()  # the number of deselected slow tests, by folder
@@ -35,7 +46,7 @@ def pytest_addoption(parser):
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config, items):
     """Add the implied markers before `-m` selects, and count what it leaves out."""
-    items.sort(key=lambda item: not item.nodeid.startswith(LONG_FOLDERS))
+    items.sort(key=lambda item: [not item.nodeid.startswith(folder) for folder in LONGEST])
     _shorten_sweeps(items)
     for item in items:
         if item.nodeid.startswith(REALTIME_FOLDERS):
