@@ -67,6 +67,7 @@ def test_every_seed_plays_every_procedure():
 
 
 @pytest.mark.timeout(SECONDS + 10)
+@pytest.mark.sweep("backup.md", "end_of_the_year.md", "rest_of_the_move.md")
 @pytest.mark.parametrize("pages", SESSIONS, ids=lambda pages: pages[-1])
 @pytest.mark.realtime
 def test_the_commands_do_what_the_pages_say(pages: tuple[str, ...]):

@@ -61,6 +61,7 @@ def test_the_seeds_pass_and_are_always_the_same(name: str):
 
 
 @pytest.mark.slow
+@pytest.mark.sweep(3)
 @pytest.mark.parametrize("name", targets.NAMES)
 def test_a_short_run_has_no_findings(name: str, tmp_path: Path):
     assert fuzz(name, EXECUTIONS[name], tmp_path)["executions"] == EXECUTIONS[name]

@@ -61,6 +61,7 @@ def without_collections():
     gc.enable()
 
 
+@pytest.mark.sweep("stale-ticket", "short-jobs", "network", "sole-worker")
 @pytest.mark.parametrize(
     "name",
     [pytest.param(name, marks=[pytest.mark.slow] * one.max_faults) for name, one in TESTED.items()],
