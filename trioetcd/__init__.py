@@ -36,6 +36,7 @@ if TYPE_CHECKING:
         TLSSettings,
         open_client,
     )
+    from trioetcd.process.signals import leave_signals_alone
     from trioetcd.server.config.node_settings import NodeSettings
     from trioetcd.server.errors import StartError
     from trioetcd.server.node.embedded_node import NodeStopped
@@ -52,6 +53,7 @@ _HOMES = {
         ),
         "trioetcd.client",
     ),
+    "leave_signals_alone": "trioetcd.process.signals",
     "Node": "trioetcd.server.node.running_node",
     "NodeStopped": "trioetcd.server.node.embedded_node",
     "open_node": "trioetcd.embedding.trio_node",
@@ -79,6 +81,7 @@ __all__ = [
     "blocking",
     "client",
     "errors",
+    "leave_signals_alone",
     "op",
     "open_client",
     "open_node",

@@ -7,7 +7,7 @@ import inspect
 import sys
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from functools import cache, partial, wraps
 from types import TracebackType
 from typing import Any, ParamSpec, TypeVar
@@ -17,7 +17,7 @@ import trio
 from trioetcd.client.background.work import BackgroundJob
 from trioetcd.client.base import BaseClient
 from trioetcd.client.bridge import proxies
-from trioetcd.client.bridge.asyncio_body import TaskBody, admit_call
+from trioetcd.client.bridge.asyncio_body import TaskBody, admit_call, note_caller
 from trioetcd.client.bridge.asyncio_jobs import AsyncioCaller
 from trioetcd.client.bridge.asyncio_reads import read_directly
 from trioetcd.client.bridge.direct_reads import DIRECT_READS, NeedsGeneralPath
@@ -113,7 +113,8 @@ class Block:
             _settle(settled, value)
 
         asking_task.set(owner)
-        await self._held.hold(on_entry, self._body.lose)
+        with self._body.as_client() if self._is_client else nullcontext():
+            await self._held.hold(on_entry, self._body.lose)
 
     def _close(self) -> None:
         """The loop is closed, so the body will never continue."""
@@ -289,6 +290,7 @@ def run(
     _require_asyncio()
     if not is_first:
         _require_own_thread()
+        note_caller()
     return in_trio(function, on_loss)
 
 

@@ -13,7 +13,10 @@ from contextlib import contextmanager
 from signal import SIGINT, raise_signal
 from threading import current_thread, main_thread
 from types import FrameType
-from typing import Any, Self
+from typing import Any, ClassVar, Self
+
+from trioetcd.process import signals
+from trioetcd.process.c_handlers import SignalAction
 
 if sys.version_info >= (3, 13):
     from signal import getsignal, signal
@@ -27,15 +30,30 @@ class Undisturbed:
     A KeyboardInterrupt in between would break Trio.
     """
 
-    def __init__(self) -> None:
+    _pythons_address: ClassVar[int | None] = None  # of its C function for signals, once it is known
+
+    def __init__(self, *, always: bool = False) -> None:
+        """`always`: even after `leave_signals_alone`."""
+        is_allowed = always or not signals.are_left_alone
         # Signals reach the main thread only, and a handler that is not Python's cannot be restored.
-        self._is_needed = current_thread() is main_thread() and getsignal(SIGINT) is not None
+        self._is_needed = (
+            is_allowed and current_thread() is main_thread() and getsignal(SIGINT) is not None
+        )
         self._is_interruptible = False
         self._interrupted: list[FrameType | None] = []
+        self._c_handler: SignalAction | None = None
 
     def __enter__(self) -> Self:
         if self._is_needed:
+            action = SignalAction(SIGINT)
             self._handler: Any = signal(SIGINT, self._defer)
+            if Undisturbed._pythons_address is None:
+                Undisturbed._pythons_address = SignalAction(SIGINT).address
+            # This runs for each step of Trio, so the usual case avoids further system calls.
+            expected = self._pythons_address if callable(self._handler) else self._handler
+            if action.address != expected:
+                self._c_handler = action
+                action.restore()
         return self
 
     def _defer(self, _: int, frame: FrameType | None) -> None:
@@ -46,6 +64,8 @@ class Undisturbed:
     def __exit__(self, *_: object) -> None:
         if self._is_needed and getsignal(SIGINT) == self._defer:  # or the program has a new handler
             signal(SIGINT, self._handler)
+            if self._c_handler is not None:
+                self._c_handler.restore()
         self._deliver()
 
     def _deliver(self) -> None:

@@ -4,23 +4,29 @@ Python raises such an exception, usually from `sys.exit`, in whatever code the m
 an event loop or in the client it would lose a task or corrupt a connection, and in a job it would
 pass for the job's own result.  So while a Trio or asyncio client is open in the main thread, the
 program's handlers are wrapped.  They still run at once, and only their exceptions are redirected.
+
+An exception is raised from the client's block, if that block is around the code that uses the
+client.  An asyncio client may instead have been opened by another task, which may even have ended.
+The exception is then postponed to the first harmless place, as if the signal had come a bit later.
 """
 
 from __future__ import annotations
 
 import inspect
 import signal
+import sys
 from _signal import getsignal  # type: ignore[import-not-found]  # without the slow enums
 from collections.abc import Callable
 from contextvars import ContextVar
 from math import inf
 from threading import current_thread, main_thread
 from types import FrameType
-from typing import Any, Self
+from typing import Any, Protocol, Self
 
 import trio
 
 from trioetcd.process import forks
+from trioetcd.process.c_handlers import SignalAction
 from trioetcd.process.clocks import is_time_virtual
 from trioetcd.wire.support import portability
 
@@ -31,9 +37,31 @@ _SIGNALS = tuple(signal.Signals)
 _FRAGILE_PACKAGES = {"trio", "asyncio", "trioetcd"}
 _ASYNC_CODE = inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
+
+class Host(Protocol):
+    def __call__(self, function: Callable[[], None], seconds: float = 0, /) -> bool:
+        """Have the asyncio loop call a function after so many seconds; False if no loop runs."""
+
+
+are_left_alone = False
 is_in_job = ContextVar("is_in_job", default=False)
-# If Trio is an asyncio loop's guest: has that loop call a function soon; False if no loop runs.
-call_in_host = trio.lowlevel.RunVar[Callable[[Callable[[], None]], bool] | None]("host", None)
+call_in_host = trio.lowlevel.RunVar[Host | None]("host", None)  # if Trio is a loop's guest
+# For an asyncio client that is being opened: whether its block is still around all of its callers.
+encloses_callers = ContextVar[Callable[[], bool]]("encloses_callers", default=lambda: True)
+
+
+def leave_signals_alone() -> None:
+    """Keep all clients of this process from wrapping or exchanging its signal handlers.
+
+    Call it before you open a Trio or asyncio client or node.  The blocking client needs no call.
+
+    In return, your handlers must not raise exceptions while such a client is open in the main
+    thread.  An exception, including that of `sys.exit`, can then break the client, so that its
+    leases are left to expire, and can count as the result of a job.  In asyncio, the same applies
+    to a Ctrl-C that raises KeyboardInterrupt, as the second one does under `asyncio.run`.
+    """
+    global are_left_alone
+    are_left_alone = True
 
 
 class SignalReceiver:
@@ -47,11 +75,12 @@ class SignalReceiver:
         self._mark = forks.own_mark()
         self._token = trio.lowlevel.current_trio_token()
         self._call_in_host = call_in_host.get()
+        self._encloses_callers = encloses_callers.get()
         self._error: BaseException | None = None
         self._pending_since = inf  # of an exception that the loop has not taken up yet
 
     def __enter__(self) -> Self:
-        if current_thread() is main_thread() and not is_time_virtual():
+        if current_thread() is main_thread() and not is_time_virtual() and not are_left_alone:
             _receivers.append(self)
             if self._call_in_host is None:  # a guest updates the handlers between its steps
                 trio.lowlevel.add_instrument(_rescan)
@@ -83,11 +112,40 @@ class SignalReceiver:
         ends_host = self._call_in_host is not None and isinstance(error, EXITS)
         if self._call_in_host is None:
             self._token.run_sync_soon(deliver)
+        elif not ends_host and not self._encloses_callers():
+            return self._postpone(error, self._call_in_host, now)
         elif not self._call_in_host(deliver):
             return False
         self._pending_since = min(now, self._pending_since)
         if not ends_host:
             self._error = error
+        return True
+
+    def _postpone(self, error: BaseException, call_in_host: Host, now: float) -> bool:
+        """Raise the exception in the program's next coroutine, or where the loop waits for events.
+
+        A profile function is Python's only way to raise in code that has yet to run.  If a
+        profiler is in the way, or no such place comes, the loop logs the exception instead.
+        """
+
+        def on_event(frame: FrameType, event: str, _: object) -> None:
+            # Python also runs signal handlers when a C function has returned.
+            if event == "c_return" and not is_in_job.get() and not _is_fragile(frame):
+                raise_once()
+
+        def raise_once() -> None:
+            if pending:
+                self._pending_since = inf
+                if sys.getprofile() is on_event:
+                    sys.setprofile(None)
+                raise pending.pop()
+
+        pending, can_watch = [error], sys.getprofile() is None
+        if not call_in_host(raise_once, STUCK_SECONDS if can_watch else 0):
+            return False
+        self._pending_since = min(now, self._pending_since)
+        if can_watch:
+            sys.setprofile(on_event)
         return True
 
 
@@ -143,10 +201,17 @@ def update_handlers() -> None:
     for number, handler in zip(_SIGNALS, state[1], strict=True):
         if isinstance(handler, _Guard):
             if not _receivers:
-                signal.signal(number, handler.__wrapped__)
+                _exchange(number, handler.__wrapped__)
         elif _receivers and callable(handler) and _package_of(handler) not in ("asyncio", "uvloop"):
-            signal.signal(number, _Guard(handler))
+            _exchange(number, _Guard(handler))
     _seen = bool(_receivers), tuple(map(getsignal, _SIGNALS))
+
+
+def _exchange(number: int, handler: Callable[[int, FrameType | None], object]) -> None:
+    """Replace a Python handler, and keep the C handler in front of it, and the signal's flags."""
+    action = SignalAction(number)
+    signal.signal(number, handler)
+    action.restore()
 
 
 def _package_of(handler: object) -> str:

@@ -97,7 +97,7 @@ BUGS = {
     ),
     "signal-raises-in-place": Bug(
         "process/signals.py",
-        "signal.signal(number, _Guard(handler))",
+        "_exchange(number, _Guard(handler))",
         "pass",
         lock("trio", "holds", "sigterm"),
         "a lease is left behind|the exit is not clean|the exit status is 1",

@@ -7,15 +7,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from itertools import cycle
 from typing import Any
+
+import trio
 
 from trioetcd.client.bridge.block_state import Activity, BlockState, Phase
 from trioetcd.client.errors import LeaseLost
 from trioetcd.client.lease import Lease
 from trioetcd.process import asyncio_internals as internals
+from trioetcd.process import signals
 
 # Between two looks at a lost body.  The pauses are uneven, because a steady timer would always fire
 # just after a step that blocks the loop, which is when `wait_for` drops a cancellation.
@@ -23,6 +26,7 @@ RECHECK_SECONDS = (0.25, 0, 0, 0, 0.001, 0.01)
 SPREAD_PASSES = 4  # of the loop, in which a new cancellation reaches the task of a `wait_for`
 
 _entered = ContextVar[tuple["TaskBody", ...]]("bodies", default=())  # the outermost first
+_client_bodies = trio.lowlevel.RunVar[tuple["TaskBody", ...]]("client_bodies", ())
 
 
 class LossMessage(str):
@@ -39,6 +43,7 @@ class TaskBody:
         self._loop = loop
         self._lease: Lease | None = None
         self._owner: asyncio.Task[Any] | None = None  # while the body runs
+        self._has_outside_callers = False  # only for the block of a client
         self._earlier = 0  # the owner's count of cancellations when the body began
         self._sent = 0  # our share of that count
         self._message = LossMessage("trioetcd has cancelled this block")
@@ -92,6 +97,17 @@ class TaskBody:
     @property
     def was_interrupted(self) -> bool:
         return self._sent > 0
+
+    @contextmanager
+    def as_client(self) -> Iterator[None]:
+        """`with`, in Trio, around the block of a client, which may get a signal's exception."""
+        signals.encloses_callers.set(self._encloses_callers)
+        _client_bodies.set((*_client_bodies.get(), self))
+        yield
+        _client_bodies.set(tuple(body for body in _client_bodies.get() if body is not self))
+
+    def _encloses_callers(self) -> bool:
+        return not self._has_outside_callers and not (self._owner and self._owner.done())
 
     def _hosts(
         self, error: BaseException | None, messages: list[object] | None
@@ -213,6 +229,13 @@ async def admit_call() -> None:
     for body in _entered.get():
         if body._is_lost():
             await body._admit()
+
+
+def note_caller() -> None:
+    """Record it if the caller is outside a client's block, as a request is outside a lifespan."""
+    for body in _client_bodies.get():
+        if body not in _entered.get() and not signals.is_in_job.get():
+            body._has_outside_callers = True
 
 
 def rank(message: object) -> int:

@@ -13,6 +13,7 @@ import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import Context, copy_context
+from functools import partial
 from typing import Any, TypeVar
 
 import trio
@@ -215,17 +216,17 @@ class Guest:
         self._is_scheduled: dict[asyncio.AbstractEventLoop, bool] = {}
 
     def begin(self) -> None:
-        """Start Trio.  Call it in an `Undisturbed` block, so that Trio does not handle Ctrl-C."""
         bypass_gevent()
         loop_hooks = sys.get_asyncgen_hooks()
-        trio.lowlevel.start_guest_run(
-            self._main,
-            run_sync_soon_threadsafe=self._wake,
-            run_sync_soon_not_threadsafe=self._set_next_step,
-            clock=SteadyClock(),
-            done_callback=self._ended,
-            host_uses_signal_set_wakeup_fd=True,
-        )
+        with Undisturbed(always=True):  # or Trio would take over Ctrl-C, and remove a C handler
+            trio.lowlevel.start_guest_run(
+                self._main,
+                run_sync_soon_threadsafe=self._wake,
+                run_sync_soon_not_threadsafe=self._set_next_step,
+                clock=SteadyClock(),
+                done_callback=self._ended,
+                host_uses_signal_set_wakeup_fd=True,
+            )
         # The collector cannot see into the original tuple, and so could never free this run.
         self._hooks = (*sys.get_asyncgen_hooks(),)
         sys.set_asyncgen_hooks(*loop_hooks)
@@ -262,10 +263,11 @@ class Guest:
         while not self._is_unneeded:
             await self._task_ended.park()
 
-    def _call_in_running_loop(self, function: Callable[[], None]) -> bool:
+    def _call_in_running_loop(self, function: Callable[[], None], seconds: float = 0) -> bool:
         for loop in self._is_scheduled:
             if loop.is_running():
-                loop.call_soon_threadsafe(function)
+                later = partial(loop.call_later, seconds, function)
+                loop.call_soon_threadsafe(later if seconds else function)
                 return True
         return False
 

@@ -1,0 +1,49 @@
+"""Keeps the signal handlers that C code has installed, while Python's handlers are exchanged.
+
+The kernel calls one C function for a signal.  Python's own function looks the Python handler up in
+a table.  A library such as `faulthandler` installs another function, which may call Python's in
+turn.  `signal.signal` changes the table, but also installs Python's function again, and so removes
+the library's.  `SignalAction` undoes that second change.  See sigaction(2).
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+from collections.abc import Callable
+
+_Buffer = ctypes.c_size_t * 64  # larger than any system's `struct sigaction`
+
+
+def _find_sigaction() -> Callable[..., int] | None:
+    library = getattr(ctypes, "PyDLL", ctypes.CDLL)  # the former keeps the GIL; PyPy lacks it
+    try:
+        function: Callable[..., int] = library(None, use_errno=True).sigaction
+    except (OSError, TypeError, AttributeError):  # on Windows, or in a static executable
+        return None
+    return function
+
+
+_sigaction = _find_sigaction()
+
+
+class SignalAction:
+    """What the kernel does for a signal at this moment.  The methods raise OSError."""
+
+    def __init__(self, number: int) -> None:
+        self._number = number
+        self._action = _Buffer()
+        self._exchange(None, self._action)
+
+    @property
+    def address(self) -> int:
+        """Of the C function, which is the structure's first field."""
+        address: int = self._action[0]
+        return address
+
+    def restore(self) -> None:
+        self._exchange(self._action, None)
+
+    def _exchange(self, new: object, old: object) -> None:
+        if _sigaction is not None and _sigaction(self._number, new, old) != 0:
+            raise OSError(code := ctypes.get_errno(), os.strerror(code))
