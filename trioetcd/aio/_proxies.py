@@ -79,6 +79,8 @@ class Block:
             self._running.on_loop_end = value._jobs.cut_off  # Ctrl-C has interrupted the close
         body.govern_context()
         body.begin(owner)
+        if (lease := lease_of(value)) is not None:
+            body.warn_if_orphaned(self._held.name(lease))
         return in_asyncio(value)
 
     async def __aexit__(

@@ -80,7 +80,9 @@ class Block(limits.Limit):
         try:
             value = self._portal.run(partial(self._start, self._identify_caller()))
             limits.enter(self)
-            return self._wrap_value(self._portal, value)
+            wrapped = self._wrap_value(self._portal, value)
+            state.begin()
+            return wrapped
         except BaseException as error:
             self._interrupt(error)
             raise

@@ -6,16 +6,16 @@ This module observes and acts.  `block_state.py` decides.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from contextvars import ContextVar
+from contextvars import Context, ContextVar
 from itertools import cycle
 from typing import Any
 
 import trio
 
 from trioetcd.client.bridge.block_state import Activity, BlockState, Phase
-from trioetcd.client.errors import LeaseLost
+from trioetcd.client.errors import LeaseLost, log
 from trioetcd.client.lease import Lease
 from trioetcd.process import asyncio_internals as internals
 from trioetcd.process import signals
@@ -24,6 +24,12 @@ from trioetcd.process import signals
 # just after a step that blocks the loop, which is when `wait_for` drops a cancellation.
 RECHECK_SECONDS = (0.25, 0, 0, 0, 0.001, 0.01)
 SPREAD_PASSES = 4  # of the loop, in which a new cancellation reaches the task of a `wait_for`
+ORPHANED = (
+    "the task that entered %s has ended, but the block is still open.  If it is lost, the client "
+    "cannot stop the work in it.  Put `async with` into the task that does the work, and not into "
+    "a framework's dependency, a generator that several tasks step, `gather` or `wait_for`; or "
+    "check `is_lost` before each step"
+)
 
 _entered = ContextVar[tuple["TaskBody", ...]]("bodies", default=())  # the outermost first
 _client_bodies = trio.lowlevel.RunVar[tuple["TaskBody", ...]]("client_bodies", ())
@@ -44,6 +50,7 @@ class TaskBody:
         self._lease: Lease | None = None
         self._owner: asyncio.Task[Any] | None = None  # while the body runs
         self._has_outside_callers = False  # only for the block of a client
+        self._warn: Callable[[object], None] | None = None  # at the owner's end
         self._earlier = 0  # the owner's count of cancellations when the body began
         self._sent = 0  # our share of that count
         self._message = LossMessage("trioetcd has cancelled this block")
@@ -63,8 +70,15 @@ class TaskBody:
 
     def begin(self, owner: asyncio.Task[Any]) -> None:
         self._owner, self._earlier = owner, owner.cancelling()
+        self.state.begin()
         if self.state.phase is Phase.LOST:
             self.lose()
+
+    def warn_if_orphaned(self, name: str) -> None:
+        """Log it if the owner ends before the body does, since a loss could then stop nothing."""
+        assert self._owner is not None
+        self._warn = lambda _: log.warning(ORPHANED, name)
+        self._owner.add_done_callback(self._warn, context=Context())
 
     def lose(self) -> None:
         self.state.lose(self._loop.time())
@@ -74,6 +88,8 @@ class TaskBody:
     def end(self, error: BaseException | None) -> None:
         """Take our cancellations back.  Any that the task still counts are the host's."""
         owner, self._owner = self._owner, None
+        if owner is not None and self._warn is not None:
+            owner.remove_done_callback(self._warn)
         if owner is not None and self._recorder is not None:
             self._recorder.stop()
             self._tasks.pop(owner, None)

@@ -69,6 +69,7 @@ class BlockState:
         """`is_cancellable`: whether the host can stop the body other than by refusing its calls."""
         self.background = background  # was already being handled when the statement began
         self.is_entered = False
+        self.has_begun = False
         self.is_closed = False
         self.error: BaseException | None = None  # of the body
         self.cancellation: BaseException | None = None  # of the host
@@ -83,6 +84,10 @@ class BlockState:
         """The manager has been entered.  `lease_id` is 0 if no lease protects the body."""
         self._lease_id = lease_id
         self.is_entered = True
+
+    def begin(self) -> None:
+        """The host has got the manager's value, and runs the body next."""
+        self.has_begun = True
 
     def lose(self, now: float) -> None:
         """The manager has cancelled its block, or the clock shows that the lease may expire."""
@@ -155,6 +160,11 @@ class BlockState:
         if self.error is not None and not self.reports_loss(self.error):
             return Release.RAISE
         return Release.RETURN if self.lost_at is None else Release.CANCEL
+
+    @property
+    def withdraws(self) -> bool:
+        """Whether the manager should hand back what it has claimed, because no body will run."""
+        return self.cancellation is not None and not self.has_begun
 
     @property
     def _exits_early(self) -> bool:

@@ -11,7 +11,7 @@ import trio
 
 from trioetcd.client.bridge.block_state import BlockState, Release
 from trioetcd.client.lease import Lease
-from trioetcd.client.recipes.blocks import ENTERED_TWICE, RequiredBlock
+from trioetcd.client.recipes.blocks import ENTERED_TWICE, NotBegun, RequiredBlock
 from trioetcd.wire.support.tasks import split
 
 
@@ -36,6 +36,12 @@ class HeldBlock:
         self._state = state
         if isinstance(self._manager, RequiredBlock):
             self._manager.mark_used()
+
+    def name(self, lease: Lease) -> str:
+        """What the log calls this block, which depends on the lease."""
+        if isinstance(self._manager, RequiredBlock):
+            return self._manager.what
+        return f"the lease {lease.id:x}"
 
     def update(self) -> None:
         """Act on the state's latest events.  Call it on Trio's thread, any number of times."""
@@ -65,6 +71,8 @@ class HeldBlock:
                         raise state.error
                     if release is Release.ABANDON:
                         self._scope.cancel()
+                        if state.withdraws and lease is not None:
+                            raise NotBegun("the program was interrupted before the block began")
                     if release is not Release.RETURN:
                         await trio.lowlevel.checkpoint()  # raises Cancelled
         except BaseException as error:  # also `sys.exit` in the program's `password` function

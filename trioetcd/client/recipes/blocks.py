@@ -25,10 +25,18 @@ NEVER_ENTERED = "%s was never entered, so it had no effect: use `with` on it"
 T = TypeVar("T")
 
 
+class NotBegun(Exception):
+    """Thrown into a block whose asyncio task or thread was interrupted before its first statement.
+
+    The block was entered in Trio, but none of its work was attempted.
+    """
+
+
 class RequiredBlock(Generic[T]):
     """An async context manager that logs a warning if it is dropped without having been entered."""
 
     def __init__(self, what: str, manager: Callable[[], AbstractAsyncContextManager[T]]) -> None:
+        self.what = what  # for the log, such as "the lock 'report'"
         self._new_manager = manager
         self._manager: AbstractAsyncContextManager[T] | None = None
         # Not `__del__`, which would run for each block, and discard a signal handler's exception.

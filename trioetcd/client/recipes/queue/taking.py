@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import LeaseLost
 from trioetcd.client.lease import Lease
+from trioetcd.client.recipes.blocks import NotBegun
 from trioetcd.client.recipes.lock import Locks
 from trioetcd.client.recipes.queue.driver import Driver
 from trioetcd.client.recipes.queue.protocol.actions import Deliver, Start
@@ -56,6 +57,9 @@ async def _running(driver: Driver, locks: Locks, start: Start, lease: Lease) -> 
         async with locks.guard(claim_key(claim.item_key), claim.token, lease):
             yield claim.job(value, lease)
     except GeneratorExit:  # the event loop may be gone
+        raise
+    except NotBegun:
+        driver.end_job(claim, Ending.CUT_OFF)
         raise
     except BaseException as error:
         driver.end_job(claim, Ending.FAILED, error)

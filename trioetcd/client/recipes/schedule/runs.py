@@ -34,7 +34,7 @@ from trioetcd.client.background.work import CutOff
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import LeaseLost, log, shown
 from trioetcd.client.lease import Lease, lease_seconds
-from trioetcd.client.recipes.blocks import BlockSequence
+from trioetcd.client.recipes.blocks import BlockSequence, NotBegun
 from trioetcd.client.recipes.causes import describe_failure
 from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
 from trioetcd.client.recipes.leased_keys import until_deleted
@@ -364,7 +364,10 @@ async def _recording_outcome(claim: Claim) -> AsyncIterator[None]:
     except GeneratorExit:  # the task may be gone, so nothing can be awaited
         raise
     except BaseException as error:
-        has_failed = isinstance(error, Exception) and not isinstance(error, CutOff)
+        if isinstance(error, NotBegun) and claim.can_withdraw:
+            await _withdraw(claim)
+            raise
+        has_failed = isinstance(error, Exception) and not isinstance(error, CutOff | NotBegun)
         cause = str(error) if isinstance(error, CutOff) else describe_failure(error)
         # A cancellation must not replace the exception.  It is raised again at the next await.
         with trio.move_on_after(FAILURE_SECONDS if has_failed else 0):

@@ -130,7 +130,7 @@ class Ending(Enum):
 
     SUCCEEDED = auto()
     FAILED = auto()
-    CUT_OFF = auto()  # by a shutdown, which is not the item's fault
+    CUT_OFF = auto()  # by a shutdown, or before its start, which is not the item's fault
     ABANDONED = auto()  # the attempt is left to count as a crash
 
 
