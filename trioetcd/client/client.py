@@ -237,8 +237,8 @@ class Client(BaseClient):
         Give either `every` or `cron`.  With `every`, a period begins at each multiple of that
         interval since 1970 (UTC), plus `offset`.  Both are seconds or timedeltas.  With `cron`,
         such as "0 3 * * *", the periods begin at the expression's times in `timezone`, such as
-        "Europe/Berlin".  The default zone is UTC.  A job with a fixed time of day also runs exactly
-        once on the days when the clocks change.
+        "Europe/Berlin" or any `tzinfo`.  The default zone is UTC.  A job with a fixed time of day
+        also runs exactly once on the days when the clocks change.
 
         A new schedule with `every` runs its current period at once, whereas a new cron schedule
         waits for its first time.  `clock` returns the current time.  It defaults to `time.time`, or

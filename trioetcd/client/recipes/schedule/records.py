@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import json
 from dataclasses import asdict, dataclass
-from datetime import datetime, timedelta, tzinfo
-from datetime import timezone as fixed_offset
+from datetime import timedelta, tzinfo
 from typing import NamedTuple, TypeVar, get_type_hints
 
 from trioetcd.client.background.durations import duration_seconds
 from trioetcd.client.errors import shown
 from trioetcd.client.recipes.clock import MILLISECONDS
 from trioetcd.client.recipes.schedule.timetable import Cron, Interval, timetable
+from trioetcd.client.recipes.schedule.zones import zone_named, zone_of
 from trioetcd.client.values import KeyValue
 
 RUNNING, SUCCEEDED, FAILED = "running", "succeeded", "failed"
@@ -86,9 +86,7 @@ class Times:
             every = duration_seconds("every", every)
         if max_lateness is not None:
             max_lateness = duration_seconds("max_lateness", max_lateness, 1 / MILLISECONDS)
-        if isinstance(timezone, fixed_offset):
-            timezone = fixed_offset(timezone.utcoffset(None))  # so that its name is "UTC+02:00"
-        zone = None if timezone is None else str(timezone)
+        zone = None if timezone is None else str(zone_of(timezone))
         return cls(every, duration_seconds("offset", offset or 0), cron, zone, max_lateness)
 
     def is_too_late(self, lateness: float) -> bool:
@@ -96,9 +94,7 @@ class Times:
 
     def timetable(self) -> Interval | Cron:
         """Raises ValueError, for example if this machine does not know the time zone."""
-        zone: str | tzinfo | None = self.timezone
-        if self.timezone and self.timezone.startswith(("UTC+", "UTC-")):
-            zone = datetime.strptime(self.timezone, "UTC%z").tzinfo
+        zone = None if self.timezone is None else zone_named(self.timezone)
         return timetable(self.every, self.offset, self.cron, zone)
 
 

@@ -7,14 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta, tzinfo
-from datetime import timezone as fixed_offset
 from itertools import islice, takewhile
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from cronsim import CronSim, CronSimError
 
 from trioetcd.client.recipes.clock import MILLISECONDS, duration_seconds
 from trioetcd.client.recipes.schedule.cron_dialects import order_hint, six_fields, split_zone
+from trioetcd.client.recipes.schedule.zones import zone_of
 from trioetcd.wire.go import BadValue, parse_days
 
 MAX_COUNTED = 10_000  # missed times of a cron expression, which are counted one by one
@@ -102,8 +101,8 @@ def _of_expression(expression: str, timezone: str | tzinfo | None) -> Interval |
     if not isinstance(expression, str):
         raise ValueError(f'`cron` must be a string such as "0 3 * * *", not {expression!r}')
     own_zone, times = split_zone(expression)
-    zone = _zone(timezone if own_zone is None else own_zone)
-    if timezone is not None and str(_zone(timezone)) != str(zone):
+    zone = zone_of(timezone if own_zone is None else own_zone)
+    if timezone is not None and str(zone_of(timezone)) != str(zone):
         raise ValueError(
             f"{expression!r} names another time zone than `timezone`, which is {timezone}: give "
             "only one of them"
@@ -130,17 +129,3 @@ def _parse(fields: list[str]) -> CronSim:
         return CronSim(" ".join(fields), epoch)
     except CronSimError:
         raise ValueError("none of its months has that many days") from None
-
-
-def _zone(timezone: str | tzinfo | None) -> tzinfo:
-    if timezone is None or timezone == "UTC":
-        return UTC
-    if isinstance(timezone, ZoneInfo | fixed_offset):
-        return timezone
-    try:
-        return ZoneInfo(str(timezone))  # also for pytz, whose own zones cronsim would misread
-    except (ZoneInfoNotFoundError, ValueError, OSError):
-        raise ValueError(
-            f'the time zone {timezone!r} was not found: use a name such as "Europe/Berlin".  '
-            "On a machine without time zone files, run `pip install tzdata`"
-        ) from None
