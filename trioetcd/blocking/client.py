@@ -9,7 +9,7 @@ import inspect
 import os
 import re
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, suppress
 from datetime import timedelta
 from functools import cache, partial, update_wrapper, wraps
@@ -37,11 +37,12 @@ from trioetcd.client.bridge.proxies import (
     takes_functions,
     target_of,
 )
-from trioetcd.client.bridge.thread import ENDED, Loop, Portal, current_call
+from trioetcd.client.bridge.thread import ENDED, Loop, Portal
 from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.cache import Cache, open_cache
 from trioetcd.client.recipes.lock import DEFAULT_TTL
 from trioetcd.client.recipes.settings import Settings, open_settings
+from trioetcd.client.transport.callers import on_callers_thread
 from trioetcd.client.transport.urls import User, addresses_and_user
 from trioetcd.client.values import Data, Value, to_bytes
 from trioetcd.client.watch import Batch
@@ -287,10 +288,11 @@ def _caller(function: Callable[..., Any]) -> Callable[..., Any]:
     if starts_work(function):
         return partial(_start_work, function)
     has_functions = takes_functions(function)
+    plain = _evaluated if _takes_lazy_values(function) else target_of
     as_awaited = partial if inspect.iscoroutinefunction(function) else _at_once
 
     def called(portal: Portal, *arguments: Any, **named: Any) -> Any:
-        for_trio = partial(_for_trio, portal) if has_functions else target_of
+        for_trio = partial(_for_trio, portal) if has_functions else plain
         if named:
             named = {name: for_trio(value) for name, value in named.items()}
         return blocking(
@@ -298,6 +300,22 @@ def _caller(function: Callable[..., Any]) -> Callable[..., Any]:
         )
 
     return called
+
+
+def _takes_lazy_values(function: Callable[..., Any]) -> bool:
+    """Whether it has parameters for lists or paths.  It reads an `Iterable` in parts by itself."""
+    kinds = (str(kind) for name, kind in function.__annotations__.items() if name != "return")
+    return any("Sequence[" in kind or "PathLike[" in kind for kind in kinds)
+
+
+def _evaluated(value: Any) -> Any:
+    """An argument without any code of the caller in it, which Trio's thread would have to run."""
+    if type(value) in (list, tuple):
+        return value
+    if isinstance(value, os.PathLike):
+        return os.fspath(value)
+    is_lazy = isinstance(value, Iterable) and not isinstance(value, str | bytes | tuple)
+    return list(value) if is_lazy else target_of(value)
 
 
 def _start_work(
@@ -332,7 +350,7 @@ def _for_trio(portal: Portal, value: Any) -> Any:
 
     async def called(*arguments: Any) -> Any:
         given = (blocking(portal, one) for one in arguments)
-        return target_of(await current_call.get().ask(value, *given))
+        return target_of(await on_callers_thread(value, *given))
 
     return called
 

@@ -549,8 +549,8 @@ class Client:
         Give either `every` or `cron`.  With `every`, a period begins at each multiple of that
         interval since 1970 (UTC), plus `offset`.  Both are seconds or timedeltas.  With `cron`,
         such as "0 3 * * *", the periods begin at the expression's times in `timezone`, such as
-        "Europe/Berlin".  The default zone is UTC.  A job with a fixed time of day also runs exactly
-        once on the days when the clocks change.
+        "Europe/Berlin" or any `tzinfo`.  The default zone is UTC.  A job with a fixed time of day
+        also runs exactly once on the days when the clocks change.
 
         A new schedule with `every` runs its current period at once, whereas a new cron schedule
         waits for its first time.  `clock` returns the current time.  It defaults to `time.time`, or
@@ -1189,6 +1189,9 @@ class Queue:
 
         This is much faster than single puts.  The items are written in batches, so workers can
         begin before the call returns, and other producers' items can come between them.
+
+        A generator is read in parts of up to 1,200 values, each of which is written before the next
+        is read.  Values that have a length, such as a list, are all checked before any is added.
 
         Raises:
             EtcdError: as in `put`, with two more attributes.  The first `error.added` values were

@@ -20,6 +20,7 @@ from typing import Self
 import trio
 
 from trioetcd.client.errors import SnapshotDamaged
+from trioetcd.client.transport.callers import on_callers_thread
 from trioetcd.client.transport.calls import Calls, call
 from trioetcd.client.transport.endpoints import Endpoints, decoded
 from trioetcd.client.values import Data, to_bytes
@@ -337,7 +338,7 @@ async def save(
                 await trio.to_thread.run_sync(file.write, waiting)
                 waiting = bytearray()
             if progress is not None:
-                progress(chunks.received_bytes, chunks.total_bytes)
+                await on_callers_thread(progress, chunks.received_bytes, chunks.total_bytes)
         await trio.to_thread.run_sync(file.write, waiting)
         await trio.to_thread.run_sync(file.commit)
     return SavedSnapshot(chunks.received_bytes, chunks.version)

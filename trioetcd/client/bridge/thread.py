@@ -21,6 +21,7 @@ from trioetcd.client.background.work import Work, drain
 from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.entry_queue import EntryQueue
 from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
+from trioetcd.client.transport.callers import current_call
 from trioetcd.process import forks, gevent_support, trio_internals
 from trioetcd.process.clocks import SteadyClock
 from trioetcd.process.gevent_support import GreenletQueue
@@ -286,7 +287,6 @@ forks.after_fork(_running.clear)
 has_program_ended = Event()  # set when only exit handlers and daemon threads still run
 is_exiting = Event()  # set after the exit handlers
 current_work: ContextVar[Work] = ContextVar("current_work")  # the one that a thread runs jobs for
-current_call: ContextVar[Call] = ContextVar("current_call")  # the one that a Trio task runs for
 
 
 class Callback:
@@ -305,12 +305,15 @@ class Callback:
             self.outcome = outcome.Error(error)
         self._loop.call_soon(self._has_run.set)
 
+    def release(self) -> None:
+        """In Trio: the calling thread may not get to the function, so `result` must not wait."""
+        self._has_run.set()
+
     async def result(self) -> Any:
         """In Trio.  A cancellation does not wait for the function, which may call `close`."""
         await self._has_run.wait()
         how, self.outcome = self.outcome, None
-        assert how is not None
-        return how.unwrap()
+        return self._function() if how is None else how.unwrap()
 
 
 class Call(PooledCall):
@@ -319,8 +322,9 @@ class Call(PooledCall):
     The outcome is None if the call was cancelled, and a trio.RunFinishedError if Trio has ended.
     """
 
-    _has_begun = False
+    _has_begun = _has_ended = False
     _asked: Callback | None = None  # the latest
+    _awaited: tuple[Callback, ...] = ()
 
     def __init__(
         self, loop: Loop[Any], function: Callable[[], Awaitable[Any]], seconds: float
@@ -396,12 +400,23 @@ class Call(PooledCall):
             self._end(outcome.Error(trio.RunFinishedError()))
 
     def _end(self, how: outcome.Outcome[Any] | None) -> None:
-        self._outcome = how
+        self._outcome, self._has_ended = how, True
+        for callback in self._awaited:
+            callback.release()
         for _ in range(2):  # one more for `run`, if Ctrl-C comes as it takes the first
             self._callbacks.put(None)
 
     async def ask(self, function: Callable[..., Any], *arguments: Any) -> Any:
-        """Have the calling thread run a function.  Returns or raises what the function does."""
+        """Have the calling thread run a function.  Returns or raises what the function does.
+
+        A background task that has outlived the call runs the function itself.
+        """
+        if self._has_ended:
+            return function(*arguments)
         callback = self._asked = Callback(partial(function, *arguments), self._loop)
+        self._awaited += (callback,)
         self._callbacks.put(callback)
-        return await callback.result()
+        try:
+            return await callback.result()
+        finally:
+            self._awaited = tuple(one for one in self._awaited if one is not callback)

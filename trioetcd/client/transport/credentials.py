@@ -16,6 +16,7 @@ from math import inf
 
 import trio
 
+from trioetcd.client.transport.callers import on_callers_thread
 from trioetcd.client.transport.supervisor import calling_program
 from trioetcd.wire.errors import (
     AuthNotEnabled,
@@ -162,7 +163,8 @@ class Credentials:
 
     async def _authenticate(self, call: Call) -> Headers:
         with calling_program("the `password` function"):
-            password = self._password if isinstance(self._password, str) else self._password()
+            given = self._password
+            password = given if isinstance(given, str) else await on_callers_thread(given)
         request = etcdserverpb.AuthenticateRequest(name=self.user, password=password)
         try:
             answer = await call(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import pickle
+from collections import deque
 from itertools import count
 
 import pytest
@@ -59,6 +60,25 @@ async def test_an_outage_says_which_items_are_in_doubt(
         list(range(caught.value.added)),
         in_doubt,
     )
+
+
+@pytest.fixture
+def _short_parts(monkeypatch):
+    monkeypatch.setattr("trioetcd.client.recipes.queue.producer.READ_AHEAD", 3)
+
+
+@pytest.mark.usefixtures("_short_parts")
+async def test_a_generator_is_written_while_it_is_read(local, autojump_clock):
+    queue = local.queue("jobs")
+    assert await queue.put_many(iter(range(6))) == 6
+    with pytest.raises(TypeError, match="had already added the first 3 items"):
+        await queue.put_many(iter([6, 7, 8, 9, None]))
+    with pytest.raises(TypeError):
+        await queue.put_many(deque([9, 10, 11, 12, None]))
+    with pytest.raises(EtcdError, match="the first 4 items were added") as caught:
+        await queue.put_many(iter([9, 10, 11, 12, bytes(2 << 20), 13, 14]))
+    assert caught.value.added == 4
+    assert await stored(local) == list(range(13))
 
 
 async def test_wrong_values_are_refused_before_any_is_added(local, autojump_clock):

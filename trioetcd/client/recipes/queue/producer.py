@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import re
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
@@ -28,6 +28,7 @@ from trioetcd.client.recipes.queue.protocol.refusals import (
     keep_reserve,
 )
 from trioetcd.client.recipes.queue.protocol.selection import BATCH_BYTES
+from trioetcd.client.transport.callers import on_callers_thread
 from trioetcd.client.txn import Condition, Operation, delete, get, get_prefix, key, put, txn
 from trioetcd.client.values import Data, KeyValue, Value, prefix_end, value_bytes
 from trioetcd.wire.errors import EtcdError, PermissionDenied, RequestTooLarge
@@ -40,6 +41,8 @@ if TYPE_CHECKING:
 MAX_YEARS = 100  # of a delay or a lease, so that the due time fits into its field of the key
 YEAR_SECONDS = 365 * 24 * 3600
 PUT_BATCH = 120  # items in one transaction, of the 128 operations that etcd allows
+READ_AHEAD = 10 * PUT_BATCH  # values of a generator that are read before they are written
+READ_AHEAD_BYTES = 8 << 20
 FOREIGN_KEYS = 1000  # in one page of the search for a priority's last item
 _NUMBERED = re.compile(rb"([0-8]\d{15})(?:-[0-9a-f-]+/\d+)?")  # a key after its priority
 
@@ -72,13 +75,44 @@ def new_item(
     return NewItem(value_bytes(value), priority, delay, digest, remember)
 
 
-def new_items(values: Iterable[Value], priority: int, delay: float | timedelta) -> list[NewItem]:
-    """Raises TypeError, ValueError."""
-    if isinstance(values, str | bytes | bytearray | memoryview | Mapping):
-        kind = type(values).__name__
-        raise TypeError(f"`put_many` takes a list of values, not {kind}: use `put` for one item")
-    seconds = new_item(b"", priority, delay).delay
-    return [NewItem(value_bytes(value), priority, seconds) for value in values]
+class NewItems:
+    """The validated arguments of `put_many`, whose values are read in parts.
+
+    Values that have a length are one part, so that an invalid value means that nothing is added.
+    """
+
+    def __init__(self, values: Iterable[Value], priority: int, delay: float | timedelta) -> None:
+        """Raises TypeError, ValueError."""
+        if isinstance(values, str | bytes | bytearray | memoryview | Mapping):
+            kind = type(values).__name__
+            raise TypeError(
+                f"`put_many` takes a list of values, not {kind}: use `put` for one item"
+            )
+        self.count = 0  # of the values that have been read
+        self.has_more = True
+        self._priority, self._delay = priority, new_item(b"", priority, delay).delay
+        self._values = values
+        self._unread: Iterator[Value] | None = None
+
+    async def next_part(self) -> list[NewItem]:
+        """Raises TypeError, and whatever the program's iterable raises."""
+        if type(self._values) in (list, tuple):  # none of the program's code runs
+            return self._read()
+        return await on_callers_thread(self._read)
+
+    def _read(self) -> list[NewItem]:
+        if self._unread is None:
+            self._unread = iter(self._values)
+        is_stream, items, size = not isinstance(self._values, Sized), [], 0
+        for value in self._unread:
+            items.append(NewItem(value_bytes(value), self._priority, self._delay))
+            size += len(items[-1].value)
+            if is_stream and (len(items) == READ_AHEAD or size >= READ_AHEAD_BYTES):
+                break
+        else:
+            self.has_more = False
+        self.count += len(items)
+        return items
 
 
 def _seconds(argument: str, given: float | timedelta, minimum: float) -> float:

@@ -33,7 +33,7 @@ from trioetcd.client.lease import lease_seconds
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import Locks, until
 from trioetcd.client.recipes.queue.ids import cancel_item, digest_of
-from trioetcd.client.recipes.queue.producer import NewItem, Producer, new_item, new_items
+from trioetcd.client.recipes.queue.producer import NewItem, NewItems, Producer, new_item
 from trioetcd.client.recipes.queue.protocol.claims import Job
 from trioetcd.client.recipes.queue.protocol.consumer import Consumer, Kind
 from trioetcd.client.recipes.queue.protocol.dead_letters import DeadLetter, decode_letter
@@ -227,17 +227,26 @@ class _Queue:
             finally:
                 done += (ids[item] for item in added)
 
-    async def _put_many(self, items: Sequence[NewItem]) -> int:
-        added: list[NewItem] = []
-        with self._explained():
+    async def _put_many(self, items: NewItems) -> int:
+        while items.has_more:
+            earlier = items.count
             try:
-                await self._producer.put_many(items, added)
-            except EtcdError as error:
-                text = f"the first {len(added)} of {len(items)} items were added"
-                text += f", and perhaps the next {error.in_doubt}" if error.in_doubt else ""
-                error.text = f"{error.text} ({text})"  # type: ignore[misc]
+                part = await items.next_part()
+            except Exception as error:
+                if earlier:
+                    error.add_note(f"`put_many` had already added the first {earlier} items")
                 raise
-        return len(added)
+            with self._explained():
+                try:
+                    await self._producer.put_many(part, [])
+                except EtcdError as error:
+                    error.added += earlier
+                    total = "" if items.has_more else f" of {items.count}"
+                    text = f"the first {error.added}{total} items were added"
+                    text += f", and perhaps the next {error.in_doubt}" if error.in_doubt else ""
+                    error.text = f"{error.text} ({text})"  # type: ignore[misc]
+                    raise
+        return items.count
 
     def _dead_key(self, letter: DeadLetter | str) -> bytes:
         return self._keys.dead + to_bytes(letter.id if isinstance(letter, DeadLetter) else letter)
@@ -288,12 +297,15 @@ class Queue(_Queue):
         This is much faster than single puts.  The items are written in batches, so workers can
         begin before the call returns, and other producers' items can come between them.
 
+        A generator is read in parts of up to 1,200 values, each of which is written before the next
+        is read.  Values that have a length, such as a list, are all checked before any is added.
+
         Raises:
             EtcdError: as in `put`, with two more attributes.  The first `error.added` values were
                 added.  After `MaybeApplied`, the next `error.in_doubt` values may have been added
                 too, either all of them or none.  The remaining values were not added.
         """
-        return await self._put_many(new_items(values, 0, delay))
+        return await self._put_many(NewItems(values, 0, delay))
 
     async def prepare_put(
         self,
@@ -342,7 +354,7 @@ class PriorityQueue(_Queue):
         self, values: Iterable[Value], priority: int = 0, *, delay: float | timedelta = 0
     ) -> int:
         """Like `Queue.put_many`, with one priority for all items."""
-        return await self._put_many(new_items(values, priority, delay))
+        return await self._put_many(NewItems(values, priority, delay))
 
     async def prepare_put(
         self,
