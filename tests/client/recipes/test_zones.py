@@ -43,7 +43,7 @@ def test_any_tzinfo_gives_the_times_of_the_named_zone_with_its_rules(zone, cron)
     [
         (tz.gettz("Europe/Berlin"), "Europe/Berlin"),
         (tz.UTC, "UTC"),
-        (tz.tzoffset("IST", 19800), "UTC+05:30"),
+        (tz.tzoffset("India", 19800), "UTC+05:30"),
     ],
 )
 def test_other_programs_can_rebuild_a_zone_from_its_recorded_name(zone, name):
