@@ -113,7 +113,6 @@ async def test_it_continues_after_a_long_outage(autojump_clock):
             nursery.cancel_scope.cancel()
 
 
-@pytest.mark.sweep("3.5")
 async def test_settings_are_followed_while_it_runs(url):
     with trio.fail_after(SECONDS):
         async with (

@@ -17,6 +17,8 @@ from trioetcd.testing import serve
 from trioetcd.wire.errors import KeyNotProvided, QuotaExceeded
 from trioetcd.wire.pb import etcdserverpb
 
+pytestmark = pytest.mark.sweep("trioetcd-", "3.5-uvloop")
+
 LOOPS = {
     "asyncio": asyncio.SelectorEventLoop,
     "uvloop": uvloop.new_event_loop,

@@ -127,9 +127,8 @@ def test_an_answer_means_the_same_whole_and_frame_by_frame(name: str):
     assert all((shown == f"answer: {answer!r}") == is_good for shown in found)
 
 
-@pytest.mark.sweep(30)
 @pytest.mark.parametrize(
-    "seed", [*range(10), *(pytest.param(n, marks=pytest.mark.slow) for n in range(10, 100))]
+    "seed", [*range(10), *(pytest.param(n, marks=pytest.mark.scheduled) for n in range(10, 100))]
 )
 def test_many_answers_mean_the_same_together_and_frame_by_frame(seed: int):
     """Most look alike, and are read at one go; what does not must not be taken for it."""
