@@ -50,13 +50,12 @@ PAUSES = 10  # in a batch interval, at most
 FEW_BYTES = 1 << 20  # of changes, below which they wait for the whole batch interval
 QUOTA_SHARE = 1024  # the quota counts committed changes, so it may be exceeded by this fraction
 LARGE_COMMIT_BYTES = 2 << 20  # other fdatasyncs wait some milliseconds for so much
-SCRUB_BYTES, SCRUB_SECONDS = (
-    1 << 20,
-    0.001,
-)  # limits of a step; pages may have to come from the disk
 FULL_DISK_PAUSE = 0.2  # seconds between looks at a full disk
-SCRUB_PAUSE = 0.04  # seconds between steps
-BUSY_SCRUB_PAUSE = 0.15  # the same while clients write: less than 1 % of the time
+# Limits of a step of the scrub.  Each step maps the file and finds its place again, so short steps
+# make a pass expensive.
+SCRUB_BYTES, SCRUB_SECONDS = 4 << 20, 0.005
+SCRUB_SHARE = 0.003  # of the event loop's time
+MIN_SCRUB_PAUSE = 0.04  # seconds between steps
 
 T = TypeVar("T")
 
@@ -398,8 +397,9 @@ class _Committer:
         """Commit if a caller waits, the batch is full or the time has come; else wait for more."""
         handle, now = self._handle, trio.current_time()
         if now >= self._scrub_at:
-            pause = BUSY_SCRUB_PAUSE if now - handle.changed_at < SCRUB_PAUSE else SCRUB_PAUSE
-            self._scrub_at = now + (pause if self._scrub(now) else self._scrub_interval)
+            has_more = self._scrub(now)
+            took = trio.current_time() - now
+            self._scrub_at = now + (scrub_pause(took) if has_more else self._scrub_interval)
         if self._pending_since is None:
             if not messages:
                 return None
@@ -630,6 +630,14 @@ class _Committer:
                 if not self._room.is_full(0):
                     raise
             await trio.sleep(FULL_DISK_PAUSE)
+
+
+def scrub_pause(step_seconds: float) -> float:
+    """Return the pause after a step of the scrub that keeps it within SCRUB_SHARE.
+
+    A step that has exceeded its limit has waited for the disk or for a CPU, which is not charged.
+    """
+    return max(MIN_SCRUB_PAUSE, min(step_seconds, SCRUB_SECONDS) / SCRUB_SHARE)
 
 
 async def _write(layer: Layer, backend: Backend) -> None:
