@@ -117,9 +117,6 @@ class Applier:
         }
         # Used instead while authentication is on: they check the user's permissions, too.
         self._apply_for: dict[int, Callable[[bytes, Principal], tuple[int, bytes]]] = {
-            PUT: self._put_for
-        }
-        self._apply_for |= {
             FIELDS[name]: self.times.counted(FIELDS[name], checked)
             for name, checked in {
                 "range": self._range_for,
@@ -139,10 +136,10 @@ class Applier:
         """
         try:
             number, start, end = locate(data)
-            if self.auth.enabled and number in self._apply_for:
-                return self._apply_for[number](data[start:end], self._author_of(data))
             if number == PUT:  # the hot path, which is not counted
                 return self._put(data, start, end)
+            if self.auth.enabled and number in self._apply_for:
+                return self._apply_for[number](data[start:end], self._author_of(data, end))
             if number == TXN:
                 answer = self._txn(data, start, end)
                 self.times.count(TXN)
@@ -182,11 +179,11 @@ class Applier:
         self.times.count(number)
         return answer
 
-    def _author_of(self, data: bytes) -> Principal:
+    def _author_of(self, data: bytes, request_end: int) -> Principal:
         """The user of an entry, who is noted as the author of the next revision."""
-        user, auth_revision = user_of(data)
-        self.authors.note_user(self.store.revision + 1, user)
-        return Principal(user, auth_revision)
+        user = user_of(data, request_end)
+        self.authors.note_user(self.store.revision + 1, user.username)
+        return user
 
     def _apply_rare(self, number: int, payload: bytes, data: bytes, index: int) -> Result:
         """Apply requests about users, roles and quotas, and those of the v2 API."""
@@ -196,7 +193,7 @@ class Applier:
             return self._change_quota(number, payload, data)
         if number not in self._authority.steps:
             return self._apply_v2(data, index, f"its request is of unknown kind {number}")
-        user = Principal(*user_of(data)) if self.auth.enabled else ANONYMOUS
+        user = user_of(data) if self.auth.enabled else ANONYMOUS
         body = self._authority.apply(number, payload, user, index)
         self.authors.note_user(self.store.revision + 1, "")  # authentication may be off from now on
         self._auth_applied(number, payload)
@@ -204,7 +201,7 @@ class Applier:
         return self.store.revision, body
 
     def _change_quota(self, number: int, payload: bytes, data: bytes) -> Answer:
-        self.auth.require_root(Principal(*user_of(data)))
+        self.auth.require_root(user_of(data))
         self._refuse_write()
         if number == QUOTA_SET:
             answer = self.quotas.set(quotapb.SetRequest.FromString(payload))
@@ -227,13 +224,21 @@ class Applier:
 
     def _put(self, data: bytes, start: int, end: int) -> tuple[int, bytes]:
         """Apply the PutRequest data[start:end]."""
+        user = self._author_of(data, end) if self.auth.enabled else None
         if self.alarms.active:
             self._refuse_write(grows=True)
         found = find_put(data, start, end)
         if found is None:
-            return self._do_put(etcdserverpb.PutRequest.FromString(data[start:end]))
+            request = etcdserverpb.PutRequest.FromString(data[start:end])
+            if user is not None:
+                self.checks.put(user, request)
+            return self._do_put(request)
         key_end, value_start, value_end, lease = found
         key, value = data[start + 2 : key_end], data[value_start:value_end]
+        if user is not None:
+            self.auth.require_write(user, key)
+            if lease:
+                self.checks.lease_write(user, lease)
         if self.quotas.active and self.quotas.prefixes.of(key):
             apply = partial(self.store.apply_plain_put, key, value, lease)
             return self.quotas.write(("request_put", key, value, lease, None), apply)
@@ -260,7 +265,7 @@ class Applier:
 
     def _txn(self, data: bytes, start: int, end: int) -> tuple[int, bytes]:
         """Apply the TxnRequest data[start:end]."""
-        user = self._author_of(data) if self.auth.enabled else None
+        user = self._author_of(data, end) if self.auth.enabled else None
         txn = (
             self.checked_txns.take(data)
             or decode_txn(data[start:end])
@@ -330,12 +335,6 @@ class Applier:
         return self.store.revision, b""
 
     # The same for a named user. Alarms are checked first, because they apply to all users.
-
-    def _put_for(self, payload: bytes, user: Principal) -> tuple[int, bytes]:
-        self._refuse_write(grows=True)
-        request = etcdserverpb.PutRequest.FromString(payload)
-        self.checks.put(user, request)
-        return self._do_put(request)
 
     def _range_for(self, payload: bytes, user: Principal) -> tuple[int, bytes]:
         request = etcdserverpb.RangeRequest.FromString(payload)

@@ -7,10 +7,13 @@ Source: etcd api/etcdserverpb/raft_internal.proto.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 
 from google.protobuf.message import DecodeError
 
+from trioetcd.actors.auth.tokens import Principal
 from trioetcd.actors.backend.buckets import MAX_KEY_BYTES, is_long
 from trioetcd.actors.raft.types import Entry
 from trioetcd.wire.pb import etcdserverpb
@@ -25,6 +28,11 @@ ID, HEADER = FIELDS["ID"], FIELDS["header"]
 
 _LENGTH_DELIMITED = 2
 _HEADER_TAG = encode(HEADER << 3 | _LENGTH_DELIMITED)
+# A header with a length of one byte, which begins with RequestHeader.ID (field 1).
+_SHORT_HEADER = re.compile(
+    re.escape(_HEADER_TAG) + rb"[\x00-\x7f](\x08[\x80-\xff]{0,9}[\x00-\x7f])(.*)", re.DOTALL
+)
+CACHED_USERS = 1024  # whose fields in a header are kept, encoded and decoded
 
 
 class Malformed(Exception):
@@ -46,10 +54,29 @@ def wrap(tag: bytes, payload: bytes, header: bytes) -> bytes:
 
 def header_field(request_id: int, username: str = "", auth_revision: int = 0) -> bytes:
     """Encode the field `header` of an InternalRaftRequest."""
-    header = etcdserverpb.RequestHeader(
-        ID=request_id, username=username, auth_revision=auth_revision
-    ).SerializeToString()
-    return _HEADER_TAG + encode(len(header)) + header
+    header = _encode_user(username, auth_revision)
+    if request_id:
+        header = b"\x08" + encode(request_id) + header  # RequestHeader: ID = 1
+    return _HEADER_TAG + encode_length(len(header)) + header
+
+
+@lru_cache(CACHED_USERS)
+def _encode_user(username: str, auth_revision: int) -> bytes:
+    """Encode the fields of a RequestHeader that follow its ID."""
+    header = etcdserverpb.RequestHeader(username=username, auth_revision=auth_revision)
+    return header.SerializeToString()
+
+
+def _decode_user(fields: bytes) -> Principal:
+    """Decode fields of a RequestHeader.  Raises Malformed."""
+    try:
+        header = parse(etcdserverpb.RequestHeader, fields)
+    except DecodeError as error:
+        raise Malformed(str(error)) from error
+    return Principal(header.username, header.auth_revision)
+
+
+_decode_known_user = lru_cache(CACHED_USERS)(_decode_user)
 
 
 def header_fields(first_id: int) -> list[bytes]:
@@ -112,29 +139,33 @@ def request_id(data: bytes) -> int:
     return request.ID or request.header.ID
 
 
-def user_of(data: bytes) -> tuple[str, int]:
+def user_of(data: bytes, request_end: int = 0) -> Principal:
     """User and auth revision for which an entry was proposed; ("", 0) without authentication.
+
+    The header usually follows the request, so it is found sooner with the end from `locate`.
 
     Raises:
         Malformed: the data is no InternalRaftRequest.
     """
     at, end = 0, len(data)
+    found = _SHORT_HEADER.match(data, request_end)
+    if found and data[found.start(1) - 1] == end - found.start(1):  # its length is right
+        return _decode_known_user(found[2])
     try:
         while at < end:
             key, at = decode(data, at)
             if key & 7 == _LENGTH_DELIMITED:
                 length, at = decode(data, at)
                 if key >> 3 == HEADER:
-                    header = parse(etcdserverpb.RequestHeader, data[at : at + length])
-                    return header.username, header.auth_revision
+                    return _decode_user(data[at : at + length])
                 at += length
             elif key & 7:
                 raise Malformed(f"wire type {key & 7}")
             else:
                 _, at = decode(data, at)
-    except (ValueError, DecodeError) as error:
+    except ValueError as error:
         raise Malformed(str(error)) from error
-    return "", 0
+    return Principal("", 0)
 
 
 def _locate_any(data: bytes) -> tuple[int, int, int]:

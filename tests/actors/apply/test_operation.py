@@ -9,11 +9,14 @@ from trioetcd.actors.apply.operation import (
     Malformed,
     header_field,
     header_fields,
+    locate,
     request_id,
     tag_of,
     unwrap,
+    user_of,
     wrap,
 )
+from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb.varint import RUN, encode
 
 
@@ -42,3 +45,14 @@ def test_an_entry_that_ends_too_early_is_no_request(size: int):
 def test_the_id_is_found_behind_a_request_of_any_length(name: str, size: int):
     payload = b"\x7a" + encode(size) + bytes(size)  # a field that no request knows
     assert request_id(wrap(tag_of(name), payload, header_field(77, "anna", 3))) == 77
+
+
+@pytest.mark.parametrize("number", [0, 1, 128, (1 << 64) - 1])
+@pytest.mark.parametrize("name", ["", "anna", "\n\u00e4", "n" * 120, "n" * 300])
+def test_a_header_is_written_and_read_as_by_protobuf(number: int, name: str):
+    header = pb.RequestHeader(ID=number, username=name, auth_revision=len(name))
+    put = pb.PutRequest(key=b"k", value=header_field(5, "mallory", 1))
+    data = wrap(tag_of("put"), put.SerializeToString(), header_field(number, name, len(name)))
+    assert data == pb.InternalRaftRequest(put=put, header=header).SerializeToString()
+    for entry in (data, data + b"\x08\x01"):  # another field may follow the header
+        assert user_of(entry) == user_of(entry, locate(entry)[2]) == (name, len(name))

@@ -138,7 +138,9 @@ def check_entry(data: bytes) -> None:
         if field.name not in ("ID", "header")
     ]
     assert found == next(iter(requests), None)
-    assert not requests or user == (entry.header.username, entry.header.auth_revision)
+    if requests:
+        assert user == (entry.header.username, entry.header.auth_revision)
+        assert user == operation.user_of(data, operation.locate(data)[2])
 
 
 def check_row(data: bytes) -> None:
