@@ -99,6 +99,8 @@ class Applier:
         self.authors = Authors(store.revision)
         self.times = ApplyTimes()
         self.checked_txns = CheckedTxns()
+        # Whether a client of this member may wait for the result of an entry.
+        self.is_awaited: Callable[[bytes], bool] = lambda _: True
         self._auth_applied = auth_applied
         self._apply: dict[int, Callable[[bytes], tuple[int, bytes]]] = {
             FIELDS[name]: self.times.counted(FIELDS[name], step)
@@ -266,8 +268,9 @@ class Applier:
     def _txn(self, data: bytes, start: int, end: int) -> tuple[int, bytes]:
         """Apply the TxnRequest data[start:end]."""
         user = self._author_of(data, end) if self.auth.enabled else None
+        own = self.checked_txns.take(data)
         txn = (
-            self.checked_txns.take(data)
+            own
             or decode_txn(data[start:end])
             or txn_of(parse(etcdserverpb.TxnRequest, data[start:end]))
         )
@@ -276,6 +279,8 @@ class Applier:
         if user is not None:
             self.checks.txn(user, txn, leases=not self._has_rules_of_3_5())
         run = TxnRun(self.store, self.store, self._has_rules_of_3_5)
+        if not own:
+            run.is_awaited = partial(self.is_awaited, data)
         work = self.quotas.apply_txn(run, txn) if self.quotas.active else run.apply(txn)
         return self.store.in_one_step(work)
 

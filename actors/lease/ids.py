@@ -44,6 +44,10 @@ class IDGenerator:
         self._suffix += RUN - 1
         return first
 
+    def may_have_issued(self, number: int) -> bool:
+        """Whether an id has this member's prefix, which another member may share."""
+        return number & ~_SUFFIX_MASK == self._prefix
+
     def next_lease(self) -> int:
         """Return the next id that is a positive int64."""
         return self.next() & _POSITIVE or self.next_lease()

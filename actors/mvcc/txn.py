@@ -99,6 +99,9 @@ class TxnRun:
         self._store = store
         self._source = source
         self._has_rules_of_3_5 = has_rules_of_3_5
+        # Every member applies a transaction, and only one responds.  As in etcd, the others check
+        # its ranges but do not read them.
+        self.is_awaited: Callable[[], bool] = lambda: True
         self.is_long = source is not store
         self.refusals: list[type[EtcdError]] = []  # in the order of the operations
         self._keys = 0  # that it will read; many or nested operations count as keys, too
@@ -255,6 +258,8 @@ class TxnRun:
             elif kind == "request_range":
                 counts.ranges += 1
                 frame = _frame_range
+                if not self.is_awaited():
+                    continue
                 if is_long:
                     body = yield from self._read(request or etcdserverpb.RangeRequest(key=key))
                 elif request is None:

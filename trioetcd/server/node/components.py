@@ -16,6 +16,7 @@ import trio
 
 from trioetcd.actors.apply.actor import ApplyActor
 from trioetcd.actors.apply.alarms import DISKS, NOSPACE
+from trioetcd.actors.apply.operation import request_id
 from trioetcd.actors.auth.simple_tokens import SimpleTokens
 from trioetcd.actors.auth.tokens import JWTSettings, NoTokens
 from trioetcd.actors.backend.actor import BackendActor
@@ -222,6 +223,7 @@ class Components:
             )
         self.leases, self.alarms, self.membership = state.leases, state.alarms, state.membership
         self.store, self.auth, self.applier = state.store, state.auth, state.applier
+        self.applier.is_awaited = lambda data: self.ids.may_have_issued(request_id(data))
         self.state = state
 
     def _make_tokens(
