@@ -92,7 +92,6 @@ class Backend:
         engine = self.engine
         self.is_whole = True
         self.listed = RowCache()  # for ranges that `RangeCursor` reads in one step
-        self.listed_keys = RowCache()  # the same for `keys_only`
         self._pending = Layer()
         self._committing: Layer | None = None
         self.applied_index = _number(engine.get(META, CONSISTENT_INDEX))

@@ -46,9 +46,6 @@ class RowReader(Protocol):
     @property
     def listed(self) -> RowCache: ...
 
-    @property
-    def listed_keys(self) -> RowCache: ...
-
 
 class ReadableStore(Protocol):
     """The part of the store that reads use."""
@@ -96,10 +93,7 @@ def keys_to_read(index: KeyIndex, request: _Range) -> int:
 
 
 class RangePlan:
-    """What a RangeRequest asks for, in any state of the store.  It never changes.
-
-    Reading a message's fields takes a fifth of a small range, so equal requests may share a plan.
-    """
+    """What a RangeRequest asks for, in any state of the store.  It never changes."""
 
     def __init__(self, request: _Range) -> None:
         self.request = request
@@ -304,8 +298,8 @@ class RangeCursor:
         if is_current or _are_unchanged(index, examined, records, self.revision):
             found = len(examined)
             if not self._count_only:
-                is_short, is_whole = self._pin is None, self._counted and found == self._count
-                self._unread = response.add_from_index(examined, records, is_short, is_whole)
+                is_whole = self._counted and found == self._count
+                self._unread = response.add_from_index(examined, records, is_whole)
         else:
             entries = revisions_at(index, self.revision, examined)
             found = len(entries)
@@ -386,11 +380,10 @@ class _ResponseBody:
         return self._matched >= self._plan.max_rows + (self._plan.filter is not None)
 
     def add_from_index(
-        self, keys: list[bytes], records: list[Record], is_short: bool, is_whole: bool
+        self, keys: list[bytes], records: list[Record], is_whole: bool
     ) -> list[Record]:
         """Add the next keys if their rows are not needed; return the records of rows to read.
 
-        Only a range that `is_short` uses the cache: a long one would evict everything else.
         `is_whole` says that the range has no other keys.
         """
         plan, store = self._plan, self._store
@@ -406,29 +399,20 @@ class _ResponseBody:
         lease_of = _no_lease if store.follows_3_7 else store.current_lease
         if lease_of is None or sum(map(len, keys)) > SLICE_BYTES:
             return records
-        if not is_short:
-            self.add(_key_rows(keys, records, lease_of), is_stripped=True)
-            return []
-
-        def encode_missing(missing: Sequence[tuple[int, ...]], _: int) -> list[bytes]:
-            key_of = dict[tuple[int, ...], bytes](zip(records, keys, strict=True))
-            return _key_rows([key_of[record] for record in missing], missing, lease_of)
-
-        rows, size = store.backend.listed_keys.rows(records, NO_LIMIT, encode_missing)
-        self.add_framed(rows, size, is_stripped=True)
+        self.add(_key_rows(keys, records, lease_of), is_stripped=True)
         return []
 
-    def add_framed(self, rows: list[bytes], size: int, *, is_stripped: bool = False) -> None:
+    def add_framed(self, rows: list[bytes], size: int) -> None:
         """Like `add`, for framed rows of `size` bytes in total."""
         plan = self._plan
-        if self._sort_key is None and plan.filter is None and (is_stripped or not plan.keys_only):
+        if self._sort_key is None and plan.filter is None and not plan.keys_only:
             self._matched += len(rows)
             if size >= LARGE_ROW_BYTES * len(rows):
                 self.pieces += rows
             else:
                 self.pieces.append(b"".join(rows))
         else:
-            self.add(unframe_rows(rows), is_stripped=is_stripped)
+            self.add(unframe_rows(rows))
 
     def add(self, kvs: list[bytes], *, is_stripped: bool = False) -> None:
         """Add at most `remaining` further rows.  Rows with equal sort keys come in key order."""

@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Callable, Sequence
-from functools import lru_cache
 from itertools import islice, repeat
 from typing import Any
 
@@ -53,16 +52,17 @@ from trioetcd.wire.errors import (
     Status,
 )
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.pb.varint import encode
+from trioetcd.wire.pb.varint import encode, encode_length
 
 # Of a transaction's ranges.  It may list all keys many times, and every member makes its response.
 MAX_RESPONSE_BYTES = 512 << 20
 TOO_LARGE = f"the ranges of one transaction are limited to {MAX_RESPONSE_BYTES >> 20} MiB"
-CACHED_FRAMINGS = 1024  # for each kind of operation; a framing has a few bytes
 
 # Field 1 of a response, a ResponseHeader that has the revision alone (its field 3), up to the
 # revision's value; indexed by the length of that value.
 _HEADERS = tuple(b"\x0a" + encode(1 + size) + b"\x18" for size in range(11))
+# ResponseOp: response_range = 1, response_put = 2, response_delete_range = 3, response_txn = 4.
+_RANGE, _PUT, _DELETION, _TXN = b"\x0a", b"\x12", b"\x1a", b"\x22"
 
 SUCCEEDED = b"\x10\x01"  # TxnResponse: field 2, succeeded = true
 _ONE_DELETED = b"\x10\x01"  # DeleteRangeResponse: field 2, deleted = 1
@@ -250,14 +250,14 @@ class TxnRun:
             body = b""
             if kind == "request_put":
                 counts.puts += 1
-                frame = _frame_put
+                tag = _PUT
                 if request is None:
                     store.put(key, value, lease)
                 else:
                     body = store.put_with_previous(request)
             elif kind == "request_range":
                 counts.ranges += 1
-                frame = _frame_range
+                tag = _RANGE
                 if not self.is_awaited():
                     continue
                 if is_long:
@@ -268,7 +268,7 @@ class TxnRun:
                     body = self._cursor(request, NO_LIMIT).body
             elif kind == "request_delete_range":
                 counts.deletes += 1
-                frame = _frame_deletion
+                tag = _DELETION
                 if request is None:
                     body = _ONE_DELETED if store.is_alive(key) else b""
                     store.delete(key)
@@ -279,7 +279,7 @@ class TxnRun:
             elif kind == "request_txn":
                 nested = yield from self.execute(request)
                 body = b"".join((b"\x0a\x00", *nested))  # its header is empty
-                pieces += _frame_txn(len(body)), body
+                pieces += _framing(_TXN, len(body)), body
                 continue
             else:  # an empty RequestOp, which is refused before it is proposed
                 pieces.append(b"\x1a\x00")
@@ -288,7 +288,7 @@ class TxnRun:
             if revision != header_at:
                 number = encode(revision)
                 header, header_at = _HEADERS[len(number)] + number, revision
-            pieces += frame(len(header) + len(body)), header, body
+            pieces += _framing(tag, len(header) + len(body)), header, body
         return pieces
 
     def _cursor(self, request: etcdserverpb.RangeRequest, immediate_keys: int = -1) -> RangeCursor:
@@ -335,24 +335,10 @@ def _only_reads(txn: Txn) -> bool:
     return all(operation[0] == "request_range" for branch in txn[1:] for operation in branch)
 
 
-def _framings(tag: bytes) -> Callable[[int], bytes]:
-    """Return a function from the length of an operation's response to the bytes before it.
-
-    `tag` is the response's field in ResponseOp.
-    """
-
-    @lru_cache(CACHED_FRAMINGS)
-    def framing(length: int) -> bytes:
-        size = encode(length)
-        return b"\x1a" + encode(1 + len(size) + length) + tag + size  # TxnResponse: responses = 3
-
-    return framing
-
-
-# response_range = 1, response_put = 2, response_delete_range = 3, response_txn = 4.
-_frame_range, _frame_put, _frame_deletion, _frame_txn = map(
-    _framings, (b"\x0a", b"\x12", b"\x1a", b"\x22")
-)
+def _framing(tag: bytes, length: int) -> bytes:
+    """Return the bytes before an operation's response; `tag` is its field in ResponseOp."""
+    size = encode_length(length)
+    return b"\x1a" + encode_length(1 + len(size) + length) + tag + size  # responses = 3
 
 
 # -- Comparisons.  An unknown target compares as equal, and an unknown result is true, as in etcd.

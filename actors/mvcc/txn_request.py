@@ -10,7 +10,6 @@ Source: etcd api/etcdserverpb/rpc.proto; protobuf encoding guide.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from functools import lru_cache
 from typing import Any, Generic, TypeVar
 
 from google.protobuf.message import DecodeError
@@ -18,8 +17,6 @@ from google.protobuf.message import DecodeError
 from trioetcd.actors.mvcc.step_limits import SLICE_OPERATIONS
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import decode_length, decode_signed
-
-CACHED_RANGES, CACHED_RANGE_BYTES = 1024, 1024  # parsed requests that are kept, and the longest one
 
 # The targets of comparisons.  Reading an enum constant of a message class takes longer than reading
 # a key's record.
@@ -194,14 +191,7 @@ def _operation(data: bytes, at: int, end: int) -> Operation:
         raise ValueError("no key")
     if stop == end:
         return kind, key, value, lease, None
-    is_cached = kind == "request_range" and end - start <= CACHED_RANGE_BYTES
-    return (
-        kind,
-        key,
-        value,
-        lease,
-        (_parse_cached if is_cached else _parse)(message, data[start:end]),
-    )
+    return kind, key, value, lease, _parse(message, data[start:end])
 
 
 def _parse(kind: Any, data: bytes) -> Any:
@@ -215,7 +205,3 @@ def _parse(kind: Any, data: bytes) -> Any:
     if request.SerializeToString() != data:
         raise ValueError("not in canonical form")
     return request
-
-
-# All sessions of a lock read the same range, in both branches.  Requests are never changed.
-_parse_cached = lru_cache(maxsize=CACHED_RANGES)(_parse)

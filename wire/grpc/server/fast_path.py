@@ -48,7 +48,7 @@ _END_STREAM, _END_HEADERS = int(Flag.END_STREAM), int(Flag.END_HEADERS)
 _HEADERS, _WINDOW_UPDATE = int(Type.HEADERS), 4 << 8 | Type.WINDOW_UPDATE  # the latter with length
 _header_at, _pack_header = HEADER.unpack_from, HEADER.pack
 _MESSAGE = struct.Struct(HEADER.format + PREFIX.format[1:])  # a frame header, a message's prefix
-_data_at, _DATA_BYTES = _MESSAGE.unpack_from, _MESSAGE.size
+_data_at, _pack_data, _DATA_BYTES = _MESSAGE.unpack_from, _MESSAGE.pack, _MESSAGE.size
 
 # The frames of a successful response; "#" is the stream id, the last 4 bytes of a frame's header:
 #   HEADERS:  _HEAD # _HEAD_BLOCK
@@ -60,12 +60,6 @@ _HEAD_BLOCK, _TAIL_BLOCK = encode(response_head(GRPC)), encode(OK)
 _HEAD = _pack_header(len(_HEAD_BLOCK) << 8 | _HEADERS, _END_HEADERS, 0)[:-4]
 _TAIL = _pack_header(len(_TAIL_BLOCK) << 8 | _HEADERS, _END_HEADERS | _END_STREAM, 0)[:-4]
 _FIXED_BYTES = 3 * HEADER_BYTES + len(_HEAD_BLOCK) + len(_TAIL_BLOCK)
-
-
-@lru_cache(maxsize=4096)
-def _around(size: int) -> tuple[bytes, bytes]:
-    """What stands before and after the stream id of a DATA frame of `size` bytes, with prefix."""
-    return _HEAD_BLOCK + _pack_header(size << 8, 0, 0)[:-4], PREFIX.pack(0, size - PREFIX_BYTES)
 
 
 @lru_cache(maxsize=16)
@@ -286,8 +280,8 @@ class FastPath(UnaryResponses):
             self._forget(call)
         h2.outbound_flow_control_window -= size
         number = _pack_number(stream_id)
-        before, after = _around(size)
-        streams.output += _HEAD, number, before, number, after, message, _TAIL, number, _TAIL_BLOCK
+        data = _pack_data(size << 8, 0, stream_id, 0, count)
+        streams.output += _HEAD, number, _HEAD_BLOCK, data, message, _TAIL, number, _TAIL_BLOCK
         self.backlog.short.unsent += size + _FIXED_BYTES
         call.method.counts.ok += 1
         streams.registry.sent_bytes += count

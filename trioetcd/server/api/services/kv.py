@@ -60,7 +60,6 @@ from trioetcd.wire.pb import etcdserverpb
 
 PUT, DELETE, TXN = tag_of("put"), tag_of("delete_range"), tag_of("txn")
 PUT_PATH, RANGE_PATH = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
-KNOWN_REQUESTS, KNOWN_REQUEST_BYTES = 1024, 1024  # parsed ones that are kept, and the longest one
 
 _ONE_ROW = b"\x18\x01"  # RangeRequest.limit (field 3) = 1
 _SERIALIZABLE = b"\x38\x01"  # RangeRequest.serializable (field 7) = true
@@ -104,8 +103,6 @@ class KVService:
         self._checked_txns = checked_txns
         self._auth = permissions.auth
         self._max_txn_ops = max_txn_ops
-        self._known_ranges: dict[bytes, tuple[Handler, bool]] = {}  # see `_parse_range`
-        self._known_txns: dict[bytes, tuple[Txn, TxnFacts]] = {}
         self._range_stream = RangeStream(store, reads, headers.write, permissions, chunk_bytes)
 
     def register(self, registry: Registry) -> None:
@@ -159,18 +156,12 @@ class KVService:
     # -- Transactions
 
     def _txn(self, call: UnaryCall, batch: Batch) -> None:
-        may_be_known = self._known_txns and len(call.payload) <= KNOWN_REQUEST_BYTES
-        if may_be_known and (known := self._known_txns.get(call.payload)):
-            self._accept_txn(*known, call, batch)
-            return
         txn = decode_txn(call.payload) or txn_of(parse(_TxnRequest, call))
         facts = TxnFacts()
         work = check_txn_incrementally(txn, self._max_txn_ops, facts)
         for _ in work:  # it has paused, so the transaction is long
             batch.gather(self._validate_later, (call, txn, facts, work))
             return
-        if 0 < len(facts.intervals) <= 2:  # a lock's, which a session sends again and again
-            _remember(self._known_txns, call.payload, (txn, facts))
         self._accept_txn(txn, facts, call, batch)
 
     def _validate_later(self, txns: list[_LongTxn]) -> None:
@@ -227,7 +218,7 @@ class KVService:
     def _range(self, call: UnaryCall, batch: Batch) -> None:
         key, serializable = decode_plain_get(call.payload) or (b"", False)
         if not key:
-            answer, serializable = self._known_ranges.get(call.payload) or self._parse_range(call)
+            answer, serializable = self._parse_range(call)
             self._dispatcher.read(answer, serializable, call, batch)
         elif serializable or self._status.reads_open:
             self._answer_key(key, 0, call, batch)
@@ -235,10 +226,7 @@ class KVService:
             self._dispatcher.read(partial(self._answer_key, key, 0), False, call, batch)
 
     def _parse_range(self, call: UnaryCall) -> tuple[Handler, bool]:
-        """Return the handler that answers a range, and whether the range is serializable.
-
-        Locks and service discovery send the same few requests again and again, so these are kept.
-        """
+        """Return the handler that answers a range, and whether the range is serializable."""
         request = parse_flat(_RangeRequest, call)
         check_range(request)
         if not (
@@ -246,8 +234,7 @@ class KVService:
         ):
             # One key needs no cursor: limits and sorting change nothing.
             return partial(self._answer_key, request.key, request.revision), request.serializable
-        answer: Handler = partial(self._timed, RANGE, self._answer_range, RangePlan(request))
-        _remember(self._known_ranges, call.payload, (answer, request.serializable))
+        answer = partial(self._timed, RANGE, self._answer_range, RangePlan(request))
         return answer, request.serializable
 
     def _answer_key(self, key: bytes, revision: int, call: UnaryCall, batch: Batch) -> None:
@@ -350,13 +337,6 @@ class KVService:
         if request.physical:
             await self._reads.apply_actor.wait_compacted(request.revision)
         return self._header(revision) + body
-
-
-def _remember(known: dict[bytes, R], payload: bytes, parsed: R) -> None:
-    if len(payload) <= KNOWN_REQUEST_BYTES:
-        if len(known) >= KNOWN_REQUESTS:
-            known.clear()
-        known[payload] = parsed
 
 
 # Requests that are validated from their bytes; any other one gives None, and is parsed.
