@@ -39,7 +39,6 @@ from trioetcd.actors.cluster.member import conf_state_json
 from trioetcd.actors.kernel import ActorStopped, Call, Continuation, Inbox, Notice, Reply
 from trioetcd.actors.lease.table import LeaseChanges
 from trioetcd.actors.mvcc.compaction import BackgroundCompaction, CompactionTimes
-from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, NeedsIncrementalRun
 from trioetcd.actors.raft.core.configuration import Configuration
@@ -339,10 +338,8 @@ class _Apply:
         is_too_long = False
         self._rows.is_whole = False
         began = self._now()
-        if len(entries) >= SHORTEST_RUN:
-            results += self._applier.apply_leading_puts(entries)
         try:
-            for entry in entries[len(results) :]:
+            for entry in entries:
                 if results and self._rows.pending_bytes > max_bytes:
                     break
                 if entry.type:

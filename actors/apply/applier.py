@@ -23,9 +23,7 @@ from trioetcd.actors.apply.operation import (
     FIELDS,
     NAMES,
     Malformed,
-    leading_requests,
     locate,
-    tag_of,
     unwrap,
     user_of,
 )
@@ -37,12 +35,12 @@ from trioetcd.actors.auth.tokens import ANONYMOUS, Principal
 from trioetcd.actors.cluster.versions import has_rules_of_3_5
 from trioetcd.actors.lease.table import LeaseID, LeaseTable
 from trioetcd.actors.mvcc.checks import has_put
-from trioetcd.actors.mvcc.put_runs import apply_put_run, decode_run, find_put
+from trioetcd.actors.mvcc.plain_put import find_put
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices
 from trioetcd.actors.mvcc.store import Answer, Store
 from trioetcd.actors.mvcc.txn import TxnRun
 from trioetcd.actors.mvcc.txn_request import Txn, decode_txn, txn_of
-from trioetcd.actors.raft.types import Entry, Result
+from trioetcd.actors.raft.types import Result
 from trioetcd.wire.errors import Corrupt, EtcdError, NoSpace
 from trioetcd.wire.pb import etcdserverpb, membershippb, quotapb
 from trioetcd.wire.pb.lenient_parser import parse
@@ -52,7 +50,6 @@ from trioetcd.wire.support.timing import Histogram, doubling
 DOWNGRADE_VERSION_TEST = 9900  # a field of etcd 3.6's own tests; it changes nothing
 PUT, TXN = FIELDS["put"], FIELDS["txn"]
 QUOTA_SET, QUOTA_REMOVE = FIELDS["quota_set"], FIELDS["quota_remove"]
-_PUT_TAG = tag_of("put")
 BOUNDS = doubling(0.0001, 20)  # of the histograms of apply durations, in seconds
 MAX_CHECKED_TXNS = 1024  # entries that are lost with a leadership are dropped at this count
 MAX_CHECKED_TXN_BYTES = 16384  # a longer entry is mostly values, which cost nothing to decode
@@ -156,16 +153,6 @@ class Applier:
             return refusal
         except (Malformed, DecodeError) as error:
             return self._apply_v2(data, index, f"it cannot be read ({error})")
-
-    def apply_leading_puts(self, entries: list[Entry]) -> list[Answer]:
-        """Like `apply`, for the run of plain puts at the start of `entries`, which may be empty."""
-        if self.auth.enabled or self.alarms.active:
-            return []
-        keys, values = decode_run(leading_requests(_PUT_TAG, entries))
-        if self.quotas.active:
-            admitted = self.quotas.admit_puts(keys, values)
-            del keys[admitted:], values[admitted:]
-        return apply_put_run(self.store, keys, values) if keys else []
 
     def finish(self, data: bytes, work: Slices[tuple[int, bytes]]) -> Slices[Result]:
         """Apply in slices an entry for which `apply` has raised NeedsIncrementalRun.

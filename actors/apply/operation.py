@@ -8,7 +8,7 @@ Source: etcd api/etcdserverpb/raft_internal.proto.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from functools import lru_cache
 
 from google.protobuf.message import DecodeError
@@ -109,23 +109,6 @@ def locate(data: bytes) -> tuple[int, int, int]:
             if end <= len(data) and (start == 2 or more < 0x80):
                 return first >> 3, start, end
     return _locate_any(data)
-
-
-def leading_requests(tag: bytes, entries: Iterable[Entry]) -> Iterator[bytes]:
-    """Like `unwrap` for the first entries, as long as they begin with this tag of one byte.
-
-    The run also stops before a request of 16 KiB.
-    """
-    (first,) = tag
-    for kind, _, _, data in entries:
-        if kind or len(data) < 3 or data[0] != first:
-            return
-        length, start = data[1], 2
-        if length > 0x7F:
-            length, start = length & 0x7F | data[2] << 7, 3
-        if length >= 0x4000 or start + length > len(data):
-            return
-        yield data[start : start + length]
 
 
 def request_id(data: bytes) -> int:

@@ -136,27 +136,6 @@ class Quotas:
         effect = _Effect(self._store, self.prefixes)
         return self._store.in_one_step(self._write(effect.of([operation]), _in_slices(apply)))
 
-    def admit_puts(self, keys: list[bytes], values: list[bytes]) -> int:
-        """Return how many puts at the start of a run fit, and add those to the use.
-
-        The caller must apply exactly these puts in the same step.  This gives the verdicts of
-        `write` (see tests/actors/apply/test_quotas.py), but a put under a quota does not end its
-        run.  If every tenth put is under a quota, that saves a sixth of a member's CPU time.
-        """
-        sizes: dict[bytes, int] = {}  # of the keys that the run has written so far
-        for at, prefixes in enumerate(map(self.prefixes.of, keys)):
-            if prefixes:
-                key = keys[at]
-                before = sizes.get(key) or _stored_size(self._store.backend, self._store.index, key)
-                sizes[key] = len(key) + len(values[at])
-                change = dict.fromkeys(prefixes, (0 if before else 1, sizes[key] - before))
-                try:
-                    self._check(change)
-                except QuotaExceeded:
-                    return at
-                self._add(change)
-        return len(keys)
-
     def delete_keys(self, keys: Iterable[bytes], apply: Callable[[], Answer]) -> Answer:
         """Call `apply`, which deletes these keys."""
         tally = _Tally(self._store.backend, self._store.index, self.prefixes)

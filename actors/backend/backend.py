@@ -114,13 +114,6 @@ class Backend:
         pending.order.append(revision)
         pending.bytes += len(value) + ROW_BYTES
 
-    def put_rows(self, revisions: list[bytes], values: list[bytes]) -> None:
-        """Like `put_row`, for several rows."""
-        pending = self._pending
-        pending.rows.update(zip(revisions, values, strict=True))
-        pending.order += revisions
-        pending.bytes += sum(map(len, values)) + ROW_BYTES * len(values)
-
     def delete(self, bucket: str, key: bytes) -> None:
         self._pending.buckets[bucket][key] = None
         self._pending.others += 1

@@ -207,11 +207,6 @@ class LeaseTable:
         if keys is not None:
             keys.pop(key, None)
 
-    def detach_all(self, keys: list[bytes]) -> None:
-        """Detach those of the keys that are attached to a lease."""
-        for key in filter(self._lease_of.__contains__, keys):
-            self.detach(self._lease_of[key], key)
-
     def begin_unpublished(self) -> None:
         """Keep attachments and detachments from readers until `publish`."""
         self._unpublished = {}

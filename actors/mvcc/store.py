@@ -474,10 +474,6 @@ class KeyLeases(Protocol):
 
     def detach(self, lease_id: int, key: bytes) -> None: ...
 
-    def detach_all(self, keys: list[bytes]) -> None:
-        """Detach those of the keys that are attached to a lease."""
-        ...
-
     def begin_unpublished(self) -> None:
         """Hide attachments and detachments from readers until `publish`."""
         ...

@@ -40,7 +40,7 @@ BUGS = {
         "http2", "wire.http2.client_fast_path:FastClientConnection._read_part", "not flags", "True"
     ),
     "any-field-is-the-key-of-a-put": Bug(
-        "protobuf", "actors.mvcc.put_runs:find_put", "data[at] != 0x0A or ", ""
+        "protobuf", "actors.mvcc.plain_put:find_put", "data[at] != 0x0A or ", ""
     ),
     "comparison-loses-its-last-fields": Bug(
         "protobuf", "actors.mvcc.txn_request:_comparison", "stop != end", "stop > end"

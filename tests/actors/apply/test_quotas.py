@@ -1,7 +1,6 @@
 """Quotas judge a write by its net effect, and their use always equals a recount."""
 
 import random
-from itertools import takewhile
 
 import pytest
 
@@ -13,7 +12,6 @@ from trioetcd.actors.backend.buckets import ALARM, META, is_quota
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.mvcc.ranges import bounds
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, run_to_end
-from trioetcd.actors.raft.types import Entry
 from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.wire.errors import EtcdError, PermissionDenied, QuotaExceeded, Refused
 from trioetcd.wire.pb import etcdserverpb as pb
@@ -154,26 +152,6 @@ def test_many_keys_are_counted_in_slices(monkeypatch):
         state.applier.apply(data, 1)
     assert [counted(state) for _ in long.value.work].count({}) >= 19
     assert counted(state) == {b"a": (200, 1000)}
-
-
-def test_a_run_of_puts_equals_single_puts_up_to_the_first_refusal():
-    refusals = 0
-    for seed in range(60):
-        rng, together, singly = random.Random(seed), new_state(), new_state()
-        for prefix in rng.sample(PREFIXES, 2):
-            limits = {"max_keys": rng.randrange(8), "max_bytes": rng.randrange(60)}
-            for state in (together, singly):
-                apply(state, "quota_set", quotapb.SetRequest(prefix=prefix, **limits))
-        for _ in range(4):
-            keys = rng.choices(KEYS, k=8)
-            puts = [pb.PutRequest(key=key, value=b"v" * rng.randint(1, 12)) for key in keys]
-            results = (apply(singly, "put", put) for put in puts)
-            expected = list(takewhile(lambda result: isinstance(result, tuple), results))
-            entries = [Entry(0, 1, 1, data_of("put", put)) for put in puts]
-            assert together.applier.apply_leading_puts(entries) == expected, seed
-            assert counted(together) == counted(singly), seed
-            refusals += len(expected) < len(puts)
-    assert 20 < refusals < 220  # of 240 runs
 
 
 def test_writes_outside_all_quotas_are_not_measured(monkeypatch):

@@ -44,7 +44,7 @@ def test_each_key_is_in_its_lease_and_readers_see_only_what_is_published(seed):
                 if attached.get(key) == lease:
                     del attached[key]
             case "delete":
-                table.detach_all([b"other", key])
+                table.detach(table.lease_of(key), key)
                 attached.pop(key, None)
             case "hide" if visible is attached:
                 table.begin_unpublished()
@@ -57,7 +57,8 @@ def test_each_key_is_in_its_lease_and_readers_see_only_what_is_published(seed):
                 if visible is attached:
                     assert table.revoke(lease) == keys
                 else:
-                    table.detach_all(keys)
+                    for one in keys:
+                        table.detach(lease, one)
                     table.remove(lease)
                 leases.remove(lease)
                 for one in keys:

@@ -15,10 +15,6 @@ class FakeLeases:
         self.known = set(known)
         self.by_key: dict[bytes, int] = {}
 
-    def detach_all(self, keys: list[bytes]) -> None:
-        for key in keys:
-            self.by_key.pop(key, None)
-
     def lease_of(self, key: bytes) -> int:
         return self.by_key.get(key, 0)
 

@@ -16,7 +16,7 @@ from google.protobuf.message import DecodeError, Message
 from tests.fuzz.inputs import CLOSE, OPEN, Choice, M, filled, join, split, take, with_lengths
 from trioetcd.actors.apply import operation
 from trioetcd.actors.backend.errors import DatabaseDamaged
-from trioetcd.actors.mvcc import put_runs, rows, txn_request
+from trioetcd.actors.mvcc import plain_put, rows, txn_request
 from trioetcd.actors.raft.types import Entry
 from trioetcd.actors.wal import records
 from trioetcd.actors.watch import encoding
@@ -31,7 +31,7 @@ MODULES = [
     module.__name__
     for module in (
         operation,
-        put_runs,
+        plain_put,
         rows,
         txn_request,
         request_parser,
@@ -56,13 +56,10 @@ def check_put(data: bytes) -> None:
     """The put lies between other bytes, as it does in a log entry."""
     put, *following = split(data)
     entry = b"".join([b"\x22", put, *following])
-    if found := put_runs.find_put(entry, 1, 1 + len(put)):
+    if found := plain_put.find_put(entry, 1, 1 + len(put)):
         key_end, start, end, lease = found
         expected = pb.PutRequest(key=entry[3:key_end], value=entry[start:end], lease=lease)
         assert parsed(pb.PutRequest, put) == expected
-    requests = [put, *following]
-    for request, key, value in zip(requests, *put_runs.decode_run(requests), strict=False):
-        assert parsed(pb.PutRequest, request) == pb.PutRequest(key=key, value=value)
 
 
 def check_txn(data: bytes) -> None:
@@ -124,8 +121,6 @@ def check_entry(data: bytes) -> None:
     found = user = None
     with suppress(operation.Malformed):
         found, user = operation.unwrap(data), operation.user_of(data)
-    for put in operation.leading_requests(operation.tag_of("put"), entries):
-        assert operation.unwrap(data) == (operation.FIELDS["put"], put)
 
     # Members write the fields around a request themselves, so those have protobuf's own form.
     entry = parsed(pb.InternalRaftRequest, data)

@@ -174,7 +174,6 @@ def _make_kv(parts: Components) -> KVService:
         parts.reads,
         parts.headers,
         parts.raft.status,
-        parts.quota,
         parts.permissions,
         parts.applier.checked_txns,
         max_txn_ops=settings.max_txn_ops,

@@ -57,7 +57,7 @@ class OfflineState:
     def apply(self, entries: list[Entry]) -> None:
         """Apply entries, at least one.  Raises UnknownEntry."""
         applier = self.state.applier
-        for entry in entries[len(applier.apply_leading_puts(entries)) :]:
+        for entry in entries:
             if entry.type:
                 self._change_configuration(entry)
             elif entry.data:

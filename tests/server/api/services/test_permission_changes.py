@@ -13,7 +13,6 @@ from trioetcd import Node, open_node
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.tokens import Principal
 from trioetcd.actors.kernel import InlineWorker
-from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN
 from trioetcd.server.config.node_settings import JWTSettings, NodeSettings
 from trioetcd.wire.errors import AuthOldRevision, PermissionDenied, UserEmpty
 from trioetcd.wire.grpc.server.service import Context
@@ -68,7 +67,7 @@ async def test_a_signed_token_of_a_deleted_user_grants_no_lease(autojump_clock):
 
 async def test_puts_that_arrive_together_are_checked_for_their_user(node: Node, autojump_clock):
     root, bob = with_certificate(node, "root"), with_certificate(node, "bob")
-    values = [b"v"] * SHORTEST_RUN
+    values = [b"v"] * 6
     assert await bob.put_together(values) == [DENIED] * len(values)
     assert await root.put_together(values) == list(range(3, 3 + len(values)))
 

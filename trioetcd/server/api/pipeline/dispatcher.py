@@ -10,7 +10,7 @@ or for a task, keeps its place in `UnaryCall.next_step` and is submitted again.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from functools import partial
 from itertools import groupby
 from typing import Any, TypeVar
@@ -54,7 +54,6 @@ class Batch:
         "_shared",
         "auth_enabled",
         "began",
-        "calls",
         "cost",
         "entries",
         "gathered",
@@ -62,16 +61,11 @@ class Batch:
         "latest_user",
         "sent_bytes",
         "short_ranges",
-        "unserved",
         "waited",
         "writers",
     )
 
-    def __init__(
-        self, calls: list[UnaryCall], permissions: Permissions, began: float, waited: float
-    ) -> None:
-        self.calls = calls
-        self.unserved: Iterator[UnaryCall] = iter(calls)  # a handler may serve further calls, too
+    def __init__(self, permissions: Permissions, began: float, waited: float) -> None:
         self.began = began
         self.auth_enabled = permissions.auth.enabled
         self.waited = waited  # seconds, for a read index
@@ -178,18 +172,11 @@ class Dispatcher:
 
     def submit(self, calls: list[UnaryCall], waited: float | None = None) -> None:
         """`BatchHandler.submit`.  Resumed calls have `waited`: seconds for their read index."""
-        batch = Batch(calls, self._permissions, self._now(), waited or 0.0)
-        handlers, is_open = self._handlers, self._filter.is_open
+        batch = Batch(self._permissions, self._now(), waited or 0.0)
         if waited is None and self.observer is not None and self.observer.is_full:
             self.later(calls, self.observer.wait_for_capacity)
-            batch.unserved = iter(())
-        for call in batch.unserved:
-            try:
-                if not is_open and call.method.kind == "unary":  # streams are filtered as a whole
-                    self._filter.check(call)
-                (call.next_step or handlers[call.method.path])(call, batch)
-            except (EtcdError, NotYetApplied, DatabaseDamaged) as error:
-                self._failed(call, error)
+        else:
+            self._serve(calls, batch)
         client = self._charge(batch, calls[-1], len(calls))
         if waited is None:
             client.calls += len(calls)
@@ -200,6 +187,16 @@ class Dispatcher:
         if batch.gathered:
             for consumer, items in batch.gathered.items():
                 consumer(items)
+
+    def _serve(self, calls: list[UnaryCall], batch: Batch) -> None:
+        handlers, is_open = self._handlers, self._filter.is_open
+        for call in calls:
+            try:
+                if not is_open and call.method.kind == "unary":  # streams are filtered as a whole
+                    self._filter.check(call)
+                (call.next_step or handlers[call.method.path])(call, batch)
+            except (EtcdError, NotYetApplied, DatabaseDamaged) as error:
+                self._failed(call, error)
 
     def _charge(self, batch: Batch, last: UnaryCall, calls: int) -> Client:
         """Charge a batch to the client of its last call."""
@@ -296,11 +293,6 @@ class Dispatcher:
         return self.pending.writing * BYTES_PER_COST + self._queues.queued_bytes
 
     # -- For handlers
-
-    @property
-    def is_open(self) -> bool:
-        """Whether all calls pass the filter, so that a handler may take more from `unserved`."""
-        return self._filter.is_open
 
     def propose(self, tag: bytes, payload: bytes, cost: int, call: UnaryCall, batch: Batch) -> None:
         """Add the entry of a validated write; `cost` is 0 if it does not grow the database."""

@@ -30,7 +30,6 @@ from trioetcd.server.api.pipeline.clients import Client
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.wire.errors import EtcdError, RequestTimeout, RequestTooLarge, Stopped
 from trioetcd.wire.grpc.server.service import Context, UnaryCall
-from trioetcd.wire.pb.varint import encode_length
 
 DEFAULT_MAX_REQUEST_BYTES = 1_572_864
 REQUEST_OVERHEAD_BYTES = 512 * 1024  # that gRPC accepts above the request limit
@@ -80,17 +79,6 @@ class Proposals:
         if len(data) > self._max_bytes and not is_own:
             raise RequestTooLarge
         return data
-
-    def anonymous_entries(self, tag: bytes, payloads: list[bytes]) -> list[bytes]:
-        """Like `entry`, for a run of requests.  Raises RequestTooLarge if any is too large."""
-        join = b"".join
-        entries = [
-            join((tag, encode_length(len(payload)), payload, header))
-            for payload, header in zip(payloads, self._anonymous_headers, strict=False)
-        ]
-        if max(map(len, entries)) > self._max_bytes:
-            raise RequestTooLarge
-        return entries
 
     async def propose(
         self, name: str, payload: bytes, caller: Context | None = None

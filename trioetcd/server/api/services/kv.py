@@ -7,10 +7,8 @@ Source: etcd server/etcdserver/api/v3rpc/key.go, quota.go; server/etcdserver/v3_
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from contextlib import suppress
+from collections.abc import Callable
 from functools import partial
-from itertools import islice
 from typing import TypeVar
 
 import trio
@@ -29,7 +27,7 @@ from trioetcd.actors.mvcc.checks import (
     cost_of_put,
     has_filters,
 )
-from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN, decode_run, find_put
+from trioetcd.actors.mvcc.plain_put import find_put
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS, RangePlan
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices
 from trioetcd.actors.mvcc.store import Store
@@ -38,7 +36,6 @@ from trioetcd.actors.mvcc.txn_cursor import Cursor, TxnCursor
 from trioetcd.actors.mvcc.txn_request import Txn, decode_txn, txn_of
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.observe.request_times import RANGE, READ_ONLY_TXN
-from trioetcd.server.api.pipeline.admission import Quota
 from trioetcd.server.api.pipeline.clients import READ_SECONDS
 from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher, Handler
 from trioetcd.server.api.pipeline.header import HeaderWriter
@@ -51,15 +48,14 @@ from trioetcd.server.api.pipeline.reads import LONG_READS, Reads
 from trioetcd.server.api.pipeline.request_parser import parse, parse_flat
 from trioetcd.server.api.pipeline.response_sizes import SMALL_BYTES, size_of, size_of_long_read
 from trioetcd.server.api.pipeline.sliced_work import in_turns
-from trioetcd.server.api.pipeline.write_costs import BYTES_PER_COST, estimate
+from trioetcd.server.api.pipeline.write_costs import estimate
 from trioetcd.server.api.services.range_stream import RangeStream
 from trioetcd.wire.back_pressure.backlog import VALUE_BYTES
-from trioetcd.wire.errors import EtcdError, NoSpace, RequestTooLarge
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.pb import etcdserverpb
 
 PUT, DELETE, TXN = tag_of("put"), tag_of("delete_range"), tag_of("txn")
-PUT_PATH, RANGE_PATH = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
 
 _ONE_ROW = b"\x18\x01"  # RangeRequest.limit (field 3) = 1
 _SERIALIZABLE = b"\x38\x01"  # RangeRequest.serializable (field 7) = true
@@ -82,7 +78,6 @@ class KVService:
         reads: Reads,
         headers: HeaderWriter,
         status: RaftStatus,
-        quota: Quota,
         permissions: Permissions,
         checked_txns: CheckedTxns,
         *,
@@ -96,7 +91,6 @@ class KVService:
         self._reads = reads
         self._header = headers.write
         self._status = status
-        self._quota = quota
         self._permissions = permissions
         self._times = proposals.times
         self._now = trio.lowlevel.current_clock().current_time
@@ -107,8 +101,8 @@ class KVService:
 
     def register(self, registry: Registry) -> None:
         dispatcher = self._dispatcher
-        dispatcher.register(registry, RANGE_PATH, self._range)
-        dispatcher.register(registry, PUT_PATH, self._put)
+        dispatcher.register(registry, "/etcdserverpb.KV/Range", self._range)
+        dispatcher.register(registry, "/etcdserverpb.KV/Put", self._put)
         dispatcher.register(registry, "/etcdserverpb.KV/DeleteRange", self._delete_range)
         dispatcher.register(registry, "/etcdserverpb.KV/Txn", self._txn)
         registry.unary("/etcdserverpb.KV/Compact", self.compact)
@@ -117,8 +111,6 @@ class KVService:
     # -- Writes
 
     def _put(self, call: UnaryCall, batch: Batch) -> None:
-        if call is batch.calls[0] and len(batch.calls) >= SHORTEST_RUN and self._put_run(batch):
-            return
         cost = cost_of_plain_put(call.payload)
         if cost is None:
             request = parse_flat(etcdserverpb.PutRequest, call)
@@ -127,21 +119,6 @@ class KVService:
             if request.prev_kv and not self._dispatcher.admit(call, VALUE_BYTES):
                 return
         self._dispatcher.propose(PUT, call.payload, cost, call, batch)
-
-    def _put_run(self, batch: Batch) -> bool:
-        """Like `_put`, for the plain puts that begin a batch; False if one would be refused."""
-        if batch.auth_enabled or not self._dispatcher.is_open:
-            return False
-        payloads = [call.payload if call.method.path == PUT_PATH else b"" for call in batch.calls]
-        count, cost = cost_of_leading_puts(payloads)
-        if count:
-            with suppress(RequestTooLarge, NoSpace):
-                entries = self._proposals.anonymous_entries(PUT, payloads[:count])
-                self._quota.reserve(cost)
-                batch.entries = entries
-                batch.writers = [batch.calls[0], *islice(batch.unserved, count - 1)]
-                batch.cost = KEY_BYTES * count + (cost - KEY_BYTES * count) // BYTES_PER_COST
-        return bool(batch.entries)
 
     def _delete_range(self, call: UnaryCall, batch: Batch) -> None:
         request = parse_flat(etcdserverpb.DeleteRangeRequest, call)
@@ -362,9 +339,3 @@ def cost_of_plain_put(payload: bytes) -> int | None:
         return None
     key_end, value_start, value_end, _ = found
     return KEY_BYTES + key_end - 2 + value_end - value_start
-
-
-def cost_of_leading_puts(payloads: Iterable[bytes]) -> tuple[int, int]:
-    """Return how many PutRequests `decode_run` accepts, and the sum of their `cost_of_put`."""
-    keys, values = decode_run(payloads)
-    return len(keys), KEY_BYTES * len(keys) + sum(map(len, keys)) + sum(map(len, values))
