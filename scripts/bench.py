@@ -1,4 +1,7 @@
-"""Measure trioetcd against Go etcd; see `--help`, also after sweep, fleet, clients or report."""
+"""Measure trioetcd against Go etcd.
+
+See `--help`, also after realistic, counts, sweep, fleet, clients or report.
+"""
 
 import sys
 from pathlib import Path
@@ -7,9 +10,15 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from scripts.bench import compare, fleet, report, sweep
 from scripts.bench.clients import compare as clients
+from scripts.bench.realistic import compare as realistic
+from scripts.bench.realistic import counts
 
 if __name__ == "__main__":
-    if sys.argv[1:2] == ["sweep"]:
+    if sys.argv[1:2] == ["realistic"]:
+        realistic.main(sys.argv[2:])
+    elif sys.argv[1:2] == ["counts"]:
+        counts.main(sys.argv[2:])
+    elif sys.argv[1:2] == ["sweep"]:
         sweep.main(sys.argv[2:])
     elif sys.argv[1:2] == ["fleet"]:
         fleet.main(sys.argv[2:])

@@ -1,0 +1,1 @@
+"""Benchmarks with etcd's Go client, in which no two requests are alike."""

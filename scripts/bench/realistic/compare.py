@@ -1,0 +1,156 @@
+"""Compare trioetcd with etcd under realistic loads, on a filled store and with etcd's Go client.
+
+    python scripts/bench.py realistic                       # all loads
+    python scripts/bench.py realistic --baseline COMMIT     # with a column for that commit
+    python scripts/bench.py realistic --members 1 locks kubernetes@500 puts puts:user
+    python scripts/bench.py realistic --sync-delay 2 ycsb-a@300     # as on a cloud disk
+
+A load is a workload of workloads.go, or `idle`.  It runs at full speed, unless `@RATE` gives the
+operations a second.  With `:user`, the client has logged in.  All servers run at the same time,
+and get each load in turn.
+"""
+
+from __future__ import annotations
+
+import argparse
+import compileall
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+from scripts.bench.realistic.driver import (
+    IDLE,
+    Driver,
+    Figures,
+    Load,
+    enable_authentication,
+    measuring_cpu,
+)
+from scripts.bench.realistic.tables import summary, table
+from scripts.bench.servers import (
+    ROOT,
+    Server,
+    add_server_options,
+    commands,
+    compared,
+    scratch_directory,
+)
+
+WORKLOADS = ("ycsb-a", "ycsb-b", "ycsb-e", "ycsb-f", "kubernetes", "discovery", "locks")
+WRITES = ("puts", "transactions")
+KNOWN = (*WORKLOADS, "gets", *WRITES)
+ORDINARY_RATE = 300  # operations a second
+FULL_SPEED = [Load(name) for name in WORKLOADS]
+DEFAULT_LOADS = {  # by the number of members
+    3: [IDLE, *(Load(name, ORDINARY_RATE) for name in WORKLOADS), *FULL_SPEED],
+    1: [
+        Load("ycsb-a", ORDINARY_RATE),
+        *FULL_SPEED,
+        *(Load(name, has_user=user) for user in (False, True) for name in WRITES),
+    ],
+}
+WARM_UP, WARM_UP_SECONDS = Load("ycsb-f"), 0.3
+SETTLE_FACTOR, IDLE_FACTOR = 10, 20  # of `--seconds`; the scrub pauses for 10 s between passes
+
+
+def main(arguments: list[str]) -> None:
+    options, began = parse_arguments(arguments), time.monotonic()
+    clusters = []
+    with scratch_directory(options.directory) as directory:
+        scratch = Path(directory)
+        driver = Driver.build(scratch, options.keys)
+        found = compared(options, scratch)
+        for tree in (ROOT, scratch / "checkout"):
+            for package in ("trioetcd", "actors", "wire"):  # as an installation has them
+                compileall.compile_dir(tree / package, quiet=2)
+        for members in [options.members] if options.members else DEFAULT_LOADS:
+            loads = options.loads or DEFAULT_LOADS.get(members, DEFAULT_LOADS[3])
+            servers = [
+                Server(name, command, scratch / f"{name}-{members}", members)
+                for name, command in found.items()
+            ]
+            measure(servers, loads, driver, options)
+            print(f"\nMembers: {members}, keys: {options.keys:,}\n")
+            print("\n".join(table(servers, loads)), flush=True)
+            clusters.append(servers)
+    if not (options.loads or options.members) and len(found) > 1:
+        print("", *summary(clusters), sep="\n")
+    print(f"\nThe benchmark took {time.monotonic() - began:.0f} s.")
+
+
+def parse_arguments(arguments: list[str]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(
+        "bench.py realistic",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument("loads", nargs="*", type=Load.parse, help=" ".join(KNOWN))
+    parser.add_argument("--members", type=int, help="default: three, and then one")
+    parser.add_argument("--keys", type=int, default=200_000, help="with 600 bytes on average")
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=1.0, help="of each run")
+    parser.add_argument(
+        "--sync-delay", type=float, default=0, metavar="MS", help="added to each sync, by strace"
+    )
+    add_server_options(parser)
+    parser.set_defaults(etcd35=None)  # it responds before its sync
+    options = parser.parse_args(arguments)
+    for load in options.loads:
+        if load != IDLE and load.workload not in KNOWN:
+            parser.error(f"there is no workload {load.workload}")
+    options.only = options.only or ",".join(commands(options))
+    return options
+
+
+def measure(
+    servers: list[Server], loads: list[Load], driver: Driver, options: argparse.Namespace
+) -> None:
+    """Start and fill the servers, and note the figures of all loads in them."""
+    with ExitStack() as running:
+        for server in servers:
+            server.home.mkdir()
+            if options.sync_delay:
+                server.command = [*delaying_syncs(options.sync_delay), *server.command]
+            running.callback(server.forget)
+            server.start()
+            driver.fill(server)
+        if IDLE in loads:
+            measure_idle(servers, options.seconds)
+        for server in servers:
+            driver.run(server, WARM_UP, WARM_UP_SECONDS)
+        anonymous = [load for load in loads if load != IDLE and not load.has_user]
+        measure_in_turn(servers, anonymous, driver, options)
+        if with_user := [load for load in loads if load.has_user]:
+            for server in servers:
+                enable_authentication(server)
+            measure_in_turn(servers, with_user, driver, options)
+
+
+def delaying_syncs(milliseconds: float) -> list[str]:
+    """The start of a command whose syncs take longer.  The command keeps its process id."""
+    delay = f"-einject=fsync,fdatasync:delay_enter={round(1000 * milliseconds)}"
+    return ["strace", "-Dfqq", "--seccomp-bpf", "-o/dev/null", "-etrace=fsync,fdatasync", delay]
+
+
+def measure_idle(servers: list[Server], seconds: float) -> None:
+    """Measure all servers at once, since they hardly disturb each other."""
+    time.sleep(SETTLE_FACTOR * seconds)
+    with ExitStack() as stack:
+        found = [stack.enter_context(measuring_cpu(server)) for server in servers]
+        time.sleep(IDLE_FACTOR * seconds)
+    for server, figures in zip(servers, found, strict=True):
+        note(server, IDLE, figures)
+
+
+def measure_in_turn(
+    servers: list[Server], loads: list[Load], driver: Driver, options: argparse.Namespace
+) -> None:
+    for load in loads:
+        for _ in range(options.rounds):
+            for server in servers:
+                note(server, load, driver.run(server, load, options.seconds))
+
+
+def note(server: Server, load: Load, figures: Figures) -> None:
+    for name, figure in figures.items():
+        server.note(f"{load} {name}", figure)

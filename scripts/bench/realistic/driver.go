@@ -1,0 +1,191 @@
+// Runs one workload of workloads.go with etcd's Go client, for scripts/bench.py realistic.
+//
+// The driver prepares the workload, prints "ready", and waits for a line of input. It then makes
+// its calls and prints the result as JSON, so that the caller can measure the servers' CPU time for
+// exactly these calls. Any failed call or missing watch event ends it with an error.
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"log"
+	"math/rand"
+	"os"
+	"sort"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/etcd/clientv3"
+)
+
+const deadline = 20 * time.Second // of each call, and for the last watch events
+
+var (
+	endpoints = flag.String("endpoints", "127.0.0.1:2379", "all members, separated by commas")
+	name      = flag.String("workload", "", "a workload of workloads.go, or fill")
+	keys      = flag.Int("keys", 200000, "records in the store")
+	rate      = flag.Float64("rate", 0, "operations a second with random arrivals; 0: full speed")
+	seconds   = flag.Float64("seconds", 2, "duration")
+	seed      = flag.Int64("seed", 1, "of the random choices")
+	user      = flag.String("user", "", "NAME:PASSWORD to log in with")
+)
+
+// A caller makes one operation at a time.
+type caller struct {
+	*clientv3.Client
+	*rand.Rand
+	number    int
+	zipf      *rand.Zipf
+	latencies map[string][]float64 // in seconds, by kind of operation
+}
+
+// An operation makes one or more calls, and returns its kind.
+type operation func(ctx context.Context, c *caller) string
+
+// Watch events that the writes have caused, and those that have arrived.
+var expectedEvents, receivedEvents int64
+
+func main() {
+	flag.Parse()
+	if *name == "fill" {
+		fill(newCallers(4, 1))
+		return
+	}
+	workload, ok := workloads[*name]
+	if !ok {
+		log.Fatalf("there is no workload %q", *name)
+	}
+	callers := newCallers(workload.callers, workload.clients)
+	operate := workload.prepare(callers)
+	fmt.Println("ready")
+	_, err := bufio.NewReader(os.Stdin).ReadString('\n')
+	check(err)
+
+	began := time.Now()
+	end := began.Add(time.Duration(*seconds * float64(time.Second)))
+	arrivals := make(chan time.Time, 1<<20)
+	go arrive(arrivals, end)
+	concurrently(callers, func(c *caller) {
+		if *rate == 0 {
+			for now := time.Now(); now.Before(end); now = time.Now() {
+				c.run(operate, now)
+			}
+		}
+		for arrival := range arrivals {
+			c.run(operate, arrival) // the wait for a free caller counts as latency
+		}
+	})
+	awaitEvents()
+	report(callers, time.Since(began))
+}
+
+// newCallers returns callers that share a few clients, each of which uses all endpoints.
+func newCallers(count, clients int) []*caller {
+	config := clientv3.Config{Endpoints: strings.Split(*endpoints, ","), DialTimeout: deadline}
+	config.Username, config.Password, _ = strings.Cut(*user, ":")
+	callers := make([]*caller, count)
+	for number := range callers {
+		c := &caller{number: number, latencies: map[string][]float64{}}
+		c.Rand = rand.New(rand.NewSource(*seed<<16 + int64(number)))
+		c.zipf = rand.NewZipf(c.Rand, 1.01, 1, uint64(*keys-1))
+		if number < clients {
+			c.Client = must(clientv3.New(config))
+			for range config.Endpoints { // waits until it is connected
+				must(c.Get(context.Background(), "absent"))
+			}
+		} else {
+			c.Client = callers[number%clients].Client
+		}
+		callers[number] = c
+	}
+	return callers
+}
+
+// arrive sends the times of a Poisson process, whether or not the callers keep up.
+func arrive(arrivals chan<- time.Time, end time.Time) {
+	defer close(arrivals)
+	random := rand.New(rand.NewSource(*seed))
+	for next := time.Now(); *rate > 0 && next.Before(end); {
+		time.Sleep(time.Until(next))
+		arrivals <- time.Now()
+		next = next.Add(time.Duration(random.ExpFloat64() / *rate * float64(time.Second)))
+	}
+}
+
+func (c *caller) run(operate operation, arrival time.Time) {
+	ctx, cancel := context.WithTimeout(context.Background(), deadline)
+	defer cancel()
+	kind := operate(ctx, c)
+	c.latencies[kind] = append(c.latencies[kind], time.Since(arrival).Seconds())
+}
+
+// watch counts the events under a prefix, from the moment at which it returns.
+func (c *caller) watch(prefix string, options ...clientv3.OpOption) {
+	options = append(options, clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+	responses := c.Watch(clientv3.WithRequireLeader(context.Background()), prefix, options...)
+	<-responses
+	go func() {
+		for response := range responses {
+			check(response.Err())
+			atomic.AddInt64(&receivedEvents, int64(len(response.Events)))
+		}
+	}()
+}
+
+func expectEvents(count int) { atomic.AddInt64(&expectedEvents, int64(count)) }
+
+func awaitEvents() {
+	for began := time.Now(); atomic.LoadInt64(&receivedEvents) != expectedEvents; {
+		if time.Since(began) > deadline {
+			log.Fatalf("%d watch events instead of %d", receivedEvents, expectedEvents)
+		}
+		time.Sleep(time.Millisecond)
+	}
+}
+
+// report prints the operations a second, and the latencies of each kind and of "all".
+func report(callers []*caller, took time.Duration) {
+	latencies := map[string][]float64{}
+	for _, c := range callers {
+		for kind, own := range c.latencies {
+			latencies[kind] = append(latencies[kind], own...)
+			latencies["all"] = append(latencies["all"], own...)
+		}
+	}
+	count := float64(len(latencies["all"]))
+	figures := map[string]float64{"operations": count, "rate": count / took.Seconds()}
+	for kind, found := range latencies {
+		sort.Float64s(found)
+		figures[kind+" median"] = found[len(found)/2]
+		figures[kind+" p99"] = found[len(found)*99/100]
+	}
+	check(json.NewEncoder(os.Stdout).Encode(figures))
+}
+
+func concurrently(callers []*caller, function func(*caller)) {
+	var group sync.WaitGroup
+	for _, c := range callers {
+		group.Add(1)
+		go func(c *caller) {
+			defer group.Done()
+			function(c)
+		}(c)
+	}
+	group.Wait()
+}
+
+func must[T any](result T, err error) T {
+	check(err)
+	return result
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}

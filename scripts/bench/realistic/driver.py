@@ -1,0 +1,122 @@
+"""Builds and runs the Go program that makes the calls, and measures the members' CPU time."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass
+from itertools import count
+from pathlib import Path
+
+from scripts.bench.servers import Server, etcdctl
+from scripts.bench.tls import processor_seconds
+
+DEBIAN_GOPATH = Path("/usr/share/gocode")
+USER = "bench:secret"
+
+Figures = dict[str, float]
+"""A run's `rate`, its `cpu` in cores, and latencies in seconds, such as `put median`."""
+
+Meter = AbstractContextManager[Figures]
+"""Measures during a block; its figures are complete afterwards."""
+
+_seeds = count(1)  # no run repeats the keys of an earlier one
+
+
+@dataclass(frozen=True)
+class Load:
+    """A workload of workloads.go, and how it is run.  Written as `ycsb-a@300` or `puts:user`."""
+
+    workload: str
+    rate: int = 0  # operations a second; 0 is full speed
+    has_user: bool = False
+
+    @staticmethod
+    def parse(text: str) -> Load:
+        workload, _, rate = text.removesuffix(":user").partition("@")
+        return Load(workload, int(rate or 0), text.endswith(":user"))
+
+    def __str__(self) -> str:
+        return self.workload + (f"@{self.rate}" if self.rate else "") + ":user" * self.has_user
+
+
+IDLE = Load("idle")  # no client is connected
+
+
+@dataclass(frozen=True)
+class Driver:
+    """The compiled program, for stores of so many keys."""
+
+    program: Path
+    keys: int
+
+    @staticmethod
+    def build(directory: Path, keys: int) -> Driver:
+        if not (shutil.which("go") and (DEBIAN_GOPATH / "src/go.etcd.io/etcd").exists()):
+            raise SystemExit("install Debian's packages golang-go and golang-etcd-server-dev")
+        program, sources = directory / "driver", Path(__file__).parent.glob("*.go")
+        settings = {"GO111MODULE": "off", "GOPATH": str(DEBIAN_GOPATH), "CGO_ENABLED": "0"}
+        command = ["go", "build", "-o", str(program), *map(str, sources)]
+        subprocess.run(command, env=os.environ | settings, check=True)
+        return Driver(program, keys)
+
+    def fill(self, server: Server) -> None:
+        subprocess.run(self._command(server.addresses, "fill"), check=True)
+
+    def run(self, server: Server, load: Load, seconds: float) -> Figures:
+        """Call all members, and measure their CPU time."""
+        return self.run_at(server.addresses, load, seconds, measuring_cpu(server))
+
+    def run_at(self, addresses: list[str], load: Load, seconds: float, meter: Meter) -> Figures:
+        """Call some members.  `meter` is entered when the workload has been prepared."""
+        command = self._command(addresses, load.workload)
+        command += [f"-rate={load.rate}", f"-seconds={seconds}", f"-seed={next(_seeds)}"]
+        command += [f"-user={USER}"] if load.has_user else []
+        pipe = subprocess.PIPE
+        with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as process:
+            assert process.stdout is not None
+            result = ""
+            if process.stdout.readline():  # it is ready
+                with meter as figures:
+                    print(file=process.stdin, flush=True)
+                    result = process.stdout.readline()
+        if not result:
+            raise SystemExit(f"{load} has failed")
+        figures.update(json.loads(result))
+        return figures
+
+    def _command(self, addresses: list[str], workload: str) -> list[str]:
+        endpoints = f"-endpoints={','.join(addresses)}"
+        return [str(self.program), endpoints, f"-keys={self.keys}", f"-workload={workload}"]
+
+
+@contextmanager
+def measuring_cpu(server: Server) -> Iterator[Figures]:
+    """Yield figures, whose `cpu` becomes the cores that all members have used during the block."""
+
+    def used() -> float:
+        return sum(processor_seconds(process.pid) for process in server.processes)
+
+    figures: Figures = {}
+    before, began = used(), time.monotonic()
+    yield figures
+    figures["cpu"] = (used() - before) / (time.monotonic() - began)
+
+
+def enable_authentication(server: Server) -> None:
+    """Add USER, who is not root and may read and write all keys."""
+    name, _, _ = USER.partition(":")
+    for command in (
+        "user add root:secret",
+        f"user add {USER}",
+        "role add writer",
+        "role grant-permission writer readwrite / --from-key",
+        f"user grant-role {name} writer",
+        "auth enable",
+    ):
+        etcdctl(server.port, *command.split(), by=server.security)

@@ -1,0 +1,55 @@
+"""`scripts/bench.py realistic` parses its loads, and prints ratios to the first server."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from scripts.bench.realistic import compare, tables
+from scripts.bench.realistic.driver import Load
+from scripts.bench.servers import Server
+
+
+@pytest.mark.parametrize("text", ["locks", "ycsb-a@300", "puts:user", "puts@50:user"])
+def test_a_load_is_shown_as_it_is_typed(text: str):
+    assert str(Load.parse(text)) == text
+
+
+def test_an_unknown_workload_is_refused(capsys: pytest.CaptureFixture[str]):
+    with pytest.raises(SystemExit):
+        compare.parse_arguments(["ycsb-z"])
+    assert "there is no workload ycsb-z" in capsys.readouterr().err
+
+
+def test_the_go_program_has_exactly_the_known_workloads():
+    source = Path(compare.__file__).with_name("workloads.go").read_text()
+    assert set(re.findall(r'^\t"([a-z-]+)": ', source, re.MULTILINE)) == set(compare.KNOWN)
+
+
+def test_the_table_has_medians_and_the_ratios_of_the_rounds():
+    loads = [Load("puts"), Load("puts", has_user=True), Load("locks", 300)]
+    servers = [Server("go", [], Path()), Server("ours", [], Path())]
+    for server, speed in zip(servers, (1, 2), strict=True):
+        for rate in (1000, 3000, 2000):
+            compare.note(server, loads[0], {"rate": speed * rate})
+            compare.note(server, loads[1], {"rate": 0.9 * rate})
+        compare.note(server, loads[2], {"cpu": speed / 4, "all median": 0.001, "all p99": 0.004})
+    assert list(tables.table(servers, loads)) == [
+        "| Load | Figure | go | ours |",
+        "|---|---|---|---|",
+        "| puts | Operations a second | 2,000 | 4,000 (2.00) |",
+        "| puts:user | Operations a second | 1,800 | 1,800 (1.00) |",
+        "| puts:user | Share of the rate without users | 0.90 | 0.45 |",
+        "| locks@300 | CPU, % of a core | 25.0 | 50.0 (2.00) |",
+        "| locks@300 | Median, ms | 1.00 | 1.00 (1.00) |",
+        "| locks@300 | 99th percentile, ms | 4.00 | 4.00 (1.00) |",
+    ]
+
+
+def test_the_summary_compares_the_last_server_with_the_first():
+    three = [Server("", [], Path(), figures={"locks rate": [rate]}) for rate in (100, 1, 150)]
+    one = [Server("", [], Path()), Server("", [], Path())]
+    [row] = [row for row in tables.summary([three, one]) if row.startswith("| Locks")]
+    assert re.fullmatch(r"\| Locks: throughput \| 1.50 . \| not measured \|", row)
