@@ -16,7 +16,7 @@ BUGS = [
     Bug(
         "probe-is-answered-from-local-state",
         violations.NoFailover,
-        _edit("transport/endpoint.py", "_read(channel, PROBE)", "_read(channel, LOCAL_PROBE)"),
+        _edit("transport/endpoint.py", "_read(channel, probe)", "_read(channel, LOCAL)"),
         "--members=3 --recipes=stm --recipe-faults=sick-member",
     ),
     Bug(
