@@ -287,16 +287,12 @@ async def two_of_five_members_are_rolled_back(operator, site):
         await trio.sleep(10)
 
 
-async def roll_back_before_growth(operator, site, *, heals: bool) -> tuple[Site, list[Machine]]:
+async def roll_back_before_growth(operator, site) -> tuple[Site, list[Machine]]:
     """Return the rolled-back members, and two later ones with a high term.  All are stopped."""
     copies = {one: Image.of(one.member) for one in site.machines}
     earlier = site.copy("rolled back", [*copies])
     later = await grow(operator, site, 2)
     await raise_term(site, site.machines, 5)
-    if heals:
-        await wipe(site.machines[0])
-        site.machines[0].start()
-        await site.check()
     await stop(*later)
     await roll_back(copies)
     operator.abandon(*later)
@@ -313,19 +309,31 @@ async def expect_own_log(site: Site, machine: Machine) -> None:
             raise Divergence(f"{machine.member.name} takes entries from another log")
 
 
-@shows("stranger", Disturbance)
-async def later_members_remember_a_healing(operator, site):
-    site, later = await roll_back_before_growth(operator, site, heals=True)
-    await raise_term(site, site.machines, 1)
+@shows("stranger", Disturbance, members=1)
+async def a_learner_of_the_former_cluster_remembers_a_healing(operator, site):
+    [first], learner = site.machines, operator.new_machine()
+    copy, forced = Image.of(first.member), site.copy("forced", [first])
+    later = await grow(operator, site, 2)
+    added = await site.require("MemberAdd", peerURLs=[learner.listed_url], isLearner=True)
+    listed = {one.name or learner.member.name: tuple(one.peerURLs) for one in added.members}
+    learner.configure(initial_cluster=listed, joins=True)
+    learner.start()
+    await wipe(first)
+    first.start()
     await site.check()
-    async with keep_watching(site):
-        later[0].start()
+    await roll_back({first: copy})
+    operator.abandon(*later, learner)
+    cut(site, [first], [*later, learner])
+    await operator.start_forced(first)
+    await forced.check()
+    async with keep_watching(forced):
+        site.cluster.network.heal()
         await trio.sleep(5)
 
 
 @shows("diverged", Divergence)
 async def later_members_call_during_an_election(operator, site):
-    site, later = await roll_back_before_growth(operator, site, heals=False)
+    site, later = await roll_back_before_growth(operator, site)
     await raise_term(site, site.machines, 1)
     await site.check()
     for machine in later:
@@ -337,7 +345,7 @@ async def later_members_call_during_an_election(operator, site):
 
 @shows("forced-apart", Divergence, members=1)
 async def former_members_call_a_forced_cluster_without_a_leader(operator, site):
-    site, later = await roll_back_before_growth(operator, site, heals=False)
+    site, later = await roll_back_before_growth(operator, site)
     await operator.start_forced(site.machines[0])
     await stop(*await grow(operator, site, 1))
     await trio.sleep(3)
