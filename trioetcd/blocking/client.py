@@ -288,7 +288,7 @@ def _caller(function: Callable[..., Any]) -> Callable[..., Any]:
     if starts_work(function):
         return partial(_start_work, function)
     has_functions = takes_functions(function)
-    plain = _evaluated if _takes_lazy_values(function) else target_of
+    plain = _conversion_for(function)
     as_awaited = partial if inspect.iscoroutinefunction(function) else _at_once
 
     def called(portal: Portal, *arguments: Any, **named: Any) -> Any:
@@ -302,10 +302,19 @@ def _caller(function: Callable[..., Any]) -> Callable[..., Any]:
     return called
 
 
-def _takes_lazy_values(function: Callable[..., Any]) -> bool:
-    """Whether it has parameters for lists or paths.  It reads an `Iterable` in parts by itself."""
-    kinds = (str(kind) for name, kind in function.__annotations__.items() if name != "return")
-    return any("Sequence[" in kind or "PathLike[" in kind for kind in kinds)
+def _conversion_for(function: Callable[..., Any]) -> Callable[[Any], Any]:
+    """What the calling thread does with each argument, according to the parameters' types."""
+    kinds = str([kind for name, kind in function.__annotations__.items() if name != "return"])
+    if "Iterable[Value]" in kinds:
+        return _read_ahead
+    return _evaluated if "Sequence[" in kinds or "PathLike[" in kinds else target_of
+
+
+def _read_ahead(value: Any) -> Any:
+    """`put_many` comes back to the calling thread for the rest of a long iterable."""
+    from trioetcd.client.recipes.queue.producer import read_ahead  # loaded with the queue
+
+    return read_ahead(value) if isinstance(value, Iterable) else value
 
 
 def _evaluated(value: Any) -> Any:

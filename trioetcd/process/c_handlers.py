@@ -25,6 +25,7 @@ def _find_sigaction() -> Callable[..., int] | None:
 
 
 _sigaction = _find_sigaction()
+_latest = _Buffer()
 
 
 class SignalAction:
@@ -33,17 +34,19 @@ class SignalAction:
     def __init__(self, number: int) -> None:
         self._number = number
         self._action = _Buffer()
-        self._exchange(None, self._action)
-
-    @property
-    def address(self) -> int:
-        """Of the C function, which is the structure's first field."""
-        address: int = self._action[0]
-        return address
+        _exchange(number, None, self._action)
 
     def restore(self) -> None:
-        self._exchange(self._action, None)
+        _exchange(self._number, self._action, None)
 
-    def _exchange(self, new: object, old: object) -> None:
-        if _sigaction is not None and _sigaction(self._number, new, old) != 0:
-            raise OSError(code := ctypes.get_errno(), os.strerror(code))
+
+def handler_address(number: int) -> int:
+    """The address of a signal's C function, or SIG_DFL or SIG_IGN.  For the main thread only."""
+    _exchange(number, None, _latest)
+    address: int = _latest[0]  # the structure's first field
+    return address
+
+
+def _exchange(number: int, new: object, old: object) -> None:
+    if _sigaction is not None and _sigaction(number, new, old) != 0:
+        raise OSError(code := ctypes.get_errno(), os.strerror(code))

@@ -16,7 +16,7 @@ from types import FrameType
 from typing import Any, ClassVar, Self
 
 from trioetcd.process import signals
-from trioetcd.process.c_handlers import SignalAction
+from trioetcd.process.c_handlers import SignalAction, handler_address
 
 if sys.version_info >= (3, 13):
     from signal import getsignal, signal
@@ -45,15 +45,15 @@ class Undisturbed:
 
     def __enter__(self) -> Self:
         if self._is_needed:
-            action = SignalAction(SIGINT)
-            self._handler: Any = signal(SIGINT, self._defer)
-            if Undisturbed._pythons_address is None:
-                Undisturbed._pythons_address = SignalAction(SIGINT).address
             # This runs for each step of Trio, so the usual case avoids further system calls.
-            expected = self._pythons_address if callable(self._handler) else self._handler
-            if action.address != expected:
-                self._c_handler = action
-                action.restore()
+            handler = getsignal(SIGINT)
+            usual = Undisturbed._pythons_address if callable(handler) else handler
+            if handler_address(SIGINT) != usual:
+                self._c_handler = SignalAction(SIGINT)
+            self._handler: Any = signal(SIGINT, self._defer)
+            if self._c_handler is not None:
+                Undisturbed._pythons_address = handler_address(SIGINT)
+                self._c_handler.restore()
         return self
 
     def _defer(self, _: int, frame: FrameType | None) -> None:

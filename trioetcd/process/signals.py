@@ -207,6 +207,12 @@ def update_handlers() -> None:
     _seen = bool(_receivers), tuple(map(getsignal, _SIGNALS))
 
 
+def follow_clients() -> None:
+    """Like `update_handlers`, if only a client can have opened or closed since its last call."""
+    if _seen is None or _seen[0] != bool(_receivers):
+        update_handlers()
+
+
 def _exchange(number: int, handler: Callable[[int, FrameType | None], object]) -> None:
     """Replace a Python handler, and keep the C handler in front of it, and the signal's flags."""
     action = SignalAction(number)
@@ -233,5 +239,5 @@ class _Rescan(trio.abc.Instrument):
 
 _rescan = _Rescan()
 _receivers: list[SignalReceiver] = []
-_seen: object = None  # the state after the last update
+_seen: tuple[bool, object] | None = None  # the state after the last update
 forks.after_fork(_receivers.clear)

@@ -90,8 +90,8 @@ BUGS = {
     ),
     "child-keeps-locks": Bug(
         "client/transport/lifetime.py",
-        "self._mark = forks.own_mark()",
-        "self._mark = [1]",
+        "self.mark = forks.own_mark()",
+        "self.mark = [1]",
         lock("asyncio", "holds", "fork"),
         "the child holds the lock",
     ),

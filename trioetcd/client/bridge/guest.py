@@ -321,7 +321,7 @@ class Guest:
                 self._take_step()  # Trio's last steps run at once: the loop may be closed next
             self._schedule_step()
         if self._step is None:  # Trio is idle or has ended, so no step may follow
-            signals.update_handlers()
+            signals.follow_clients()
 
     def _take_step(self) -> None:
         if self._step is not None:

@@ -100,7 +100,8 @@ class Cache:
 
     def _check(self) -> None:
         """Raise if the contents may be outdated for ever."""
-        self._lifetime.require_own_process()
+        if not self._lifetime.mark[0]:  # a call would add a tenth to each read
+            self._lifetime.require_own_process()
         if self._lifetime.is_closed:
             raise RuntimeError("the client is closed, and its cache is not kept up to date")
         if self._failure is not None:

@@ -7,6 +7,7 @@ import re
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import suppress
+from itertools import chain
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -113,6 +114,21 @@ class NewItems:
             self.has_more = False
         self.count += len(items)
         return items
+
+
+def read_ahead(values: Iterable[Value]) -> Iterable[Value]:
+    """The same values, as a list if they are one part.  `NewItems` then needs no other thread."""
+    if isinstance(values, str | bytes | bytearray | memoryview | Mapping):
+        return values  # which it refuses
+    if isinstance(values, Sized):
+        return list(values)
+    unread, part, size = iter(values), [], 0
+    for value in unread:
+        part.append(value)
+        size += len(value) if isinstance(value, (str, bytes)) else 0
+        if len(part) == READ_AHEAD or size >= READ_AHEAD_BYTES:
+            return chain(part, unread)
+    return part
 
 
 def _seconds(argument: str, given: float | timedelta, minimum: float) -> float:
