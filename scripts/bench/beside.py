@@ -32,7 +32,7 @@ from google.protobuf.message import Message
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from trioetcd.cli.ctl.doctor.diagnosis import COUNT, KINDS
+from trioetcd.cli.ctl.doctor.performance import KINDS, STALLS
 from trioetcd.cli.ctl.monitor.prometheus import parse
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import Channel, open_channel
@@ -323,7 +323,7 @@ def long_steps(port: int) -> Counter[str]:
     """Steps of over 20 ms, by kind; `collector` is the garbage collector.  Etcd counts none."""
     with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=60) as answer:
         found = parse(answer.read().decode())
-    return Counter({kind: int(found.number(COUNT, kind=kind)) for kind in KINDS})
+    return Counter({kind: int(found.number(STALLS, kind=kind)) for kind in KINDS})
 
 
 async def send_small_calls(port: int) -> None:
