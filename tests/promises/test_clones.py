@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.interop.processes import READY_SECONDS
-from tests.interop.test_procedures import RETRY_SECONDS, Machines, assert_cluster
+from tests.promises.machines import RETRY_SECONDS, Machines, assert_cluster
 
 pytestmark = pytest.mark.realtime
 
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.realtime
 @pytest.mark.parametrize("is_upgraded", [False, True])
 def test_one_forced_startup_brings_the_member_back(is_upgraded, sources, tmp_path: Path):
     with closing(Machines(f"trioetcd:{sources['868cae57']}", tmp_path)) as machines:
-        [production] = machines.cluster(1)
+        production = machines.single_member()
         production.insist("put", "production", "")
         production.stop()
         clone = machines.copy_of(production)
