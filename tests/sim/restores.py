@@ -22,7 +22,7 @@ async def snapshot_of(cluster: Cluster, member: FaultyMember | None = None) -> b
         return b"".join(response.blob for response in await stream.rest())
 
 
-async def restore_member(member: FaultyMember, snapshot: bytes) -> None:
+async def restore_member(member: FaultyMember, snapshot: bytes, bump_revision: int = 0) -> None:
     """Stop the member, and restore the snapshot onto an empty disk with the member's settings."""
     if member.is_up:
         member.kill()
@@ -41,6 +41,7 @@ async def restore_member(member: FaultyMember, snapshot: bytes) -> None:
         listed,
         settings.cluster_token,
         settings.peer_urls,
+        bump_revision=bump_revision,
     )
     open_engine = partial(member.open_engine, Mount(disk, disk.crash))
     restore(task, disk, open_engine, shutil.rmtree, NullLog(), nullcontext)

@@ -1,7 +1,7 @@
 """What operators do to a cluster, and the mistakes that they make on the way.
 
 After each procedure, all machines of the site must serve.  So a procedure applies only where it
-leaves etcd with a quorum, too; `tests/interop/test_procedures.py` runs the main ones on etcd.
+leaves etcd with a quorum, too; `tests/managers` runs the main ones on etcd.
 A machine that belongs to no site any more is a *stray*.  It keeps running, and may do anything
 but disturb a site.  A *retired* machine was a member of a site, and may be switched on again.
 """

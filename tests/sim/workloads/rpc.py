@@ -72,6 +72,9 @@ class Responses:
         self._stream = stream
         self._response = response
 
+    def done_sending(self) -> None:
+        self._stream.done_sending()
+
     async def next(self) -> Any:
         message = await self._stream.receive()
         if message is None:

@@ -1,0 +1,1 @@
+"""Replays of the steps with which cluster managers bootstrap, grow, move and restore etcd."""
