@@ -303,6 +303,9 @@ class Callback:
             self.outcome = outcome.Value(self._function())
         except Exception as error:
             self.outcome = outcome.Error(error)
+        except BaseException as error:  # it ends the call, and `result` must not run it again
+            self.outcome = outcome.Error(RuntimeError(f"the function was ended by {error!r}"))
+            raise
         self._loop.call_soon(self._has_run.set)
 
     def release(self) -> None:
