@@ -24,9 +24,6 @@ import trio
 
 from trioetcd.wire.support.invariant import invariant
 
-# A timer that would expire within so many seconds is moved when the actor postpones its deadline.
-SOON_SECONDS = 0.05
-
 T = TypeVar("T")
 
 Continuation: TypeAlias = Callable[[], Awaitable[object]]
@@ -80,10 +77,8 @@ class Inbox:
         self._unanswered: dict[Reply[Any], None] = {}  # oldest first
         self._actor: Actor | None = None  # while it is served
         self._run_queue = _RunQueue()  # that of the event loop, once the actor is served
-        self._deadline = math.inf  # the actor's, after its latest step
-        self._timer = trio.CancelScope()  # around the task's wait; never expires after `_deadline`
-        self._wakes_at = math.inf  # the deadline of `_timer`, whose property is slow to read
-        self._now: Callable[[], float] = trio.current_time  # the clock's own, once it is served
+        self._timer = trio.CancelScope()  # around the task's wait; expires at the actor's deadline
+        self._deadline = math.inf  # of `_timer`, whose property is slow to read
         self._is_idle = False  # an inline step may run: nothing is in the channel or in progress
         self._is_due = False  # a step is in the run queue
         self._continuation: Continuation | None = None
@@ -184,7 +179,6 @@ class Inbox:
         """
         invariant(self._actor is None, "two tasks serve one inbox", inbox=self.name)
         self._actor, self._run_queue = actor, _RunQueue.current()
-        self._now = trio.lowlevel.current_clock().current_time
         try:
             while self._failure is None:
                 if self._continuation is not None:
@@ -194,23 +188,14 @@ class Inbox:
                 self._is_idle, self._is_due = self._inline_steps, True
                 self._run_queue.run(self._step)
                 if self._continuation is None and self._failure is None:
-                    await self._wait()
+                    with trio.CancelScope(deadline=self._deadline) as self._timer:
+                        self._received.append(await self._receiver.receive())
         except trio.Cancelled:
             if self._failure is None:
                 raise
         finally:
             self._actor, self._is_idle = None, False
         raise self._failure
-
-    async def _wait(self) -> None:
-        """Wait for a message or for the actor's deadline, which inline steps move meanwhile."""
-        while True:
-            self._wakes_at = self._deadline
-            with trio.CancelScope(deadline=self._wakes_at) as self._timer:
-                self._received.append(await self._receiver.receive())
-                return
-            if self._deadline <= self._wakes_at:
-                return
 
     def _receive_nowait(self) -> None:
         for _ in range(self._receiver.statistics().current_buffer_used):
@@ -229,14 +214,8 @@ class Inbox:
         if self._continuation is not None or self._failure is not None:
             self._is_idle = False
             self._sender.send_nowait(())
-            return
-        # Moving a timer costs as much as a small step, and a follower postpones its election with
-        # every message.  So a distant timer stays where it is, and `_wait` starts it again.
-        deadline = self._deadline = actor.deadline
-        if deadline < self._wakes_at or (
-            deadline > self._wakes_at and self._wakes_at < self._now() + SOON_SECONDS
-        ):
-            self._timer.deadline = self._wakes_at = deadline
+        elif (deadline := actor.deadline) != self._deadline:
+            self._timer.deadline = self._deadline = deadline
 
     def _pop_messages(self) -> list[Any]:
         messages: list[Any] = []

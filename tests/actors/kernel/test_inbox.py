@@ -12,7 +12,6 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from trioetcd.actors.kernel import ActorStopped, Call, Inbox, Notice, Reply
-from trioetcd.actors.kernel.inbox import SOON_SECONDS
 from trioetcd.wire.support.invariant import InvariantBroken
 
 
@@ -318,28 +317,6 @@ async def test_a_step_follows_at_the_deadline_that_the_last_step_has_set(
         assert actor.steps == [[5], [3], [7]]
         actor.deadline = math.inf
         await trio.sleep_until(7.1)
-        assert actor.steps[3:] == [[]]
-
-
-@both_ways
-@pytest.mark.parametrize("early", [SOON_SECONDS / 2, 1])
-async def test_a_postponed_deadline_causes_one_step_at_its_last_time(
-    inline_steps, early, autojump_clock
-):
-    """Whether the timer is moved at once, or left to expire."""
-
-    def behave(messages):
-        [actor.deadline] = messages
-
-    actor = Recorder(behave, inline_steps=inline_steps)
-    async with running(actor):
-        for deadline in (early, math.inf, 5):
-            actor.inbox.post([deadline], inline=True)
-            await wait_all_tasks_blocked()
-        await trio.sleep_until(4.9)
-        assert len(actor.steps) == 3
-        actor.deadline = math.inf
-        await trio.sleep_until(5.01)
         assert actor.steps[3:] == [[]]
 
 
