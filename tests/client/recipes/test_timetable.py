@@ -147,6 +147,7 @@ def test_an_interval_accepts_timedeltas():
         ({"cron": "@every 5"}, "must be a duration"),
         ({"cron": "@every 0s"}, "0.001 or more"),
         ({"cron": "CRON_TZ=Berlin @daily"}, "'Berlin' was not found"),
+        ({"cron": "@daily", "timezone": 5}, "or a tzinfo, not 5"),
         ({"cron": "TZ=Asia/Tokyo @daily", "timezone": "UTC"}, "another time zone"),
         ({"cron": "@daily", "timezone": "Berlin"}, "'Berlin'.*pip install tzdata"),
         ({"cron": "@daily", "timezone": "Europe"}, "not found"),

@@ -23,6 +23,10 @@ def zone_of(timezone: str | tzinfo | None) -> tzinfo:
     """The zone for the argument `timezone`.  Raises ValueError."""
     if timezone is None or timezone == "UTC":
         return UTC
+    if not isinstance(timezone, str | tzinfo):
+        raise ValueError(
+            f'`timezone` must be a name such as "Europe/Berlin" or a tzinfo, not {timezone!r}'
+        )
     if isinstance(timezone, fixed_offset):
         return fixed_offset(timezone.utcoffset(None))  # so that its name is "UTC+02:00"
     if isinstance(timezone, ZoneInfo):
