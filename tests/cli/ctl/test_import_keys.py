@@ -82,13 +82,15 @@ async def test_keys_that_were_not_imported_need_force(terminal, export):
     file = export("a=1 b=1 c=1", 10)
     for key, value in (("a", "1"), ("b", "mine"), ("d", "mine")):
         await terminal.run("put", key, value)
-    assert await imported(terminal, file) == (
+    refusal = (
         "1 of 3 keys already exist with different values that were not imported "
-        "(--force overwrites them)\n"
+        '(--force overwrites them), such as key "b"\n'
     )
+    assert await imported(terminal, file) == refusal
     assert await imported(terminal, file, "--dry-run") == (
         f"{file} is whole: 3 keys, of revision 10: 1 new, 1 changed\n"
         "keys in the cluster that are not in the file: 1 (--prune deletes them)\n"
+        f"warning: the import would be refused: {refusal}"
     )
     assert await keys(terminal) == "a=1 b=mine d=mine"
     assert "1 new, 1 changed" in await imported(terminal, file, "--force")
@@ -197,6 +199,10 @@ async def test_the_targets_own_key_needs_force_whenever_it_was_written(
         assert (await terminal.run(*words)).status == 0
     file = export(f"a=3 {later[0]}", 30, since=later[1])
     assert f"1 of 2 keys {REFUSED}" in await imported(terminal, file)
+    preview = await terminal.run("import", file, "--dry-run")
+    assert preview.status == 0
+    assert "would be refused: 1 of 2 keys" in preview.err
+    assert preview.err.endswith('"b"\n')
     assert await keys(terminal) == "a=2 b=mine"
     await imported(terminal, file, "--force")
     assert "2 keys imported" in await imported(terminal, export("a=4 b=4", 40))

@@ -199,20 +199,25 @@ async def _import(invocation: Invocation, path: str, lines: _Lines) -> None:
     if largest is not None:
         await _check_size(session, largest)
 
-    async def write_all(*, is_dry: bool) -> Tally:
+    async def write_all(*, is_dry: bool) -> _Writer:
+        writer = _Writer(session, record, is_dry=is_dry, is_forced=is_forced)
         with ProgressBar(session.console, count) as bar:
-            writer = _Writer(session, record, is_dry=is_dry, is_forced=is_forced)
-            return await writer.write_all(_items(lines), bar)
+            await writer.write_all(_items(lines), bar)
+        return writer
 
-    if not is_forced and not is_dry and await _count(session, head.prefix):
-        _check_owner(await write_all(is_dry=True), count)
     if is_dry:
-        tally = await write_all(is_dry=True)
+        writer = await write_all(is_dry=True)
+        if not is_forced and (conflict := writer.conflict(count)):
+            session.console.complain(f"warning: the import would be refused: {conflict}")
+        tally = writer.tally
     else:
+        needs_check = not is_forced and await _count(session, head.prefix)
+        if needs_check and (conflict := (await write_all(is_dry=True)).conflict(count)):
+            raise CommandFailed(conflict)
         async with _recording(session, record):
             if not head.since:
                 await _note(session, head.prefix, UNFINISHED)
-            tally = await write_all(is_dry=False)
+            tally = (await write_all(is_dry=False)).tally
         if invocation.parsed.is_on("prune"):
             tally["deleted"] = await _prune(session, head.prefix, lines)
         await _note(session, head.prefix, head.revision)
@@ -304,15 +309,6 @@ def _check_order(path: str, head: FileHeader, here: int | None) -> None:
         )
 
 
-def _check_owner(tally: Tally, count: int) -> None:
-    """Raises CommandFailed if keys that no import wrote would be changed or deleted."""
-    if tally["foreign"]:
-        raise CommandFailed(
-            f"{tally['foreign']} of {count} keys already exist with different values that were not "
-            "imported (--force overwrites them)"
-        )
-
-
 # Which keys were imported
 
 
@@ -370,8 +366,19 @@ class _Writer:
     is_dry: bool
     is_forced: bool
     tally: Tally = field(default_factory=Tally)
+    first_foreign: Item | None = None
 
-    async def write_all(self, items: Iterable[Item], bar: ProgressBar) -> Tally:
+    def conflict(self, count: int) -> str:
+        """Why the import needs --force: it would change or delete keys that no import wrote."""
+        if self.first_foreign is None:
+            return ""
+        return (
+            f"{self.tally['foreign']} of {count} keys already exist with different values that "
+            "were not imported (--force overwrites them), such as "
+            + describe_key(self.first_foreign.key)
+        )
+
+    async def write_all(self, items: Iterable[Item], bar: ProgressBar) -> None:
         async def write_batch(batch: list[Item]) -> None:
             due: dict[Item, int] = {}
             await send_batch(batch, partial(self._compare, due), _describe, _ABOUT_ONE_KEY)
@@ -381,7 +388,6 @@ class _Writer:
                 bar.advance()
 
         await run_parallel(PARALLEL_TRANSACTIONS, batches(items, _size), write_batch)
-        return self.tally
 
     async def _compare(self, due: dict[Item, int], items: Sequence[Item]) -> None:
         """Add the items that differ to `due`, with the revision of the key's present value."""
@@ -396,7 +402,9 @@ class _Writer:
             self.tally[what] += 1
             if what != "same":
                 due[item] = revision
-                self.tally["foreign"] += is_foreign
+                if is_foreign:
+                    self.tally["foreign"] += 1
+                    self.first_foreign = self.first_foreign or item
                 if is_foreign and not (self.is_dry or self.is_forced):
                     raise _written_by_another([item])
             elif is_foreign and not self.is_dry and item.key.startswith(self.record.prefix):
