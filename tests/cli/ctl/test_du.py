@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+import socket
 from collections import defaultdict
 from contextlib import suppress
 from functools import partial
@@ -119,6 +120,16 @@ async def test_a_full_database_frees_what_was_predicted(url):
         predicted = found["compaction_frees"] + found["defragmentation_frees"]
         assert predicted == pytest.approx(freed, rel=0.1)
         assert (await du(url))["compaction_frees"] == 0
+
+
+async def test_a_frozen_member_costs_only_the_dial_timeout(monkeypatch):
+    monkeypatch.setattr(measure, "PAGE_SECONDS", 3600)
+    async with open_node(listen=["http://127.0.0.1:0"]) as node, node.client() as client:
+        await client.put("app/a", "1")
+        with socket.create_server(("127.0.0.1", 0)) as frozen, trio.fail_after(60):
+            urls = f"http://127.0.0.1:{frozen.getsockname()[1]},{node.client_urls[0]}"
+            found = await du(urls, "--dial-timeout=1s", "--command-timeout=30s")
+    assert figures(found) == {"app/": [1, 6, 0, 0]}
 
 
 async def test_a_long_history_is_unknown_without_a_snapshot(monkeypatch):

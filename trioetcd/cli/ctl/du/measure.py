@@ -25,7 +25,7 @@ from trioetcd.actors.bolt.reader import BoltCorrupt
 from trioetcd.actors.bolt.snapshot_file import open_database
 from trioetcd.actors.mvcc.usage import DatabaseFile, KeyUsage, Tally
 from trioetcd.actors.wal.disk import RealDisk
-from trioetcd.cli.ctl.member_http import UserPages
+from trioetcd.cli.ctl.member_http import UserPages, unreachable_reason
 from trioetcd.cli.ctl.revisions import first_readable, past_events
 from trioetcd.cli.ctl.session import Session, error_text
 from trioetcd.cli.du.ledger import open_ledger
@@ -60,6 +60,8 @@ async def measure(
     with session.limit():  # reports a dead cluster or a wrong login in the usual words
         await meter.client.range(start, b"", keys_only=True, serializable=True)
     for endpoint in session.endpoints:
+        if len(session.endpoints) > 1 and await unreachable_reason(session, endpoint):
+            continue  # a frozen member would cost PAGE_SECONDS
         with suppress(CommandFailed):  # the next endpoint may respond
             tally.clear()
             if found := await meter.from_index(UserPages(session, endpoint)):
