@@ -24,6 +24,7 @@ HINTS = {
     "trioetcd --data-dir=a": ["trioetcd serve --data-dir ..."],
     "trioetcd --endpoints a get b": ["trioetcd ctl --endpoints ..."],
     "trioetcd ctl backup": ["trioetcd util backup", "trioetcd ctl snapshot save"],
+    "trioetcd ctl snapshot backup a": ["save"],
     "trioetcd ctl certs init": ["trioetcd util certs"],
     "trioetcd ctl ls": [LIST_KEYS],
     "trioetcd ctl rm a": ["del"],

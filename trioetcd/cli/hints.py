@@ -25,6 +25,7 @@ _SYNONYMS = {
     ("etcdctl",): ("ctl",),
     ("etcdutl",): ("util",),
     ("password",): ("passwd",),
+    ("backup",): ("save",),
 }
 _LIST_KEYS = ("ctl", "get", "--prefix --keys-only PREFIX")
 # Tasks that no command of `ctl` is named after.
