@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -120,25 +121,42 @@ async def test_healing_uses_no_tunnel(autojump_clock):
         assert two.raft.messages == []
 
 
+def tls_of(authority: Authority, host: str, **of_server) -> dict[str, object]:
+    pair = authority.issue(host, common_name=host, hosts=(host,))
+    settings = TLSSettings(
+        cert_file=pair.cert_file,
+        key_file=pair.key_file,
+        trusted_ca_file=authority.ca_file,
+        client_cert_auth=True,
+    )
+    server = ServerTLS(replace(settings, **of_server), NullLog())
+    return {"client_tls": ClientTLS(settings, NullLog()), "server_tls": server}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("named", ["10.0.0.2", "10.0.0.9"])
+async def test_with_two_wrong_urls_a_certificate_may_name_the_callers_address(
+    tmp_path: Path, named: str, autojump_clock
+):
+    authority = Authority(tmp_path)
+    async with scene(network := FaultyNetwork("refused")) as play:
+        one = await play.add(1, **tls_of(authority, "m1"))
+        play.network = network.host("10.0.0.2:40000")
+        two = await play.add(2, **tls_of(authority, named))
+        one.links.follow({2: ["https://m2:2380"]})
+        two.links.follow({1: ["https://m1:2380"]})
+        await trio.sleep(3)
+        assert two.is_connected(1)
+        assert one.is_connected(2) == (named == "10.0.0.2")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["refused", ""])
 @pytest.mark.parametrize("flaw", ["", "host name", "caller's name", "no TLS"])
 async def test_a_tunnel_has_the_tls_checks_of_a_dialed_connection(
     tmp_path: Path, flaw, fault, autojump_clock
 ):
-    authority = Authority(tmp_path)
-
-    def tls(host: str, **of_server) -> dict[str, object]:
-        pair = authority.issue(host, common_name=host, hosts=(host,))
-        settings = TLSSettings(
-            cert_file=pair.cert_file,
-            key_file=pair.key_file,
-            trusted_ca_file=authority.ca_file,
-            client_cert_auth=True,
-        )
-        server = ServerTLS(replace(settings, **of_server), NullLog())
-        return {"client_tls": ClientTLS(settings, NullLog()), "server_tls": server}
-
+    tls = partial(tls_of, Authority(tmp_path))
     async with scene(FaultyNetwork(fault)) as play:
         one = await play.add(1, **tls("m1"))
         allowed = ("m9" if flaw == "caller's name" else "m1",)

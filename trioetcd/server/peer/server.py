@@ -196,7 +196,7 @@ class PeerService:
         """Keep a tunnel that the caller offers, in case this member cannot dial the caller."""
         caller = await self._identify(stream.context)
         await self._filter.admit_tunnel(caller)
-        end = TunnelEnd(caller.urls, is_secure=stream.context.peer.secure)
+        end = TunnelEnd(caller.urls, is_secure=stream.context.peer.secure, host=caller.host)
         await self._links.serve_tunnel(caller.sender, stream, end)
 
     async def messages(self, stream: ServerStream) -> None:

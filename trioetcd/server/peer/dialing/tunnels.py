@@ -23,6 +23,7 @@ from trioetcd.wire.net.memory_network import MemoryNetwork, memory_stream_pair
 from trioetcd.wire.net.network import Address, NetworkError, parse_url
 
 _PLAIN, _TLS = b"http", b"https"  # the peer's first message
+_ANY_PORT = 2380  # a tunnel ignores it
 _CLOSED = (EtcdError, trio.BrokenResourceError, trio.ClosedResourceError)
 
 
@@ -39,15 +40,19 @@ class TunnelEnd(NamedTuple):
 
     advertised_urls: tuple[str, ...] = ()
     is_secure: bool = True  # the offer has come over TLS
+    host: str = ""  # from which the offer has come, as in a URL
 
     def urls_for(self, listed_url: str) -> list[str]:
         """The URLs that a connection through the tunnel may use.  Pure.
 
         Such a URL only says whether to use TLS, and which host the certificate has to name.  A
-        member's certificate may name its new host instead of the listed one.  TLS is left out only
-        if the member is listed without it, or if this member accepts calls without it anyway.
+        member's certificate may name its new host instead of the listed one.  If both URLs are
+        wrong, it may name the address from which the member calls, which is all that etcd checks.
+        TLS is left out only if the member is listed without it, or if this member accepts calls
+        without it anyway.
         """
-        secure = [_with_scheme("https", url) for url in self.advertised_urls]
+        source = [f"https://{self.host}:{_ANY_PORT}"] if self.host and self.is_secure else []
+        secure = [_with_scheme("https", url) for url in (*self.advertised_urls, *source)]
         plain = [] if self.is_secure else [_with_scheme("http", listed_url)]
         return list(dict.fromkeys(filter(None, [listed_url, *secure, *plain])))
 
