@@ -47,7 +47,7 @@ class _SimulatedDriver(Driver):
 
 class _SimulatedMachine(Machine):
     def __init__(self, simulation: Simulation, member: FaultyMember, scheme: str) -> None:
-        self._simulation = simulation
+        self.simulation = simulation
         self._ports = count(2380, 10)
         self.member = member
         member.may_exit_as_removed = True
@@ -72,7 +72,7 @@ class _SimulatedMachine(Machine):
 
     @property
     def is_running(self) -> bool:
-        self._simulation.check()
+        self.simulation.check()
         return self.member.is_up
 
     async def stop(self) -> None:
@@ -100,4 +100,4 @@ class _SimulatedMachine(Machine):
         await restore_member(self.member, snapshot, bump_revision)
 
     def connect(self) -> AbstractAsyncContextManager[Connection]:
-        return self._simulation.connect(self.member)
+        return self.simulation.connect(self.member)

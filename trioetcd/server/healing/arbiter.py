@@ -20,11 +20,11 @@ import trio
 from trioetcd.actors.cluster.urls import share_address
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.decision.facts import Own, Peer, Testimony
-from trioetcd.server.healing.decision.processes import takes_part_unlisted
 from trioetcd.server.healing.decision.rules import Occasion, judge
 from trioetcd.server.healing.decision.verdict import Action, Question, Verdict
 from trioetcd.server.healing.refused_peers import RefusedPeers, log_fields
 from trioetcd.server.healing.standing import Standing
+from trioetcd.server.healing.unlisted_warning import UnlistedWarning
 from trioetcd.server.peer.dialing.link_settings import LISTEN_SECONDS, MAX_PAUSE
 from trioetcd.server.peer.protocol import Introduction, Objection
 from trioetcd.wire.errors import Refused, Status
@@ -79,6 +79,7 @@ class Arbiter:
         self._log = log
         self._removed = removed
         self.refused = RefusedPeers(log, silence=links.timeouts.request)
+        self._unlisted = UnlistedWarning(report, inquiries, log, seconds=links.timeouts.request)
         self._reviews: dict[tuple[NodeID, Question], trio.Event] = {}  # each is set at its end
         self._warned: deque[tuple[NodeID, str]] = deque(maxlen=MAX_REMEMBERED)
         # `Own` explains these three.
@@ -97,14 +98,9 @@ class Arbiter:
     def note_entry(self) -> None:
         """Record that a quorum has accepted this process."""
         self._address.note_entry()
-        self._tasks.start_soon(self._warn_if_unlisted)
-
-    async def _warn_if_unlisted(self) -> None:
         own = self.own()
-        if own.listing and not share_address(listed := own.listing.peer_urls, own.urls):
-            found = await self._inquiries.processes_at(own.id, listed)
-            if self.process not in found.values():
-                self._log.warning(takes_part_unlisted(own.listing))
+        if own.listing and not share_address(own.listing.peer_urls, own.urls):
+            self._unlisted.check(self._tasks, own.id, own.standing.process, {})
 
     def own(self) -> Own:
         return replace(
@@ -245,8 +241,8 @@ class Arbiter:
         if verdict.reason and verdict.action in _REFUSALS:
             self.refused.note(peer, verdict)
         match verdict.action:
-            case Action.ACCEPT:
-                self._warn_once(verdict, peer)
+            case Action.ACCEPT if verdict.reason:
+                self._unlisted.check(self._tasks, peer.id, peer.standing.process, log_fields(peer))
             case Action.ADOPT:
                 self._origins.adopt(peer.standing.origin)
                 self._links.retry()
