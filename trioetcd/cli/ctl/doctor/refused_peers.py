@@ -19,8 +19,9 @@ _RULES = {
     "other-history": ("runs with data from another bootstrap or restore", _STOP),
     "older-history": (
         "still runs the cluster from before this member was bootstrapped or restored",
-        "# to return to that cluster, start this member with an empty data directory",
-        "# to keep this member's data instead, stop the members of that cluster",
+        "# to keep this member's data, stop the members of that cluster",
+        "# to give up this member's writes and return to that cluster, move its data directory "
+        "away and start it again",
     ),
     "outgrown": (
         "has later data than this member's copy, but no leader",

@@ -47,8 +47,8 @@ _LEFTOVER = (
 )
 _OLDER = (
     "a member of the cluster in which this one ran before is still running, so this member refuses "
-    "clients: to return to that cluster, start this member with an empty data directory; to keep "
-    "this member's data instead, stop the members of that cluster"
+    "clients: to keep this member's data, stop the members of that cluster; to give up this "
+    "member's writes and return to that cluster, move its data directory away and start it again"
 )
 _REMOVED_BY_LEADERLESS = (
     "a member without a leader does not list this one any more, so this one keeps running: if that "
