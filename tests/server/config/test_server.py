@@ -256,7 +256,7 @@ def test_settings_that_a_file_overrides_are_named():
         lambda path: "name: b",
     )
     assert config.node.name == "b"
-    assert not config.cluster.force_new_cluster
+    assert not config.node.force_new_cluster
     (remark,) = [remark for remark in config.remarks if "ignored" in remark.fields]
     assert remark.is_warning
     assert remark.fields["ignored"] == ["--force-new-cluster", "--name", "ETCD_DATA_DIR"]

@@ -70,8 +70,6 @@ class HTTPSettings:
     gateway: bool  # JSON
     cors: tuple[str, ...]
     host_whitelist: tuple[str, ...]
-    extensive_metrics: bool
-    profiles: bool
 
 
 @dataclass(frozen=True)
@@ -100,15 +98,10 @@ class DiscoverySettings:
 
 @dataclass(frozen=True)
 class ClusterSettings:
-    """How the member finds its cluster, and which checks members make of each other."""
+    """How the member finds its cluster."""
 
     is_new: bool  # --initial-cluster-state; counts only while there are no data
     discovery: DiscoverySettings
-    strict_reconfig_check: bool
-    force_new_cluster: bool
-    hasten_first_election: bool
-    corrupt_check_interval: float  # 0: never
-    compact_hash_check_interval: float
 
 
 @dataclass(frozen=True)
@@ -202,8 +195,6 @@ def build(given: Given, root_password: str = "") -> ServerConfig:
             given.get("enable-grpc-gateway"),
             given.get("cors"),
             given.get("host-whitelist"),
-            given.get("metrics") == "extensive",
-            given.get("enable-pprof"),
         ),
         cluster=_cluster(given),
         auth=AuthSettings(
@@ -462,12 +453,4 @@ def _cluster(given: Given) -> ClusterSettings:
         srv_domain=given.get("discovery-srv"),
         srv_name=given.get("discovery-srv-name"),
     )
-    return ClusterSettings(
-        is_new=given.get("initial-cluster-state") == "new",
-        discovery=discovery,
-        strict_reconfig_check=given.get("strict-reconfig-check"),
-        force_new_cluster=given.get("force-new-cluster"),
-        hasten_first_election=given.get("initial-election-tick-advance"),
-        corrupt_check_interval=given.get("corrupt-check-time"),
-        compact_hash_check_interval=given.get("compact-hash-check-time"),
-    )
+    return ClusterSettings(is_new=given.get("initial-cluster-state") == "new", discovery=discovery)
