@@ -12,13 +12,14 @@ from collections.abc import Iterator, Mapping
 from trioetcd.server.config import feature_gates
 from trioetcd.server.config.flag import show_value
 from trioetcd.server.config.flags import BY_NAME
+from trioetcd.server.config.node_settings import MAX_ELECTION_SECONDS
 from trioetcd.server.config.sources import ConfigError, Given, Remark, UsageError
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.go import BadValue, read_duration
 from trioetcd.wire.net.network import Address, parse_url
 from trioetcd.wire.tls.settings import openssl_suites
 
-MAX_ELECTION_MS = 50_000
+MAX_ELECTION_MS = 1000 * MAX_ELECTION_SECONDS
 MAX_USUAL_REQUEST_BYTES = 10 << 20  # larger ones are allowed, with a warning
 MAX_USUAL_QUOTA_BYTES = 8 << 30  # larger ones are allowed, with a warning
 MAX_SAMPLING_RATE = 1_000_000  # every call

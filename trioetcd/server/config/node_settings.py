@@ -20,6 +20,7 @@ from trioetcd.wire.tls.settings import TLSSettings
 from trioetcd.wire.version import ETCD_VERSION
 
 DEFAULT_TOKEN = "etcd-cluster"
+MAX_ELECTION_SECONDS = 50  # as in etcd
 
 
 @dataclass(frozen=True)
@@ -119,6 +120,7 @@ class NodeSettings:
 
     heartbeat_interval: float = 0.1  # The time between the leader's heartbeats.
     # How long a follower waits for a message from the leader before it may start an election.
+    # It must be longer than `heartbeat_interval`, and at most 50 seconds.
     election_timeout: float = 1.0
     # Use Raft's pre-vote phase, so that a member that returns from a partition does not disrupt the
     # leader.
@@ -214,6 +216,23 @@ class NodeSettings:
         if self.replica and not (self.join or self.founders):
             raise ValueError("a `replica` needs `join` or `founders`, to find its cluster")
         check_root_password(self.root_password)
+        self._check_times()
+
+    def _check_times(self) -> None:
+        for name in ("heartbeat_interval", "election_timeout"):
+            if not 0 < (seconds := getattr(self, name)) <= MAX_ELECTION_SECONDS:
+                raise ValueError(
+                    f"`{name}` must be more than 0 and at most {MAX_ELECTION_SECONDS} seconds, "
+                    f"but is {seconds}: unlike etcd's flag, it is not in milliseconds"
+                )
+        if self.election_timeout <= self.heartbeat_interval:
+            raise ValueError(
+                f"`election_timeout` ({self.election_timeout} seconds) must be longer than "
+                f"`heartbeat_interval` ({self.heartbeat_interval} seconds), best ten times as long"
+            )
+        for name in ("corrupt_check_interval", "compact_hash_check_interval"):
+            if not (seconds := getattr(self, name)) >= 0:
+                raise ValueError(f"`{name}` is {seconds}: give seconds, or 0 to disable the check")
 
     @property
     def request_timeout(self) -> float:
