@@ -2,8 +2,8 @@
 #
 #     trioetcd serve --config-file etcd.yaml
 #
-# With a file, flags and ETCD_* variables are ignored.  Times are whole nanoseconds
-# (1000000000 is a second), except where milliseconds are named.  Made by scripts/generate/flags.py.
+# With a file, flags and ETCD_* variables are ignored.  Write durations with their unit.
+# Made by scripts/generate/flags.py.
 
 # Member
 #name: default  # Human-readable name for this member.
@@ -22,14 +22,14 @@
 #quota-backend-bytes: 0  # Database size at which the NOSPACE alarm is raised (0: 2 GiB).
 #auto-reclaim: false  # Compact and defragment before old revisions fill the quota.
 #reserve-defrag-space: false  # Refuse writes that leave no space to defragment.
-#backend-batch-interval: 0  # Maximum time between backend commits (0: 1s).
+#backend-batch-interval: 0s  # Maximum time between backend commits (0: 1s).
 #backend-batch-limit: 0  # Maximum changes between backend commits (0: 10000).
 #max-txn-ops: 128  # Maximum number of operations in a transaction.
 #max-request-bytes: 1572864  # Largest request, in bytes.
 #max-concurrent-streams: 4294967295  # Maximum number of open streams of a client.
-#grpc-keepalive-min-time: 5000000000  # Shortest time between a client's pings.
-#grpc-keepalive-interval: 7200000000000  # Idle time after which the server pings (0: never).
-#grpc-keepalive-timeout: 20000000000  # Time to wait for the response to a ping.
+#grpc-keepalive-min-time: 5s  # Shortest time between a client's pings.
+#grpc-keepalive-interval: 2h0m0s  # Idle time after which the server pings (0: never).
+#grpc-keepalive-timeout: 20s  # Time to wait for the response to a ping.
 #enable-grpc-gateway: true  # Serve the JSON gateway.
 #max-learners: 1  # Maximum number of learners.
 #feature-gates: ''  # Name=true|false pairs, comma separated.
@@ -87,8 +87,8 @@
 #log-format: json  # Log format: json or console.
 #enable-log-rotation: false  # Rotate the log file.
 #log-rotation-config-json: '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}'  # Log rotation settings; maxsize is in MB.
-#warning-apply-duration: 100000000  # Log entries that take longer than this to apply.
-#warning-unary-request-duration: 300000000  # Log requests that take longer than this.
+#warning-apply-duration: 100ms  # Log entries that take longer than this to apply.
+#warning-unary-request-duration: 300ms  # Log requests that take longer than this.
 #debug: false  # Same as --log-level=debug.
 #audit-log: ''  # File that records the user, request and result of every call.
 
@@ -104,12 +104,12 @@
 
 # Checks and unsafe features
 #auto-repair: true  # Recover a damaged or lost database or log automatically; if false, the member exits.
-#scrub-interval: 10000000000  # Pause between background checks of the database's checksums (0: no checks).
-#corrupt-check-time: 0  # Time between comparisons of members' data (0: never).
-#compact-hash-check-time: 60000000000  # Time between comparisons of compaction hashes.
+#scrub-interval: 10s  # Pause between background checks of the database's checksums (0: no checks).
+#corrupt-check-time: 0s  # Time between comparisons of members' data (0: never).
+#compact-hash-check-time: 1m0s  # Time between comparisons of compaction hashes.
 #compaction-batch-limit: 1000  # Keys examined in one step of a compaction.
-#compaction-sleep-interval: 10000000  # Pause between steps of a compaction.
-#watch-progress-notify-interval: 600000000000  # Time between progress notifications.
+#compaction-sleep-interval: 10ms  # Pause between steps of a compaction.
+#watch-progress-notify-interval: 10m0s  # Time between progress notifications.
 #bootstrap-defrag-threshold-megabytes: 0  # Defragment at startup if that frees at least this many megabytes.
 #force-new-cluster: false  # Start a one-member cluster from existing data.
 #unsafe-no-fsync: false  # Disable fsync; a crash of the machine can lose data.
@@ -149,8 +149,8 @@ discovery-config:
   #token: ''  # Token of the v3 discovery service.
   client:
     #endpoints: ''  # Endpoints of the v3 discovery service.
-    #dial-timeout: 2000000000  # Dial timeout of the v3 discovery service.
-    #request-timeout: 5000000000  # Request timeout of the v3 discovery service.
+    #dial-timeout: 2s  # Dial timeout of the v3 discovery service.
+    #request-timeout: 5s  # Request timeout of the v3 discovery service.
     secure:
       #cert: ''  # Client certificate for the discovery service.
       #key: ''  # Key of --discovery-cert.

@@ -32,7 +32,6 @@ from trioetcd.server.config.flag import (  # noqa: E402
     variable,
 )
 from trioetcd.server.config.flags import ANCIENT, BY_NAME, FLAGS  # noqa: E402
-from trioetcd.wire.go import parse_duration  # noqa: E402
 
 FOLDER = ROOT / "docs" / "reference"
 MADE = "<!-- Made by scripts/generate/flags.py: change the code, not this page. -->\n"
@@ -71,8 +70,8 @@ FILE = """\
 #
 #     trioetcd serve --config-file etcd.yaml
 #
-# With a file, flags and ETCD_* variables are ignored.  Times are whole nanoseconds
-# (1000000000 is a second), except where milliseconds are named.  Made by scripts/generate/flags.py.
+# With a file, flags and ETCD_* variables are ignored.  Write durations with their unit.
+# Made by scripts/generate/flags.py.
 """
 
 GATES = {
@@ -148,8 +147,6 @@ def gate_rows() -> Iterator[tuple[str, bool]]:
 def in_file(flag: Flag) -> str:
     """A default as YAML has it."""
     value = flag.default
-    if flag.parse is parse_duration:
-        return str(round(value * 1e9))
     if isinstance(value, bool | int):
         return show_value(value)
     text = show_value(value) if value != {} else ""

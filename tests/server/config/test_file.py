@@ -10,11 +10,36 @@ import yaml
 
 from trioetcd.server.config.file import read_file
 from trioetcd.server.config.server import build
-from trioetcd.server.config.sources import ConfigError
+from trioetcd.server.config.sources import ConfigError, read_command_line
 
 
 def values(text: str) -> dict[str, Any]:
     return read_file(text, "etcd.yml").values
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "value"),
+    [
+        ("scrub-interval", "1h", 3600),
+        ("election-timeout", "1.1s", 1100),
+        ("heartbeat-interval", "50ms", 50),
+        ("heartbeat-interval", "50", 50),
+        ("auth-token-ttl", "5m", 300),
+    ],
+)
+def test_a_duration_means_the_same_in_the_file_and_as_a_flag(name, text, value):
+    assert values(f"{name}: {text}") == {name: value}
+    assert read_command_line([f"--{name}={text}"]).values == {name: value}
+
+
+@pytest.mark.parametrize(
+    ("text", "is_warned"),
+    [("60", True), ("600000", True), ("0", False), ("60s", False), ("5000000", False)],
+)
+def test_nanoseconds_that_nobody_can_have_meant_get_a_warning(text, is_warned):
+    remarks = read_file(f"scrub-interval: {text}", "etcd.yml").remarks
+    keys = [remark.fields["key"] for remark in remarks if remark.is_warning]
+    assert keys == ["scrub-interval"] * is_warned
 
 
 def test_a_file_has_nanoseconds_and_sections():
@@ -136,7 +161,10 @@ def test_empty_values_count_as_not_given(line: str):
         ("snapshot-count: '10'", "etcd.yml: snapshot-count: '10': must be a whole number"),
         ("snapshot-count: -1", "etcd.yml: snapshot-count: -1: parse error"),
         ("snapshot-count: true", "etcd.yml: snapshot-count: True: must be a whole number"),
-        ("grpc-keepalive-interval: 5s", "'5s': must be whole nanoseconds"),
+        ("grpc-keepalive-interval: 5 s", "'5 s': must be a duration in ms, s, m or h"),
+        ("grpc-keepalive-interval: 1.5", "1.5: must be whole nanoseconds"),
+        ("election-timeout: 1.5ms", "must be whole milliseconds"),
+        ("auth-token-ttl: -5m", "must be whole seconds"),
         ("pre-vote: 1", "etcd.yml: pre-vote: 1: must be true or false"),
         ("pre-vote: 'true'", "'true': must be true or false"),
         ("initial-cluster-token: 010", "etcd.yml: initial-cluster-token: 8: must be a string"),
@@ -276,7 +304,7 @@ def doubling(form: str) -> str:
         (r'data-dir: "C:\U99999999"', "escape"),
         ("- " * 5000, "nested too deeply"),
         *((f"max-wals: {base}" + "7" * 5000, "whole number") for base in ("", "0x", "0o")),
-        ("grpc-keepalive-timeout: " + "9" * 400, "whole nanoseconds"),
+        ("grpc-keepalive-timeout: " + "9" * 400, "must be a duration"),
         (doubling("[%s]"), "aliases expand"),
         (doubling("{<<: [%s]}"), "aliases expand"),
         ("log-outputs: &a [*a]", "aliases expand"),

@@ -1,8 +1,9 @@
 """Reads `--config-file`, which is YAML or JSON.
 
-Keys are names of flags, in any letter case, apart from a few sections; durations are whole
-nanoseconds.  An unknown key has no effect, as in etcd, and gets a warning.  A value must have its
-flag's type in YAML: read as text, an unquoted token 010 would name another cluster.
+Keys are names of flags, in any letter case, apart from a few sections.  A duration is written as
+for its flag, or in whole nanoseconds, as in etcd.  An unknown key has no effect, as in etcd, and
+gets a warning.  A value must have its flag's type in YAML: read as text, an unquoted token 010
+would name another cluster.
 Source: etcd server/embed/config.go (configFromFile, configJSON).
 """
 
@@ -15,7 +16,16 @@ from typing import Any
 
 import yaml
 
-from trioetcd.server.config.flag import parse_endpoints, parse_join, parse_list, parse_text
+from trioetcd.server.config.flag import (
+    FORMS,
+    Parser,
+    parse_endpoints,
+    parse_join,
+    parse_list,
+    parse_milliseconds,
+    parse_seconds,
+    parse_text,
+)
 from trioetcd.server.config.flags import ANCIENT, BY_NAME
 from trioetcd.server.config.sources import ConfigError, Given, Names, Remark
 from trioetcd.wire.go import (
@@ -84,6 +94,8 @@ _NOT_IN_FILES = {"config-file", "version", "discovery-fallback"}
 NO_KEYS = _IN_SECTIONS | _NOT_IN_FILES | {flag.name for flag in ANCIENT}
 _TOP_KEYS = (BY_NAME.keys() - _IN_SECTIONS) | {section[0] for section in SECTIONS}
 _NUMBERS = (parse_int, parse_uint, parse_uint32)
+_DURATIONS = (parse_duration, parse_milliseconds, parse_seconds)
+_SHORTEST_MEANT = 0.001  # seconds; a smaller bare number was not meant as nanoseconds
 _LISTS = (parse_list, parse_endpoints, parse_join)
 
 
@@ -101,13 +113,13 @@ def read_file(contents: str | bytes, path: str) -> Given:
         raise ConfigError(f"cannot parse {path}: {shown}") from error
     top = _mapping(documents[0] if documents else None, path)
     values: dict[str, Any] = {}
-    names = Names()
+    names, remarks = Names(), _unknown(top, _TOP_KEYS, "")
     for key, value in top.items():
         flag = BY_NAME.get(key)
         if flag is not None and flag.name not in NO_KEYS and _is_given(flag.name, value):
             names.use(key)
             values[flag.name] = _convert(flag.name, value, f"{path}: {key}")
-    remarks = _unknown(top, _TOP_KEYS, "")
+            remarks += _too_short(flag.name, value, key)
     if any(document is not None for document in documents[1:]):
         remarks.append(Remark("ignored all but the first document of the configuration file"))
     for section, keys in SECTIONS.items():
@@ -117,8 +129,9 @@ def read_file(contents: str | bytes, path: str) -> Given:
         remarks += _unknown(inner, keys.keys() | _inner_sections(section), ".".join(section))
         for key, name in keys.items():
             if _is_given(name, inner.get(key)):
-                where = f"{path}: {'.'.join((*section, key))}"
-                values[name] = _convert(name, inner[key], where)
+                full_key = ".".join((*section, key))
+                values[name] = _convert(name, inner[key], f"{path}: {full_key}")
+                remarks += _too_short(name, inner[key], full_key)
     remark = Remark(
         "loaded server configuration, other configuration command line flags and environment "
         "variables will be ignored if provided",
@@ -164,9 +177,11 @@ def _convert(name: str, value: Any, where: str) -> Any:
     """Convert a YAML value to the flag's type.  Raises ConfigError."""
     parse = BY_NAME[name].parse
     try:
+        if parse in _DURATIONS and as_number(value) is None:
+            return _duration(parse, str(value))
         if parse is parse_duration:
             return _number(value, "whole nanoseconds") / 1e9
-        if parse in _NUMBERS:
+        if parse in _NUMBERS or parse in _DURATIONS:
             return parse(str(_number(value, "a whole number")))
         if parse is parse_bool:
             switch = as_bool(value)
@@ -180,6 +195,22 @@ def _convert(name: str, value: Any, where: str) -> Any:
         raise BadValue("must be a string")
     except BadValue as error:
         raise ConfigError(f"cannot parse {where}: {value!r}: {error}") from error
+
+
+def _duration(parse: Parser, text: str) -> Any:
+    try:
+        return parse(text)
+    except BadValue:
+        raise BadValue(f"must be {FORMS[parse]}") from None
+
+
+def _too_short(name: str, value: Any, key: str) -> list[Remark]:
+    """A warning about a bare number that etcd reads as nanoseconds, but that nobody means so."""
+    number = as_number(value) if BY_NAME[name].parse is parse_duration else None
+    if number is None or not 0 < number / 1e9 < _SHORTEST_MEANT:
+        return []
+    message = "a duration without a unit is read as nanoseconds: add the unit, such as s or ms"
+    return [Remark(message, {"key": key, "value": value})]
 
 
 def _number(value: Any, what: str) -> int:

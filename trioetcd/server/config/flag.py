@@ -148,6 +148,25 @@ def parse_release(text: str) -> str:
     return text
 
 
+def parse_milliseconds(text: str) -> int:
+    """A bare number of milliseconds, as in etcd, or a duration with its unit."""
+    return _whole_units(text, per_second=1000)
+
+
+def parse_seconds(text: str) -> int:
+    """A bare number of seconds, as in etcd, or a duration with its unit."""
+    return _whole_units(text, per_second=1)
+
+
+def _whole_units(text: str, *, per_second: int) -> int:
+    if not text.endswith(("h", "m", "s")):
+        return parse_uint(text)
+    units = round(parse_duration(text) * per_second, 6)
+    if units < 0 or units % 1:
+        raise BadValue("parse error")
+    return int(units)
+
+
 def parse_text(text: str) -> str:
     return text
 
@@ -157,6 +176,8 @@ FORMS: dict[Parser, str] = {  # for the parsers whose error is Go's bare "parse 
     parse_bool: "true or false",
     parse_duration: "a duration in ms, s, m or h, such as 300ms or 1h30m",
     parse_int: _NUMBER,
+    parse_milliseconds: "whole milliseconds, with or without a unit, such as 1000 or 1s",
+    parse_seconds: "whole seconds, with or without a unit, such as 300 or 5m",
     parse_uint: f"{_NUMBER}, and no sign",
 }
 

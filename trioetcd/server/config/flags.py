@@ -18,8 +18,10 @@ from trioetcd.server.config.flag import (
     parse_choice,
     parse_endpoints,
     parse_join,
+    parse_milliseconds,
     parse_origins,
     parse_release,
+    parse_seconds,
     parse_text,
     seconds,
     section,
@@ -47,8 +49,18 @@ MEMBER = section(
     ),
     count("max-wals", 5, "Log segments to keep (0 is unlimited)."),
     count("max-snapshots", 5, "Snapshot files to keep (0 is unlimited)."),
-    count("heartbeat-interval", 100, "Time of a heartbeat interval (in milliseconds)."),
-    count("election-timeout", 1000, "Time for an election to time out (in milliseconds)."),
+    Flag(
+        "heartbeat-interval",
+        parse_milliseconds,
+        100,
+        "Time of a heartbeat interval (in milliseconds).",
+    ),
+    Flag(
+        "election-timeout",
+        parse_milliseconds,
+        1000,
+        "Time for an election to time out (in milliseconds).",
+    ),
     switch("initial-election-tick-advance", True, "Start the first election early."),
     urls("listen-peer-urls", "http://localhost:2380", "URLs to listen on for other members."),
     urls("listen-client-urls", "http://localhost:2379", "URLs to listen on for clients."),
@@ -276,7 +288,12 @@ AUTH = section(
         "ETCD_ROOT_PASSWORD may hold the password instead.",
     ),
     count("bcrypt-cost", 10, "Cost of hashing passwords."),
-    count("auth-token-ttl", 300, "Seconds after its last use at which a simple token expires."),
+    Flag(
+        "auth-token-ttl",
+        parse_seconds,
+        300,
+        "Seconds after its last use at which a simple token expires.",
+    ),
 )
 
 BACKUP = section(
@@ -507,7 +524,7 @@ USAGE = """Usage:
 
   trioetcd serve --config-file PATH
     Read the configuration from a YAML or JSON file, ignoring other flags and
-    environment variables.  Durations are whole nanoseconds in the file.
+    environment variables.  Write durations with their unit, such as 10s.
 """
 
 
