@@ -143,7 +143,6 @@ peer-transport-security:
 
 socket-options:
   #reuse-port: false  # Set SO_REUSEPORT on listeners.
-  #reuse-address: false  # Set SO_REUSEADDR on listeners.
 
 discovery-config:
   #token: ''  # Token of the v3 discovery service.

@@ -93,7 +93,7 @@ MEMBER = section(
     ),
     seconds("grpc-keepalive-timeout", 20.0, "Time to wait for the response to a ping."),
     switch("socket-reuse-port", False, "Set SO_REUSEPORT on listeners."),
-    switch("socket-reuse-address", False, "Set SO_REUSEADDR on listeners."),
+    ignored("socket-reuse-address", parse_bool, False, "Listeners always have SO_REUSEADDR."),
     switch("enable-grpc-gateway", True, "Serve the JSON gateway."),
     seconds("raft-read-timeout", 5.0, "Read timeout of connections between members."),
     seconds("raft-write-timeout", 5.0, "Write timeout of connections between members."),

@@ -58,7 +58,6 @@ class ListenSettings:
     peer_auto_tls: bool
     certificate_years: int
     reuse_port: bool
-    reuse_address: bool
     limits: Limits
     keep_alive: KeepAlive
 
@@ -108,7 +107,6 @@ class ClusterSettings:
 class AuthSettings:
     token: str  # `simple`, or `jwt,key=value…`
     token_ttl: float  # of simple ones, in seconds
-    root_password_file: str = ""  # already read, into `NodeSettings.root_password`
 
 
 @dataclass(frozen=True)
@@ -197,9 +195,7 @@ def build(given: Given, root_password: str = "") -> ServerConfig:
             given.get("host-whitelist"),
         ),
         cluster=_cluster(given),
-        auth=AuthSettings(
-            given.get("auth-token"), float(given.get("auth-token-ttl")), given.get(FILE_FLAG)
-        ),
+        auth=AuthSettings(given.get("auth-token"), float(given.get("auth-token-ttl"))),
         log=log_settings(given),
         gates=chosen,
         remarks=tuple(remarks),
@@ -403,7 +399,6 @@ def _listen(given: Given) -> ListenSettings:
         peer_auto_tls=given.get("peer-auto-tls"),
         certificate_years=given.get("self-signed-cert-validity") or 1,
         reuse_port=given.get("socket-reuse-port"),
-        reuse_address=given.get("socket-reuse-address"),
         limits=Limits(
             message_bytes=given.get("max-request-bytes") + REQUEST_OVERHEAD_BYTES,
             http_body_bytes=BODY_PER_REQUEST
