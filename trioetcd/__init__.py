@@ -37,7 +37,7 @@ if TYPE_CHECKING:
         open_client,
     )
     from trioetcd.process.signals import leave_signals_alone
-    from trioetcd.server.config.node_settings import NodeSettings
+    from trioetcd.server.config.node_settings import CompactionSettings, NodeSettings
     from trioetcd.server.errors import StartError
     from trioetcd.server.node.embedded_node import NodeStopped
     from trioetcd.server.node.running_node import Node
@@ -58,7 +58,7 @@ _HOMES = {
     "NodeStopped": "trioetcd.server.node.embedded_node",
     "open_node": "trioetcd.embedding.trio_node",
     "StartError": "trioetcd.server.errors",
-    "NodeSettings": "trioetcd.server.config.node_settings",
+    **dict.fromkeys(("CompactionSettings", "NodeSettings"), "trioetcd.server.config.node_settings"),
 }
 _MODULES = {"aio", "blocking", "client", "errors", "op", "testing"}
 
@@ -66,6 +66,7 @@ __all__ = [
     "STM",
     "Client",
     "Compacted",
+    "CompactionSettings",
     "EtcdError",
     "LeaseLost",
     "MaybeApplied",

@@ -36,12 +36,12 @@ TokenSettings = SimpleTokenSettings | JWTSettings | None
 
 @dataclass(frozen=True, kw_only=True)
 class CompactionSettings:
-    """Automatic compaction.  Times in seconds."""
+    """etcd's automatic compaction, for `NodeSettings.compaction`.  Times are in seconds."""
 
-    by_revision: bool = False  # else by time
-    retention: float = 0  # revisions or seconds to keep; 0: no automatic compaction
-    batch_keys: int = 0  # in one step; 0: a few hundred
-    pause: float = 0  # between steps; 0: a hundredth of a second
+    by_revision: bool = False  # Count the retention in revisions instead of seconds.
+    retention: float = 0  # How much history to keep. 0 disables automatic compaction.
+    batch_keys: int = 0  # The keys in one step of a compaction. 0 selects a few hundred.
+    pause: float = 0  # The time between two steps. 0 selects a hundredth of a second.
 
 
 @dataclass(frozen=True, kw_only=True)
