@@ -125,12 +125,10 @@ class Console:
             CommandFailed: a signal came while the terminal waited.
         """
         self.print(prompt)
-        if self.stdin.isatty():
-            line = portability.read_hidden(self.stdin, self.line, _give_up)
-        else:
-            line = self.line()
+        is_typed = self.stdin.isatty()
+        line = portability.read_hidden(self.stdin, self.line, _give_up) if is_typed else self.line()
         self.print("\n")
-        if line.strip() not in (line, ""):
+        if not is_typed and line.strip() not in (line, ""):
             self.complain(
                 "warning: the spaces around the password are dropped; --password and "
                 "--new-user-password keep them"
