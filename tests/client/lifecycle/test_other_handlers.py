@@ -110,5 +110,6 @@ def test_an_exception_ends_the_running_task_and_not_a_client_that_it_shares(
 
 def test_the_loop_logs_the_exception_if_a_profiler_is_in_the_way(server):
     program = TIME_LIMIT.replace("assert sys.getprofile() is None", "assert sys.getprofile()")
-    profiled = f"import sys; sys.setprofile(lambda *_: None){program}"
+    # Not a Python function: if the handler raised inside it, Python would remove the profiler.
+    profiled = f"import sys; sys.setprofile(slice){program}"
     assert "logged" in output_of("-c", profiled, server.url, "asyncio", "ends")
