@@ -37,6 +37,7 @@ from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.startup.actions import Situation
 from trioetcd.server.startup.decision.replica import checks_replica
 from trioetcd.server.startup.decision.rules import decide, urls_to_ask
+from trioetcd.server.startup.decision.without_data import depends_on_leader
 from trioetcd.server.startup.disk_state import Condition
 from trioetcd.server.startup.inspection import replica_standing
 from trioetcd.server.startup.lobby import Lobby
@@ -148,6 +149,8 @@ class Planner:
         is_empty = self._state.condition is Condition.EMPTY
         could_bootstrap = is_empty and not (settings.joins or settings.joins_itself)
         if not (could_bootstrap and view.has_history and view.responder):
+            return False
+        if not depends_on_leader(settings, view):
             return False
         caller = Introduction(view.cluster_id, view.responder, view.responder)  # it has no ids yet
         calls = self._seams.direct_calls(settings)

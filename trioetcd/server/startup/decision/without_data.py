@@ -149,11 +149,9 @@ def _as_initial_member(settings: NodeSettings, survey: Survey) -> Plan:
     views = list(survey.histories.values())
     listings = [(view, found) for view in views if (found := view.member_at(own.peer_urls))]
     for view, found in listings:
-        # With another token or other members, the operator wants a new cluster, not this one.
-        is_meant = view.cluster_id == cluster_id(ids) or any(map(view.member, ids))
-        if found.has_published and is_meant:
-            is_alone = len(members) == 1 and survey.lacks_leader
-            return _awaiting_leader(survey) if is_alone else _recover(settings, view, found)
+        if _expects_back(settings, view):
+            is_waiting = depends_on_leader(settings, view) and survey.lacks_leader
+            return _awaiting_leader(survey) if is_waiting else _recover(settings, view, found)
     if all(view.cluster_id == cluster_id(ids) and view.awaits(own.id) for view in views):
         return _late_member()
     for view, found in listings:
@@ -166,6 +164,27 @@ def _as_initial_member(settings: NodeSettings, survey: Survey) -> Plan:
         "restart this member"
     )
     return Plan(Action.WAIT, "not-expected", reason, is_warning=True)
+
+
+def _expects_back(settings: NodeSettings, view: ClusterView) -> bool:
+    """Whether this is the cluster that the settings describe, and has seen this member run."""
+    members = initial_members(settings.bootstrap_cluster, settings.cluster_token)
+    ids = [member.id for member in members.values()]
+    found = view.member_at(members[settings.name].peer_urls)
+    # With another token or other members, the operator wants a new cluster, not this one.
+    is_meant = view.cluster_id == cluster_id(ids) or any(map(view.member, ids))
+    return bool(found and found.has_published and is_meant)
+
+
+def depends_on_leader(settings: NodeSettings, view: ClusterView) -> bool:
+    """Whether it matters to an initial member without data that the peer's side has a leader.
+
+    One of several initial members has no quorum by itself, so it recovers in any case.  So does an
+    only voter, whose replicas can have no other leader, and may have the only copy of the data.
+    """
+    if settings.name not in settings.bootstrap_cluster or not _expects_back(settings, view):
+        return True
+    return len(settings.bootstrap_cluster) == 1 and len(view.voters) > 1
 
 
 def _awaiting_leader(survey: Survey) -> Plan:
