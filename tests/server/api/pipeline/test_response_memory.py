@@ -208,7 +208,7 @@ async def test_the_results_of_one_slice_are_bounded_at_every_member(monkeypatch,
         async with not_reading(leader) as peer:
             await send(peer, "put and get", 50)
             await trio.sleep(1)
-    assert sum(sizes) > 3 * 50 * VALUE
+    assert 50 * VALUE < sum(sizes) < 51 * VALUE  # only the member that was called reads the ranges
     assert max(sizes) < 5 * VALUE
 
 
