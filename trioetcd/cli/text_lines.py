@@ -6,13 +6,13 @@ Text may have a byte order mark or be UTF-16, as from Windows.
 from __future__ import annotations
 
 import codecs
-import os
 from collections.abc import Iterator
 from contextlib import suppress
 from io import BufferedReader, RawIOBase
 from typing import BinaryIO
 
 from trioetcd.cli.errors import CommandFailed, Exit
+from trioetcd.wire.support import portability
 
 INPUT_BYTES = 128 << 20  # of a value, a line or a transaction; servers accept 1.5 MiB by default
 CONFIGURATION_BYTES = 1 << 20
@@ -62,15 +62,10 @@ class TextLines:
 
     def _peek(self) -> bytes:
         """What has arrived on a pipe, whose writer may keep it open.  Raises OSError."""
-        if not isinstance(self._source, BufferedReader) or os.name != "posix":
-            return b""
-        descriptor = self._source.fileno()
-        was_blocking = os.get_blocking(descriptor)
-        os.set_blocking(descriptor, False)
-        try:
-            return self._source.peek()
-        finally:
-            os.set_blocking(descriptor, was_blocking)
+        source = self._source
+        return (
+            portability.peek_without_waiting(source) if isinstance(source, BufferedReader) else b""
+        )
 
     def _whole(self, start: bytes, limit: int) -> bytes:
         """Complete a UTF-16 line: the byte of a line break may be one half of another character."""

@@ -19,6 +19,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import lru_cache, partial
+from io import BufferedReader
 from typing import BinaryIO, Protocol
 
 if sys.platform != "win32":
@@ -519,6 +520,19 @@ def single_keys(terminal: int) -> Iterator[None]:
 def has_desktop(environ: Mapping[str, str]) -> bool:
     """Whether a browser can show a window."""
     return sys.platform != "linux" or bool(environ.get("DISPLAY") or environ.get("WAYLAND_DISPLAY"))
+
+
+def peek_without_waiting(pipe: BufferedReader) -> bytes:
+    """What has arrived on a pipe.  Always empty on Windows, where the read would wait."""
+    if sys.platform == "win32":
+        return b""
+    else:
+        was_blocking = os.get_blocking(pipe.fileno())
+        os.set_blocking(pipe.fileno(), False)
+        try:
+            return pipe.peek()
+        finally:
+            os.set_blocking(pipe.fileno(), was_blocking)
 
 
 def read_hidden(terminal: BinaryIO, read_line: Callable[[], str], on_signal: Handler) -> str:
