@@ -12,11 +12,18 @@ from tests.sim.features import FEATURES
 from tests.sim.scenario import Scenario
 from tests.sim.simulation import simulate
 
-QUICK_SEEDS = 4
+FIRST_SEEDS = 4
+QUICK_SEED = 2  # the shortest one of them
 MAX_SEEDS = 100  # within which everything must have taken effect
 
 
-@pytest.mark.parametrize("seed", range(QUICK_SEEDS))
+@pytest.mark.parametrize(
+    "seed",
+    [
+        seed if seed == QUICK_SEED else pytest.param(seed, marks=pytest.mark.slow)
+        for seed in range(FIRST_SEEDS)
+    ],
+)
 def test_a_cluster_keeps_its_promises_under_faults(seed: int):
     outcome = simulate(seed)
     assert outcome.revision > 2
@@ -35,7 +42,7 @@ def test_a_single_member_keeps_its_promises_when_it_loses_power(seed: int):
 def test_every_feature_and_every_fault_takes_effect():
     """Run the seeds that choose something which has had no effect yet."""
     missing, runs = {*FEATURES, *FAULTS}, 0
-    for seed in range(QUICK_SEEDS, 100 * MAX_SEEDS):
+    for seed in range(FIRST_SEEDS, 100 * MAX_SEEDS):
         scenario = Scenario().decided(seed)
         if missing.intersection(scenario.features + scenario.faults):
             outcome, runs = simulate(seed), runs + 1
