@@ -42,7 +42,7 @@ async def test_a_transaction_is_read(terminal, save):
 @pytest.mark.slow
 @saved
 async def test_what_to_watch_is_read(terminal, save):
-    await terminal.run("put", "a", "1")
+    """The key has no events, because a failing command would end the prompt before line two."""
     done = await terminal.run("watch", "-i", stdin=save("watch a --rev=2 -- false\nnothing\n"))
     assert done.err.count("Invalid command") == 1
     assert "nothing" in done.err
