@@ -30,8 +30,9 @@ _TWIN_REFUSED = (
     "clone, start it once with --force-new-cluster"
 )
 _OLD_MACHINE_REFUSED = (
-    "refused a member that does not respond at the peer URL of its `member update`: if this is its "
-    "old machine, stop it; otherwise start it with its listed URL in --initial-advertise-peer-urls"
+    "refused a member that does not respond at its listed peer URL: if this is the old machine of "
+    "a member that has moved, stop it; otherwise start it with its listed URL in "
+    "--initial-advertise-peer-urls"
 )
 _UNCONFIRMED = "the caller knows of a healing that this member does not, but has no leader"
 _LATER_MACHINE_REFUSED = (
