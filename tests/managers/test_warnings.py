@@ -12,8 +12,10 @@ from trioetcd.testing.trace import Trace
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("silent_seconds", "warnings"), [(4, 0), (15, 1)])
-def test_one_missed_probe_causes_no_warning(silent_seconds: int, warnings: int):
+@pytest.mark.parametrize(
+    ("silent_seconds", "restarts", "warnings"), [(4, False, 0), (4, True, 0), (15, False, 1)]
+)
+def test_one_missed_probe_causes_no_warning(silent_seconds: int, restarts: bool, warnings: int):
     async def restart_without_the_flag(cluster: Cluster) -> None:
         first, second = members = cluster.machines(2)
         for machine in members:
@@ -25,6 +27,8 @@ def test_one_missed_probe_causes_no_warning(silent_seconds: int, warnings: int):
         network.block_dialing(first.name, second.name)
         await second.restart()
         await trio.sleep(silent_seconds)
+        if restarts:
+            await second.restart()
         network.allow_dialing(first.name, second.name)
         await trio.sleep(10)
         await cluster.check(members)

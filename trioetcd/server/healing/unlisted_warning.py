@@ -48,9 +48,11 @@ class UnlistedWarning:
         self, member: NodeID, process: int, fields: Mapping[str, object]
     ) -> None:
         deadline = trio.current_time() + self._seconds
+        is_peer = process != self._report.process
         while listing := self._report.facts().membership.members.get(member):
             found = await self._inquiries.processes_at(member, listing.peer_urls)
-            if process in found.values():
+            # Another process there means that the peer has restarted, or is refused as a twin.
+            if process in found.values() or (found and is_peer):
                 return
             if trio.current_time() >= deadline:
                 self._log.warning(takes_part_unlisted(listing), **fields)
