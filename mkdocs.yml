@@ -1,5 +1,6 @@
 # The manual as a searchable site. `mkdocs serve` shows it, and `mkdocs build` writes it to build/site.
 # The navigation comes from the headings and links of docs/README.md; see scripts/manual_site.py.
+# The internals are not listed there, so they are built and searchable, but not in the navigation.
 site_name: trioetcd
 site_description: etcd v3 in Python, a distributed key-value store
 site_dir: build/site

@@ -22,7 +22,7 @@ CONTENTS = "docs/README.md"
 
 _FENCE = re.compile(r"^( *)```(\w*).*\n((?:.*\n)*?)\1```$", re.MULTILINE)
 _LINK = re.compile(r"(?<=\]\()(?![a-z]+:)[^()\s#]+")  # the path of a relative link
-_ENTRY = re.compile(r"^- \[([^]]+)\]\(([^()\s#]+\.md)\)", re.MULTILINE)
+_ENTRY = re.compile(r"^- \[([^]]+)\]\(([^()\s#]+\.md)\):", re.MULTILINE)  # with its description
 
 
 def on_config(config: MkDocsConfig) -> None:
@@ -101,5 +101,6 @@ def _navigation(contents: str) -> list[object]:
     for section in contents.split("\n## ")[1:]:
         title, _, text = section.partition("\n")
         pages = [{name: _resolve(link, CONTENTS)} for name, link in _ENTRY.findall(text)]
-        navigation.append({title: pages})
+        if pages:
+            navigation.append({title: pages})
     return navigation

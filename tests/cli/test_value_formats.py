@@ -1,4 +1,4 @@
-"""Numbers, durations, sizes, lists and URLs outside of docs/formats.md get their cause named."""
+"""A value outside of docs/reference/formats.md is refused with its cause."""
 
 import pytest
 

@@ -23,7 +23,7 @@ OPERATE = ROOT / "docs" / "operate"
 UNITS = ROOT / "deploy" / "systemd"
 # Played one after the other on the same machines, which `install.md` has set up.
 SESSIONS = (
-    ("install.md", "../ctl.md", "../util.md", "clients.md", "users.md", "backup.md"),
+    ("install.md", "../ctl.md", "../reference/ctl.md", "clients.md", "users.md", "backup.md"),
     year(seed=1),
     ("install.md", "staging.md"),
     (

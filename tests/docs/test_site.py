@@ -40,6 +40,12 @@ def test_the_manual_builds_and_every_page_can_be_searched(tmp_path: Path):
     assert ".codehilite .kn" in (tmp_path / "highlighting.css").read_text()
     assert re.findall(r'<(?:script|link|img)\b[^>]*="(?:https?:)?//[^>]*', front_page) == []
 
+    navigation = front_page.partition("<nav")[2].partition("</nav>")[0]
+    listed = re.findall(r'href="(docs/[^"#]+)"', navigation)
+    assert "docs/tutorial.html" in listed
+    assert len(listed) == len(set(listed))
+    assert [page for page in listed if "internals" in page] == []
+
 
 def test_only_broken_links_fail_the_build(tmp_path: Path):
     broken = ["missing.md", "../examples/missing.py", "../missing/", "../README.md#missing"]

@@ -4,7 +4,7 @@
 5m-ago, 1d12h-ago     a duration before the present
 2026-01-02T03:04:05Z  a time with its zone, and with a fraction of a second if needed
 
-docs/formats.md states the grammar.
+docs/reference/formats.md states the grammar.
 """
 
 from __future__ import annotations
