@@ -15,6 +15,27 @@ from hypothesis import HealthCheck, settings
 
 pytest_plugins = ["pytester", "tests.prerequisites", "tests.selection", "tests.timing"]
 
+# Support modules whose failed assertions show their operands, as those of a test file do.
+pytest.register_assert_rewrite(
+    "tests.actors.lease.world",
+    "tests.architecture.dependencies",
+    "tests.cli.ctl.doctor.samples",
+    "tests.cli.serve.command_line",
+    "tests.client.contract.sweep",
+    "tests.client.lifecycle.guarantees",
+    "tests.client.recipes.settings_models",
+    "tests.interop.joining",
+    "tests.server.api.gateway.websocket_service",
+    "tests.server.api.services.permission_outcomes",
+    "tests.server.metrics.scraping",
+    "tests.server.node.duties.reclaiming",
+    "tests.server.peer.membership",
+    "tests.sim.damage.repairs",
+    "tests.sim.joining",
+    "tests.sim.replicas",
+    "tests.wire.tls.engine_pair",
+)
+
 CPU_SECONDS = 480  # for one test, without the processes that it starts
 COLLECTED_OBJECTS = 20_000  # new objects, after which the garbage collector runs
 

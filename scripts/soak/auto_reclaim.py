@@ -25,7 +25,7 @@ import trio.testing
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from tests.server.node.duties.test_reclaimer import update
+from tests.server.node.duties.reclaiming import update
 from tests.sim.real_storage import data_directories
 from tests.system.cluster import cluster_of
 from trioetcd import open_client

@@ -5,25 +5,19 @@ from __future__ import annotations
 import ast
 import re
 import sys
-import tomllib
-from functools import cache
 from importlib.metadata import packages_distributions
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
+from tests.architecture.dependencies import LIMITS, NEEDS, PROJECT, locked_version
 from tests.architecture.source import ROOT, statements, tree_of
 
 MAX_DEPENDENCIES = 20
 UNBOUNDED = {"trio", "hpack", "protobuf", "pyOpenSSL"}  # they would hold other packages back
 OURS = {"trioetcd", "actors", "wire"}
 OF_PYPY = {"pypyjit"}  # in PyPy's standard library
-PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-NEEDS = [need for need in PROJECT["dependencies"] if ";" not in need]
-LIMITS = [
-    Requirement(need) for need in PROJECT["dependencies"] if ";" in need and "win32" not in need
-]
 EXTRAS = PROJECT["optional-dependencies"]
 DEV_NEEDS = [*EXTRAS["dev"], *EXTRAS["docs"], *EXTRAS["tracing"], *EXTRAS["s3"]]
 
@@ -40,18 +34,6 @@ def test_other_bounds_are_for_pypy_and_for_the_same_packages():
     for limit in LIMITS:
         assert limit.name in names
         assert 'implementation_name == "pypy"' in str(limit.marker)
-
-
-@cache
-def locked_versions() -> dict[str, str]:
-    lines = (ROOT / "scripts" / "requirements.txt").read_text().splitlines()
-    locked = [Requirement(line) for line in lines if not line.startswith("#")]
-    assert all(re.fullmatch(r"==[\w.]+", str(need.specifier)) for need in locked)
-    return {canonicalize_name(need.name): str(need.specifier)[2:] for need in locked}
-
-
-def locked_version(name: str) -> str:
-    return locked_versions()[canonicalize_name(name)]
 
 
 def test_every_dependency_is_locked_at_one_version_within_its_bounds():

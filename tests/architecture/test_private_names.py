@@ -11,6 +11,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.version import Version
 
+from tests.architecture.dependencies import LIMITS, NEEDS, locked_version
 from tests.architecture.source import (
     PACKAGES,
     ROOT,
@@ -20,7 +21,6 @@ from tests.architecture.source import (
     sources,
     tree_of,
 )
-from tests.architecture.test_packaging import LIMITS, NEEDS, locked_version
 from trioetcd.wire.tls import records
 
 ADAPTERS = {

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Awaitable, Callable
 from hashlib import sha256
-from typing import TypeVar
 
 import pytest
-import trio
 
+from tests.client.membership import changed
 from trioetcd import open_client
 from trioetcd.client import Permission, SnapshotDamaged
 from trioetcd.client.maintenance import DIGEST_BYTES, WRITE_BYTES, SnapshotChunks
@@ -23,8 +21,6 @@ from trioetcd.wire.errors import (
     UserAlreadyExists,
 )
 from trioetcd.wire.pb import etcdserverpb
-
-T = TypeVar("T")
 
 
 async def test_a_role_has_the_permissions_granted_and_not_revoked(client):
@@ -71,14 +67,6 @@ async def test_a_user_needs_the_right_password(client, url):
         await root.auth.delete_user("web")
         await root.auth.disable()
     assert sorted(await auth.users()) == ["machine", "root"]
-
-
-async def changed(change: Callable[[], Awaitable[T]]) -> T:
-    """Go's members drop a change that follows another too closely, and never answer: raft.go,
-    "ignoring conf change".  Then it was not made."""
-    while True:
-        with trio.move_on_after(5):
-            return await change()
 
 
 async def test_members_are_added_changed_and_removed(client):

@@ -13,8 +13,9 @@ import trio
 import yaml
 
 from tests.architecture.source import ROOT
+from tests.docs.promtool import promtool_test
 from tests.prerequisites import require_program
-from tests.server.metrics.test_page import scrape
+from tests.server.metrics.scraping import scrape
 from tests.server.peer.cluster import three_members
 from trioetcd.actors.apply.alarms import DISKS, NOSPACE
 from trioetcd.actors.backup.archive import open_archive
@@ -241,21 +242,6 @@ def test_every_rule_has_a_case():
     [group] = yaml.safe_load(ALERTS.read_text(encoding="utf-8"))["groups"]
     tested = {name for _, _, firing in CASES for name in firing}
     assert tested == {rule["alert"] for rule in group["rules"]}
-
-
-def promtool_test(inputs: dict[str, str], minutes: int, firing: dict[str, str]) -> dict:
-    expected = [
-        {"labels": f'{{alertname="{name}",severity="{severity}"}}', "value": 1}
-        for name, severity in firing.items()
-    ]
-    query = 'max by (alertname, severity) (ALERTS{alertstate="firing"})'
-    return {
-        "interval": "1m",
-        "input_series": [
-            {"series": name, "values": f"{values}x{minutes}"} for name, values in inputs.items()
-        ],
-        "promql_expr_test": [{"expr": query, "eval_time": f"{minutes}m", "exp_samples": expected}],
-    }
 
 
 @pytest.mark.slow

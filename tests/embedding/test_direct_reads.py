@@ -8,8 +8,8 @@ from queue import SimpleQueue
 
 import pytest
 
-from tests.client.lifecycle.test_matrix import wait_until
-from tests.embedding.test_threaded_node import PATIENCE, run
+from tests.embedding.event_loop import PATIENCE, run
+from tests.polling import wait_until
 from trioetcd import NodeSettings, aio, blocking, errors
 from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.wire.grpc.local.connection import LocalConnection

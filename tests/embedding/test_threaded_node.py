@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import trio
 
+from tests.embedding.event_loop import PATIENCE, run
 from tests.free_port import free_port
 from trioetcd import Node, NodeSettings, NodeStopped, StartError, aio, blocking, errors, open_client
 from trioetcd.embedding.member_thread import FORKED
@@ -22,13 +23,6 @@ from trioetcd.testing import serve
 from trioetcd.testing.nodes import _until
 
 ANY_PORT = ["http://127.0.0.1:0"]
-PATIENCE = 60  # seconds
-
-
-def run(coroutine):
-    """Like `asyncio.run`, which importing trio-asyncio replaces."""
-    with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
-        return runner.run(asyncio.wait_for(coroutine, PATIENCE))
 
 
 def run_program(source, *arguments):

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from tests.architecture.source import ROOT
-from tests.examples.test_gunicorn_service import SECONDS, until
 from tests.free_port import free_port
+from tests.polling import TIMEOUT_SECONDS, wait_until
 from trioetcd import blocking
 
 
@@ -33,12 +33,12 @@ class Application:
                 self.processes[name] = subprocess.Popen(
                     command, cwd=self.directory, env=environ, stdout=out, stderr=err
                 )
-        until(lambda: len(self.lines("serving")) == len(starts) + len(names))
+        wait_until(lambda: len(self.lines("serving")) == len(starts) + len(names))
 
     def end(self, name, number):
         process = self.processes.pop(name)
         process.send_signal(number)
-        return process.wait(SECONDS)
+        return process.wait(TIMEOUT_SECONDS)
 
     def lines(self, word):
         (self.directory / "out").touch()
@@ -47,10 +47,12 @@ class Application:
 
     def retitle(self, at, title):
         """Change a setting, wait for a report with it, and return the members."""
-        with blocking.open_client(f"unix://{self.directory}/{at}.sock", timeout=SECONDS) as client:
+        with blocking.open_client(
+            f"unix://{self.directory}/{at}.sock", timeout=TIMEOUT_SECONDS
+        ) as client:
             members = {member.name: member.id for member in client.cluster.members()}
             client.put("app/config/title", title)
-        until(lambda: self.lines(title))
+        wait_until(lambda: self.lines(title))
         return members
 
 

@@ -15,8 +15,8 @@ from urllib.parse import urlencode, urlsplit
 import pytest
 
 from tests.architecture.source import ROOT
-from tests.examples.test_gunicorn_service import SECONDS, until
 from tests.free_port import free_port
+from tests.polling import TIMEOUT_SECONDS, wait_until
 from trioetcd import NodeSettings, blocking, errors
 
 NAMES = "abc"
@@ -31,7 +31,7 @@ class Service:
 
     def start(self, *names):
         self.launch(*names)
-        until(lambda: all(self.request(name, "GET", "/mails") for name in names))
+        wait_until(lambda: all(self.request(name, "GET", "/mails") for name in names))
 
     def launch(self, *names):
         founders = ",".join(f"{name}={url}" for name, (url,) in self.founders.items())
@@ -54,12 +54,12 @@ class Service:
 
     def end(self, name, number=signal.SIGKILL):
         self.processes[name].send_signal(number)
-        self.processes[name].wait(SECONDS)
+        self.processes[name].wait(TIMEOUT_SECONDS)
         del self.processes[name]
 
     def request(self, name, method, path, body=None, **query):
         """The JSON of the response; empty while the process or its cluster is unavailable."""
-        web = HTTPConnection("127.0.0.1", self.ports[name], timeout=SECONDS)
+        web = HTTPConnection("127.0.0.1", self.ports[name], timeout=TIMEOUT_SECONDS)
         with suppress(OSError, HTTPException), closing(web):
             headers = {"Content-Type": "application/json"}
             web.request(method, f"{path}?{urlencode(query)}", body and json.dumps(body), headers)
@@ -70,12 +70,14 @@ class Service:
 
     def configure(self, name, **changes):
         """Change settings through one process, and wait until all processes have them."""
-        new = until(lambda: self.request(name, "PUT", "/settings", changes))
+        new = wait_until(lambda: self.request(name, "PUT", "/settings", changes))
         assert changes.items() <= new.items()
-        until(lambda: all(self.request(one, "GET", "/settings") == new for one in self.processes))
+        wait_until(
+            lambda: all(self.request(one, "GET", "/settings") == new for one in self.processes)
+        )
 
     def dead_letters(self, name):
-        until(lambda: self.request(name, "GET", "/mails").get("waiting") == 0)
+        wait_until(lambda: self.request(name, "GET", "/mails").get("waiting") == 0)
         return self.request(name, "GET", "/mails")["dead"]
 
     def output(self, name):
@@ -95,7 +97,7 @@ class Service:
 
     def wait_for_report(self):
         before = self.lines("report")
-        until(lambda: self.lines("report") != before)
+        wait_until(lambda: self.lines("report") != before)
 
 
 @pytest.fixture
@@ -126,11 +128,11 @@ def test_the_processes_share_their_work_despite_failing_items_and_kills(service)
     # A process is killed in the middle of an item, which counts as an attempt.
     service.configure("b", send_seconds=3600)
     assert service.request("a", "POST", "/mails", to="slow@example.com")
-    [(victim, _)] = until(lambda: service.lines("sending slow@example.com"))
+    [(victim, _)] = wait_until(lambda: service.lines("sending slow@example.com"))
     second, third = sorted(set(NAMES) - {victim})
     service.configure(second, send_seconds=0, greeting="Again")
     service.end(victim)
-    assert until(lambda: service.words("sent slow@example.com")) == ["Again"]
+    assert wait_until(lambda: service.words("sent slow@example.com")) == ["Again"]
     assert service.words("sending slow@example.com") == ["1", "2"]
     service.wait_for_report()
 
@@ -140,7 +142,7 @@ def test_the_processes_share_their_work_despite_failing_items_and_kills(service)
     service.start(victim, second)
     assert service.dead_letters(victim) == dead
     assert service.request(victim, "POST", "/mails/requeue", letter=dead[0]["id"])
-    until(lambda: len(service.lines(f"sending {dead[0]['to']}")) > 3)
+    wait_until(lambda: len(service.lines(f"sending {dead[0]['to']}")) > 3)
     service.wait_for_report()
     service.end(second, signal.SIGTERM)
     assert "Application shutdown complete" in service.output(second)
@@ -149,10 +151,14 @@ def test_the_processes_share_their_work_despite_failing_items_and_kills(service)
     settings = NodeSettings(
         name=second, founders=service.founders, data_dir=service.directory / f"{second}.etcd"
     )
-    with blocking.timeout(SECONDS), blocking.open_node(settings) as node, node.client() as client:
+    with (
+        blocking.timeout(TIMEOUT_SECONDS),
+        blocking.open_node(settings) as node,
+        node.client() as client,
+    ):
         [member] = [one for one in client.cluster.members() if one.name == third]
-        until(lambda: try_to_remove(client, member.id))
-        service.processes[third].wait(SECONDS)
+        wait_until(lambda: try_to_remove(client, member.id))
+        service.processes[third].wait(TIMEOUT_SECONDS)
     assert "NodeStopped" in service.output(third)
 
     periods = service.words("report")
@@ -180,7 +186,9 @@ def test_a_signal_ends_a_process_that_waits_for_the_others(service, number, is_e
             return peer.connect_ex(("127.0.0.1", urlsplit(service.founders["a"][0]).port)) == 0
 
     service.launch("a")
-    until(lambda: "Started server process" in service.output("a") if is_early else member_listens())
+    wait_until(
+        lambda: "Started server process" in service.output("a") if is_early else member_listens()
+    )
     service.end("a", number)
     assert "Traceback" not in service.output("a")
 

@@ -7,7 +7,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
 
@@ -15,18 +14,10 @@ import pytest
 
 from tests.architecture.source import ROOT
 from tests.free_port import free_port
+from tests.polling import wait_until
 from trioetcd.testing import serve
 
-SECONDS = 60  # for each step, on a busy machine
 MODULE = "examples.gunicorn_service"
-
-
-def until(find):
-    deadline = time.monotonic() + SECONDS
-    while not (found := find()):
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-    return found
 
 
 @pytest.mark.realtime
@@ -46,9 +37,9 @@ def test_workers_follow_the_settings_and_share_the_job(tmp_path):
         environ = {"ETCD_URL": server.url, "REPORT_SECONDS": "1", "HOME": str(tmp_path)}
         with subprocess.Popen(command, cwd=ROOT, env=os.environ | environ) as master:
             try:
-                until(lambda: page(greeting="hello"))
+                wait_until(lambda: page(greeting="hello"))
                 client.put("service/config/greeting", "hi")
-                until(lambda: page(greeting="hi"))
+                wait_until(lambda: page(greeting="hi"))
                 killed = set()
                 for count in (1, 2):  # until both first workers are gone
 
@@ -56,12 +47,12 @@ def test_workers_follow_the_settings_and_share_the_job(tmp_path):
                         reports = client.get_prefix("service/reports/").items
                         return len(reports) > count and {int(reports[-1].text)} - killed
 
-                    [worker] = until(last_reporter)
+                    [worker] = wait_until(last_reporter)
                     os.kill(worker, signal.SIGKILL)
                     killed.add(worker)
                 client.put("service/config/limit", 3)
-                assert until(lambda: page(greeting="hi", limit=3))["worker"] not in killed
-                until(last_reporter)
+                assert wait_until(lambda: page(greeting="hi", limit=3))["worker"] not in killed
+                wait_until(last_reporter)
             finally:
                 master.terminate()
         assert {kv.version for kv in client.get_prefix("service/reports/")} == {1}

@@ -1,4 +1,4 @@
-"""The table of who may call what (tests/server/api/services/test_auth_table.py) beside real etcd.
+"""The table of who may call what (tests/server/api/services/auth_table.py) beside real etcd.
 
 3.5.1 lets more people in than releases do since; every call of which that is so is named here.
 """
@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 from tests.interop.differential.clients import ANSWER_SECONDS, Client
 from tests.interop.processes import running
 from tests.server.api.authentic import PASSWORDS, READWRITE
-from tests.server.api.services.test_auth_table import ALLOWED, KEY, LEASE, REFUSALS, TABLE, Row
+from tests.server.api.services.auth_table import ALLOWED, KEY, LEASE, REFUSALS, TABLE, Row
 from trioetcd.wire.pb import authpb, etcdserverpb
 
 pb = etcdserverpb

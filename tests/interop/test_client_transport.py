@@ -21,6 +21,7 @@ import trio
 
 from tests.free_port import free_port
 from tests.interop.etcd_process import VERSIONS, etcd_process
+from tests.interop.reverse_proxies import HAPROXY, NGINX
 from tests.prerequisites import require_program
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.channel import Channel, ChannelOptions, open_channel
@@ -36,28 +37,6 @@ CALL, STREAM = "/test.Echo/Call", "/test.Echo/Stream"
 PUT, RANGE = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
 SIZES = (0, 1, 16_379, 16_380, 70_000, 1_200_000)
 SECONDS = 60
-NGINX = """
-daemon off; pid nginx.pid; events {{}}
-http {{
-    access_log off; client_max_body_size 0; http2_max_concurrent_streams 8;
-    client_body_temp_path t; proxy_temp_path t; fastcgi_temp_path t; uwsgi_temp_path t;
-    scgi_temp_path t;
-    server {{ listen 127.0.0.1:{port} http2; location / {{ grpc_pass 127.0.0.1:{backend}; }} }}
-}}
-"""
-HAPROXY = """
-global
-    tune.h2.max-concurrent-streams 8
-    maxconn 100
-listen echo
-    mode http
-    retries 0
-    timeout connect 60s
-    timeout client 60s
-    timeout server 60s
-    bind 127.0.0.1:{port} proto h2
-    server grpcio 127.0.0.1:{backend} proto h2
-"""
 
 
 class Arrivals:

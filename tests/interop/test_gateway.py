@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import http.client
 import json
 import random
@@ -13,12 +12,10 @@ from typing import Any
 
 import pytest
 
+from tests.interop.gateway_calls import SECONDS, ask, b64, comparable
 from tests.interop.processes import Server, running
 
-SECONDS = 30.0
 ROUNDS = 400  # random bodies
-VARYING = {"cluster_id", "member_id", "raft_term", "dbSize", "dbSizeInUse", "raftIndex"}
-VARYING |= {"raftAppliedIndex", "leader", "version", "ID", "hash", "peerURLs", "clientURLs"}
 PUT, RANGE, DELETE = "/v3/kv/put", "/v3/kv/range", "/v3/kv/deleterange"
 TXN, COMPACT = "/v3/kv/txn", "/v3/kv/compaction"
 
@@ -32,23 +29,6 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Server]]:
         running("trioetcd", home / "ours") as ours,
     ):
         yield [go, old, ours]
-
-
-def ask(server: Server, path: str, body: str | bytes, method: str = "POST") -> tuple[int, bytes]:
-    connection = http.client.HTTPConnection(server.address, timeout=SECONDS)
-    try:
-        connection.request(method, path, body)
-        response = connection.getresponse()
-        return response.status, response.read()
-    finally:
-        connection.close()
-
-
-def comparable(value: Any) -> Any:
-    """Without what two servers may differ in."""
-    if isinstance(value, dict):
-        return {k: None if k in VARYING else comparable(v) for k, v in value.items()}
-    return [comparable(one) for one in value] if isinstance(value, list) else value
 
 
 def shown(answer: tuple[int, bytes]) -> tuple[int, Any]:
@@ -77,11 +57,6 @@ def set_of(answer: tuple[int, Any]) -> Any:
     if status != 200 and isinstance(found, list):
         return {one.get("code") for one in found}
     return found
-
-
-def b64(text: str | bytes) -> str:
-    data = text.encode() if isinstance(text, str) else text
-    return base64.b64encode(data).decode()
 
 
 KEY = b64("foo")

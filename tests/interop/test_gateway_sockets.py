@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 import trio
 
+from tests.interop.gateway_calls import ask, b64, comparable
 from tests.interop.processes import Server, running
-from tests.interop.test_gateway import ask, b64, comparable
 from tests.wire.websockets import ENDED, WebSocketClient
 
 SECONDS = 30.0

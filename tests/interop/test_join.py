@@ -12,17 +12,10 @@ from urllib.request import urlopen
 import pytest
 
 from tests.free_port import free_port
+from tests.interop.joining import join_and_replace, voters
 from tests.interop.moving_cluster import moving_cluster
 from tests.interop.processes import GO, Server, clean_environment, running
 from tests.system.cluster import PATIENCE
-
-ROOT = "--user=root:secret"
-
-
-def voters(server: Server, *flags: str) -> list[str]:
-    listed = server.etcdctl(*flags, "member", "list").stdout
-    rows = [line.split(", ") for line in listed.splitlines()]
-    return sorted(row[2] for row in rows if row[5] == "false")
 
 
 def ctl(server: Server, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -43,24 +36,6 @@ def joining_flags(added: subprocess.CompletedProcess[str], url: str) -> list[str
         "--initial-cluster=" + printed["ETCD_INITIAL_CLUSTER"].strip('"'),
         "--initial-cluster-state=existing",
     ]
-
-
-def join_and_replace(kind: str, home: Path, *flags: str) -> None:
-    """Two members join one of `kind` that has users, and one of them is replaced."""
-    with running(kind, home / "a", ["--strict-reconfig-check=false"], name="a") as seed:
-        seed.etcdctl("put", "greeting", "hello")
-        seed.etcdctl("user", "add", "root:secret")
-        seed.etcdctl("user", "grant-role", "root", "root")
-        seed.etcdctl("auth", "enable")
-        given = [f"--join=http://{seed.address}", "--join-user=root", "--replace", *flags]
-        how = {"environment": {"ETCD_JOIN_PASSWORD": "secret"}}
-        with running("trioetcd", home / "b", given, name="b", **how):
-            with running("trioetcd", home / "lost", given, name="c", **how):
-                assert voters(seed, ROOT) == ["a", "b", "c"]
-            with running("trioetcd", home / "c", given, name="c", **how) as last:
-                assert voters(seed, ROOT) == ["a", "b", "c"]
-                assert last.etcdctl(ROOT, "get", "greeting").stdout == "greeting\nhello\n"
-                assert not any("secret" in line for line in last.log)
 
 
 @pytest.mark.sweep("3.5")

@@ -13,7 +13,8 @@ import pytest
 
 from tests.interop.processes import Server, clean_environment, running, serve_command
 from tests.interop.snapshots import PEER_URL, fill, restored, state_of
-from tests.promises.test_releases import PATIENCE, RELEASES
+from tests.promises.history import RELEASES
+from tests.promises.members import PATIENCE
 
 pytestmark = pytest.mark.realtime
 

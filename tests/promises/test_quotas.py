@@ -7,7 +7,8 @@ import pytest
 
 from tests.interop.processes import running
 from tests.interop.snapshots import PEER_URL, restored, save
-from tests.promises.test_releases import PATIENCE, RELEASES, client_of, replace, said
+from tests.promises.history import RELEASES
+from tests.promises.members import PATIENCE, client_of, replace, said
 from tests.system.cluster import cluster_of, until
 from trioetcd import open_client
 from trioetcd.errors import EtcdError, QuotaExceeded

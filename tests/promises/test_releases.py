@@ -7,25 +7,22 @@ from __future__ import annotations
 
 import json
 import signal
-from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
 import pytest
 
 from tests.free_port import free_port
+from tests.interop.joining import join_and_replace
 from tests.interop.processes import running
 from tests.interop.snapshots import PEER_URL, fill, restored, save, state_of
-from tests.interop.test_join import join_and_replace
 from tests.promises.history import RELEASES
-from tests.system.cluster import Cluster, Member, cluster_of, until
+from tests.promises.members import client_of, replace, said
+from tests.system.cluster import cluster_of
 from tests.system.load import load_on
-from trioetcd import open_client
-from trioetcd.client import Client
 from trioetcd.wire.errors import EtcdError
 
 pytestmark = pytest.mark.realtime
 
-PATIENCE = 60.0
 OPERATIONS = 60  # that must succeed in each state of a mixed cluster
 LONG = "n" * 600
 TOO_LONG_YET = "need every member"
@@ -35,25 +32,6 @@ TOO_LONG_YET = "need every member"
 def first_release(sources) -> str:
     """The kind of a member of 0.1.0."""
     return f"trioetcd:{sources[RELEASES[0]]}"
-
-
-def client_of(member: Member) -> AbstractAsyncContextManager[Client]:
-    return open_client(f"http://127.0.0.1:{member.client_port}")
-
-
-async def replace(cluster: Cluster, member: Member, kind: str) -> None:
-    """Stop a member and start another release on its data."""
-    await member.end(signal.SIGTERM)
-    cluster.kind = kind
-    member.start()
-    await cluster.leader()
-
-
-async def said(member: Member, words: str) -> None:
-    async def is_said() -> bool:
-        return words in member.log
-
-    await until(is_said, PATIENCE, f"{member.name} says {words!r}")
 
 
 @pytest.mark.parametrize("release", RELEASES)

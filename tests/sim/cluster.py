@@ -261,3 +261,7 @@ def rare_collections() -> Iterator[None]:
         yield
     finally:
         gc.set_threshold(*usual)
+
+
+def timeouts(election_timeout: float) -> dict[str, float]:
+    return {"election_timeout": election_timeout, "heartbeat_interval": election_timeout / 10}

@@ -15,7 +15,7 @@ from unittest.mock import patch
 
 import trio
 
-from tests.actors.apply.test_quotas import counted, recount
+from tests.actors.apply.quota_model import counted, recount
 from tests.actors.backup.world import World
 from tests.sim import beginnings, endings
 from tests.sim.checks.final_checks import LEASED_RANGE

@@ -5,99 +5,33 @@ from __future__ import annotations
 import math
 import os.path
 import re
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
-from itertools import count
 from pathlib import Path
 
 import pytest
 import trio
 
 from tests.sim import cluster as simulated
+from tests.sim.clients import library
 from tests.sim.cluster import Cluster, run_cluster, simple_settings
+from tests.sim.damage.repairs import until
+from tests.sim.joining import FAST, SECONDS, by_hand, joining, kill, outcome, roles, writing
 from tests.sim.member import FaultyMember
-from tests.sim.test_repair import until
-from tests.sim.test_scenarios import library
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.cluster.change_checks import HEALTH_INTERVAL
 from trioetcd.actors.snapshot.actor import Retention
-from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.errors import StartError
 from trioetcd.server.node.duties import promotion
 from trioetcd.server.startup import join_request
 from trioetcd.server.startup import start as node_module
 from trioetcd.server.startup.entering import Entrance
 from trioetcd.testing.network import Route
 from trioetcd.testing.trace import Trace
-from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 
-SECONDS = 60.0  # for a join to succeed or fail
 ROOT = {"user": "root", "password": "secret"}
-# Saves five seconds, and half of the heartbeats, in many runs.
-FAST = {"strict_reconfig_check": False, "joinable": True, "heartbeat_interval": 0.2}
 
 run_scenario = partial(simulated.run_scenario, joinable=True, heartbeat_interval=0.2)
-
-
-def joining(name: str, *seeds: str, **more) -> NodeSettings:
-    settings = NodeSettings(
-        name=name,
-        peer_urls=(f"http://{name}:2380",),
-        client_urls=(f"http://{name}:2379",),
-        join=tuple(f"http://{seed}:2379" for seed in seeds or ("m1",)),
-    )
-    return replace(settings, **more)
-
-
-async def outcome(member: FaultyMember) -> str:
-    """Boot the member unless it runs; return why it has not started, or "" once it serves."""
-    if not member.is_up:
-        member.boot()
-    with trio.fail_after(SECONDS):
-        while member.is_up and member.node is None:
-            await member.changed.wait()
-    failure, member.failure = member.failure, None
-    assert failure is None or isinstance(failure, StartError), failure
-    return "" if member.node else str(member.last_error)
-
-
-async def kill(member: FaultyMember) -> None:
-    member.kill()
-    await member.ended()
-
-
-async def roles(cluster: Cluster, **who: str) -> list[str]:
-    """The members' names; `?` for one that has not started, and `*` after a learner's."""
-    async with library(cluster, *cluster.serving, **who) as client:
-        members = await client.cluster.members()
-    return sorted(f"{one.name or '?'}{'*' * one.is_learner}" for one in members)
-
-
-@asynccontextmanager
-async def writing(cluster: Cluster, pause: float = 0.05) -> AsyncIterator[list[float]]:
-    """Put keys during the block, and check that none is lost.  Yields the times of the puts."""
-    times, keys = [trio.current_time()], set()
-
-    async def write() -> None:
-        async with library(cluster, *cluster.members) as client:
-            for number in count():
-                with suppress(EtcdError):
-                    await client.put(f"load/{number}", "")
-                    keys.add(b"load/%d" % number)
-                    times.append(trio.current_time())
-                await trio.sleep(pause)
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(write)
-        yield times
-        nursery.cancel_scope.cancel()
-    times.append(trio.current_time())
-    for member in cluster.serving:
-        async with library(cluster, member) as client:
-            assert keys <= {one.key for one in await client.get_prefix("load/")}
 
 
 @pytest.mark.slow
@@ -546,12 +480,6 @@ def test_with_authentication_a_join_needs_root_and_a_restart_does_not():
 
 
 # -- Learners that are added by hand
-
-
-def by_hand(cluster: Cluster) -> NodeSettings:
-    members = {one.name: one.settings.peer_urls for one in cluster.members}
-    listed = members | {"new": ("http://new:2380",)}
-    return joining("new", join=(), joins=True, initial_cluster=listed)
 
 
 def test_a_plain_learner_with_data_stays_one_when_it_restarts_with_join():

@@ -7,15 +7,14 @@ from dataclasses import replace
 import pytest
 import trio
 
+from tests.sim.clients import keys_at, library
 from tests.sim.cluster import Cluster
+from tests.sim.damage.copies import allow_two_histories, boot, put, roll_back, serving
+from tests.sim.damage.healing import damage, healings, refusal
 from tests.sim.damage.images import Image
-from tests.sim.damage.test_copies import boot, put, roll_back, serving
-from tests.sim.damage.test_healing import damage, healings, refusal
+from tests.sim.damage.repairs import KEYS, OFTEN, assert_whole, isolate, scenario, until
+from tests.sim.joining import FAST, joining, outcome
 from tests.sim.member import FaultyMember
-from tests.sim.test_join import FAST, joining, outcome
-from tests.sim.test_repair import KEYS, OFTEN, assert_whole, isolate, scenario, until
-from tests.sim.test_scenarios import library
-from tests.sim.test_startup import allow_two_histories, keys_at
 from trioetcd.errors import EtcdError
 
 pytestmark = pytest.mark.slow

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
 from copy import deepcopy
 from dataclasses import replace
 from itertools import count
@@ -12,9 +10,23 @@ import pytest
 import trio
 
 from tests.server.api.gateway.gateways import gateway_of
-from tests.sim.cluster import Cluster, run_scenario
+from tests.sim.clients import library
+from tests.sim.cluster import Cluster
+from tests.sim.damage.repairs import (
+    KEYS,
+    OFTEN,
+    PATIENCE,
+    assert_whole,
+    flip_while_down,
+    followers,
+    is_damaged,
+    isolate,
+    release_first_segment,
+    scenario,
+    until,
+    writing,
+)
 from tests.sim.member import FaultyMember
-from tests.sim.test_scenarios import library
 from tests.sim.workloads.admin import take_snapshot
 from trioetcd.actors.backend.buckets import ALL, AUTH_USERS, KEY, LEASE, META
 from trioetcd.actors.kernel import describe
@@ -25,98 +37,9 @@ from trioetcd.server.storage.rebuild import CannotRebuild, Rebuilder
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.pb import etcdserverpb, v3lockpb
 
-SCRUB = 2.0  # seconds between passes
-PATIENCE = 60.0
-OFTEN = Retention(snapshot_count=10, catchup_entries=5)
-KEYS = {b"k/%02d" % number: b"amount=%04d" % number for number in range(25)}
-
-
-def scenario(play, seed: int = 1, members: int = 3, **settings) -> None:
-    async def with_data(cluster: Cluster) -> None:
-        async with library(cluster, *cluster.members) as client:
-            await client.grant_lease(6000)
-            await client.auth.add_user("alice", "secret")
-            for key, value in KEYS.items():
-                await client.put(key, value)
-        await trio.sleep(1.5)  # until it is in the databases
-        await play(cluster)
-
-    usual = {"scrub_interval": SCRUB, "heartbeat_interval": 0.2}
-    run_scenario(seed, with_data, members, **usual | settings)
-
-
-async def until(holds: Callable[[], object]) -> None:
-    with trio.fail_after(PATIENCE):
-        await trio.lowlevel.current_clock().wait_for(holds)
-
-
-def is_damaged(member: FaultyMember) -> bool:
-    return member.node is not None and bool(member.node.parts.repair.damage)
-
 
 def repairs(member: FaultyMember) -> int:
     return member.node.parts.repair.repairs if member.node else 0
-
-
-async def followers(cluster: Cluster) -> list[FaultyMember]:
-    leader = await cluster.leader()
-    return [one for one in cluster.members if one is not leader]
-
-
-async def flip_while_down(member: FaultyMember, bucket: str = KEY) -> None:
-    member.kill()
-    await member.ended()
-    assert member.flip_bit(bucket)
-
-
-async def release_first_segment(cluster: Cluster, member: FaultyMember) -> None:
-    """Let a member's log begin too late for a rebuild, as after `--max-wals` segments."""
-    parts = member.node.parts
-    parts.log.cut()
-    parts.snapshotter.frees_log = True
-    async with library(cluster, member) as client:
-        while parts.log.segments[0].sequence == 0:
-            await client.put("filler", "1")
-    await trio.sleep(1.5)
-
-
-def isolate(cluster: Cluster, member: FaultyMember) -> None:
-    cluster.network.cut([member.name], [one.name for one in cluster.members if one is not member])
-
-
-async def assert_whole(cluster: Cluster, written: dict[bytes, bytes] | None = None) -> None:
-    """Every member serves all that was written, and has the same intact database."""
-    await cluster.until_serving(PATIENCE)
-    await until(lambda: not any(map(is_damaged, cluster.members)))
-    await trio.sleep(3)
-    hashes = set()
-    for member in cluster.members:
-        async with library(cluster, member) as client:
-            found = {kv.key: kv.value for kv in await client.get_prefix("")}
-        assert found.items() >= (KEYS | (written or {})).items()
-        member.node.parts.rows.engine.check()
-        async with cluster.connect(member) as connection:
-            hashes.add((await connection.call("Maintenance/HashKV")).hash)
-    assert len(hashes) == 1
-
-
-@asynccontextmanager
-async def writing(cluster: Cluster) -> AsyncIterator[dict[bytes, bytes]]:
-    """Write through all members during the block; yields what was acknowledged."""
-    written: dict[bytes, bytes] = {}
-
-    async def write() -> None:
-        async with library(cluster, *cluster.members) as client:
-            for number in count():
-                with suppress(EtcdError):
-                    await client.put(b"w/%d" % number, b"v")
-                    written[b"w/%d" % number] = b"v"
-                await trio.sleep(0.1)
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(write)
-        yield written
-        nursery.cancel_scope.cancel()
 
 
 @pytest.mark.slow

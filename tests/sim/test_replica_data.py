@@ -10,11 +10,13 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 import trio
 
+from tests.sim.clients import library
 from tests.sim.cluster import Cluster
-from tests.sim.damage.test_healing import damage
-from tests.sim.test_join import kill, outcome, roles
-from tests.sim.test_replicas import (
+from tests.sim.damage.healing import damage
+from tests.sim.joining import kill, outcome, roles
+from tests.sim.replicas import (
     SHORT_LOG,
+    abandoned,
     embedded,
     page,
     put,
@@ -22,7 +24,6 @@ from tests.sim.test_replicas import (
     run_scenario,
     settings_of,
 )
-from tests.sim.test_scenarios import library
 from trioetcd import NodeStopped, StartError
 from trioetcd.actors.backend.buckets import MEMBERS
 from trioetcd.actors.snapshot.actor import Retention
@@ -50,16 +51,6 @@ def test_the_directory_of_a_replica_that_has_left_starts_again():
         assert len(ids) == 2
 
     run_scenario(play, members=1)
-
-
-async def abandoned(cluster: Cluster, **more) -> tuple[MemoryDisk, int]:
-    """The disk and the id of an embedded replica that has failed to leave."""
-    disk = MemoryDisk()
-    async with embedded(cluster, "app", disk=disk, **more) as node:
-        cluster.network.cut(["app"], ["m1"])
-    await trio.sleep(30)  # or its request to leave would still arrive
-    cluster.network.heal()
-    return disk, node.member_id
 
 
 @pytest.mark.slow

@@ -8,17 +8,10 @@ from unittest.mock import Mock
 import pytest
 import trio
 
+from tests.sim.clients import library
 from tests.sim.cluster import Cluster
-from tests.sim.test_join import kill, outcome, roles
-from tests.sim.test_replica_data import abandoned
-from tests.sim.test_replicas import (
-    embedded,
-    put,
-    replicas,
-    run_scenario,
-    settings_of,
-)
-from tests.sim.test_scenarios import library
+from tests.sim.joining import kill, outcome, roles
+from tests.sim.replicas import abandoned, embedded, put, replicas, run_scenario, settings_of
 from trioetcd import StartError
 from trioetcd.actors.backend.buckets import MEMBERS_REMOVED
 from trioetcd.actors.cluster import change_checks, join_checks

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
 from itertools import pairwise
@@ -13,78 +12,27 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.sim import cluster as simulated
 from tests.sim.checks.liveness import check_liveness
-from tests.sim.cluster import Cluster, replica_settings, until
+from tests.sim.clients import library
+from tests.sim.cluster import Cluster, until
+from tests.sim.joining import joining, kill, outcome, roles, writing
 from tests.sim.member import FaultyMember
-from tests.sim.test_join import joining, kill, outcome, roles, writing
-from tests.sim.test_scenarios import library
-from trioetcd import Node, NodeSettings, open_node
+from tests.sim.replicas import SHORT_LOG, embedded, page, put, replicas, run_scenario, settings_of
+from trioetcd import Node
 from trioetcd.actors.backend.buckets import MEMBERS
-from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal import tail
-from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.server.node.listening import bound
 from trioetcd.server.node.ports import start_peer_ports
 from trioetcd.server.peer import snapshots
 from trioetcd.server.startup.start import Host, start_node
 from trioetcd.testing.network import Route
-from trioetcd.testing.trace import TraceLog
 from trioetcd.wire.errors import EtcdError, NoLeader, NotSupportedForLearner
-from trioetcd.wire.http import HTTPRequest
-
-SHORT_LOG = Retention(snapshot_count=20, catchup_entries=5)
-
-run_scenario = partial(
-    simulated.run_scenario, 1, joinable=True, strict_reconfig_check=False, heartbeat_interval=0.2
-)
-
-
-def settings_of(cluster: Cluster, name: str, **more) -> NodeSettings:
-    return replica_settings(name, [one.settings for one in cluster.voters], **more)
-
-
-async def replicas(cluster: Cluster, *names: str, **more) -> list[FaultyMember]:
-    """Start replicas together, and wait until they serve."""
-    added = [cluster.add(settings_of(cluster, name, **more)) for name in names]
-    for one in added:
-        one.boot()
-    assert [await outcome(one) for one in added] == [""] * len(names)
-    return added
-
-
-@asynccontextmanager
-async def embedded(
-    cluster: Cluster, name: str, port: int = 2380, disk: MemoryDisk | None = None, **more
-) -> AsyncIterator[Node]:
-    """A replica inside an application, in memory unless it is given a `disk`."""
-    urls = {"peer_urls": (f"http://app:{port}",), "client_urls": NodeSettings.client_urls}
-    async with open_node(
-        settings_of(cluster, name, **urls, **more),
-        log=TraceLog(cluster.trace, name),
-        rng=cluster.generator(),
-        network=cluster.network.host("app"),
-        password_worker=InlineWorker(),
-        disk=disk,
-    ) as node:
-        yield node
-
-
-async def page(member: FaultyMember, path: str) -> tuple[int, str]:
-    response = await member.node.web.handle(HTTPRequest("GET", path, ()))
-    return response.status, response.body.decode()
 
 
 async def metric(member: FaultyMember, name: str) -> float:
     [value] = re.findall(rf"^{name}\S* (\S+)$", (await page(member, "/metrics"))[1], re.M)
     return float(value)
-
-
-async def put(cluster: Cluster, count: int, size: int = 0) -> None:
-    async with library(cluster, await cluster.leader()) as client:
-        for number in range(count):
-            await client.put(f"key/{number}", bytes(size))
 
 
 def slow(cluster: Cluster, member: FaultyMember, route: Route) -> None:

@@ -12,11 +12,11 @@ import trio
 
 from tests.sim.checks.violations import Violation
 from tests.sim.cluster import Cluster, at_once, run_cluster, simple_settings, until
-from tests.sim.damage.test_healing import damage
+from tests.sim.damage.copies import allow_two_histories
+from tests.sim.damage.healing import damage
+from tests.sim.joining import joining, kill, outcome
 from tests.sim.member import FaultyMember
 from tests.sim.restores import restore_member, snapshot_of
-from tests.sim.test_join import joining, kill, outcome
-from tests.sim.test_startup import allow_two_histories
 from trioetcd.server.node.components import Components
 from trioetcd.server.node.root_user import OTHER_PASSWORD, STAYS_OPEN, RootSetup
 from trioetcd.testing.trace import Trace

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractAsyncContextManager
 from functools import partial
 from statistics import median
 
@@ -11,30 +10,19 @@ import trio
 
 from tests.sim.checks.history import Delete, Get, Put, ReadResult, WriteResult
 from tests.sim.checks.linearizability import check_keys
+from tests.sim.clients import library
 from tests.sim.cluster import Cluster, run_scenario, simple_settings
-from tests.sim.member import FaultyMember
 from tests.sim.workloads.admin import take_snapshot
 from tests.sim.workloads.client import Client
 from tests.sim.workloads.member_replacement import MemberReplacer
 from trioetcd.actors.snapshot.actor import Retention
-from trioetcd.client import Client as Library
-from trioetcd.client import MaybeApplied, open_client
+from trioetcd.client import MaybeApplied
 from trioetcd.testing.network import Route
 from trioetcd.wire.errors import PermissionDenied
 from trioetcd.wire.pb import etcdserverpb
 
 ELECTION_TIMEOUT = simple_settings(3)[0].election_timeout
 KEY = b"key"
-
-
-def library(
-    cluster: Cluster, *members: FaultyMember, **who: str
-) -> AbstractAsyncContextManager[Library]:
-    """A client as users have it."""
-    urls = [f"http://{member.address}" for member in members]
-    return open_client(
-        *urls, **who, network=cluster.network.host("client"), rng=cluster.generator()
-    )
 
 
 def term_of(member) -> int:

@@ -6,12 +6,8 @@ import pytest
 import trio
 
 from tests.sim.checks.liveness import check_liveness
-from tests.sim.cluster import Cluster, run_scenario
+from tests.sim.cluster import Cluster, run_scenario, timeouts
 from tests.sim.workloads.rpc import enable_auth
-
-
-def timeouts(election_timeout: float) -> dict[str, float]:
-    return {"election_timeout": election_timeout, "heartbeat_interval": election_timeout / 10}
 
 
 @pytest.mark.slow

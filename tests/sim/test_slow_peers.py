@@ -8,9 +8,8 @@ from itertools import permutations
 import pytest
 import trio
 
-from tests.sim.cluster import Cluster, run_cluster, run_scenario, simple_settings
+from tests.sim.cluster import Cluster, run_cluster, run_scenario, simple_settings, timeouts
 from tests.sim.member import FaultyMember
-from tests.sim.test_slow_clusters import timeouts
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.errors import StartError
 from trioetcd.testing.network import Route

@@ -9,9 +9,9 @@ import pytest
 import trio
 
 from tests.sim.cluster import Cluster, run_scenario
+from tests.sim.damage.repairs import followers
+from tests.sim.joining import writing
 from tests.sim.member import FaultyMember
-from tests.sim.test_join import writing
-from tests.sim.test_repair import followers
 from trioetcd.actors.apply import actor as apply_actor
 from trioetcd.actors.raft.types import MessageType
 from trioetcd.server.peer.link import PeerLink

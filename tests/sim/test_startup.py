@@ -7,26 +7,18 @@ from dataclasses import replace
 import pytest
 import trio
 
+from tests.sim.clients import keys_at, library
 from tests.sim.cluster import Cluster, run_cluster, simple_settings
-from tests.sim.damage.test_healing import damage, healings, refusal
+from tests.sim.damage.copies import allow_two_histories
+from tests.sim.damage.healing import damage, healings, refusal
+from tests.sim.damage.repairs import KEYS, scenario, until
+from tests.sim.joining import by_hand, joining, outcome
 from tests.sim.member import FaultyMember
 from tests.sim.restores import restore_member, snapshot_of
-from tests.sim.test_join import by_hand, joining, outcome
-from tests.sim.test_repair import KEYS, scenario, until
-from tests.sim.test_scenarios import library
 from trioetcd.errors import OtherHistory
 from trioetcd.server.node import publication
 
 LATE_SECONDS = 10.0  # within which a late member and one other have a quorum
-
-
-def allow_two_histories(cluster: Cluster) -> None:
-    cluster.observer._members = []
-
-
-async def keys_at(cluster: Cluster, member: FaultyMember) -> set[bytes]:
-    async with library(cluster, member) as client:
-        return {kv.key for kv in await client.get_prefix("")}
 
 
 @pytest.mark.slow

@@ -2,40 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import signal
 import socket
-import subprocess
-import sys
-from contextlib import contextmanager
 from itertools import takewhile
 
-from tests.architecture.source import ROOT
 from tests.free_port import free_port
-
-
-@contextmanager
-def started(folder, ports, *arguments):
-    members = [(f"node{n}", *ports[2 * n : 2 * n + 2], 36) for n in range(3)]
-    more = range(3, len(ports) // 2)
-    replicas = [(f"replica{n - 2}", *ports[2 * n : 2 * n + 2], 32, True) for n in more]
-    program = (
-        "from scripts.local_cluster import Member, main\n"
-        f"lists = [[Member(*one) for one in some] for some in {[members, replicas]}]\n"
-        "raise SystemExit(main(*lists))"
-    )
-    with subprocess.Popen(
-        [sys.executable, "-c", program, *arguments],
-        cwd=folder,
-        env=os.environ | {"PYTHONPATH": str(ROOT)},
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-    ) as process:
-        try:
-            yield process
-        finally:
-            process.terminate()
+from tests.system.local_cluster import started
 
 
 def test_a_second_cluster_is_refused_and_ctrl_c_is_quiet(tmp_path):

@@ -12,7 +12,7 @@ import pytest
 from tests.free_port import free_port
 from tests.interop.etcd_process import program
 from tests.interop.processes import clean_environment
-from tests.system.test_local_cluster import started
+from tests.system.local_cluster import started
 
 CTL = (sys.executable, "-m", "trioetcd", "ctl")
 

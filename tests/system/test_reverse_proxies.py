@@ -16,7 +16,7 @@ import trio
 
 from tests.free_port import free_port
 from tests.interop.processes import KINDS
-from tests.interop.test_client_transport import HAPROXY, NGINX
+from tests.interop.reverse_proxies import HAPROXY, NGINX
 from tests.prerequisites import require_program
 from tests.system.cluster import PATIENCE, cluster_of, until
 from tests.system.proxy import LOST

@@ -129,3 +129,7 @@ async def read_exactly(stream: trio.abc.Stream, count: int) -> bytes:
         assert data, f"ended after {found!r}"
         found += data
     return found
+
+
+def said(log: LinesLog, message: str) -> list[dict[str, object]]:
+    return [fields for _, words, fields in log.lines if words == message]

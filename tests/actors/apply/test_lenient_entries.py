@@ -2,20 +2,12 @@
 
 import pytest
 
-from tests.wire.pb.test_lenient_parser import DEEP, field, nested
+from tests.wire.pb.nesting import DEEP, field, nested
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
-from trioetcd.actors.auth.tokens import NoTokens
-from trioetcd.actors.backend.backend import Backend
-from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb.varint import encode
-
-
-@pytest.fixture
-def state() -> ReplicatedState:
-    return ReplicatedState(Backend(MemoryEngine()), 1, NoTokens())
 
 
 def apply(state: ReplicatedState, name: str, payload: bytes, user: bytes = b"") -> None:

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from tests.actors.apply.test_lenient_entries import state
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, run_to_end
 from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.wire.errors import FutureRevision
 from trioetcd.wire.pb import etcdserverpb as pb
 
-__all__ = ["state"]  # a fixture
 KEYS = 2000
 
 

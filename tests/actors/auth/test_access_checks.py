@@ -6,8 +6,7 @@ from functools import partial
 
 import pytest
 
-from tests.actors.auth.test_store import add, enabled, grant, now
-from tests.actors.auth.world import Rows
+from tests.actors.auth.world import Rows, add, enabled, grant, now
 from trioetcd.actors.auth.access_checks import AccessChecks
 from trioetcd.actors.auth.permissions import KeyRanges
 from trioetcd.actors.lease.table import LeaseTable

@@ -2,12 +2,21 @@
 
 from __future__ import annotations
 
-import base64
 from functools import partial
 
 import pytest
 
-from tests.actors.auth.world import HASH, Rows, add, auth_store, enabled, grant, now, simple_tokens
+from tests.actors.auth.world import (
+    HASH,
+    Rows,
+    add,
+    auth_store,
+    change_password,
+    enabled,
+    grant,
+    now,
+    simple_tokens,
+)
 from trioetcd.actors.auth.access_checks import MAX_CACHED, AccessChecks
 from trioetcd.actors.auth.permissions import KeyRanges
 from trioetcd.actors.auth.store import READ, ROOT, WRITE, AuthStore
@@ -125,13 +134,6 @@ def test_an_invalid_range_from_an_earlier_release_is_stored_and_permits_nothing(
 
 def test_ranges_with_the_same_start_are_merged_even_if_one_has_no_end():
     assert KeyRanges([(b"a", b"b"), (b"a", b"\0")]).cover(b"z", b"")
-
-
-def change_password(store: AuthStore, name: str) -> None:
-    hashed = base64.b64encode(b"new").decode()
-    store.change_password(
-        etcdserverpb.AuthUserChangePasswordRequest(name=name, hashedPassword=hashed)
-    )
 
 
 @pytest.mark.parametrize(

@@ -104,3 +104,10 @@ def enabled(rows: Rows | None = None) -> AuthStore:
 
 def now(store: AuthStore, name: str) -> Principal:
     return Principal(name, store.revision)
+
+
+def change_password(store: AuthStore, name: str) -> None:
+    hashed = base64.b64encode(b"new").decode()
+    store.change_password(
+        etcdserverpb.AuthUserChangePasswordRequest(name=name, hashedPassword=hashed)
+    )

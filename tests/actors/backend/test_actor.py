@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import trio
 
+from tests.actors.backend.world import Times
 from trioetcd.actors.backend.actor import (
     FREED_ROWS,
     SLICE_BYTES,
@@ -25,14 +26,6 @@ from trioetcd.actors.backend.engine import MapFull, MemoryEngine, Row
 from trioetcd.actors.kernel import ActorStopped, InlineWorker
 from trioetcd.wire.errors import Refused
 from trioetcd.wire.support.log import NullLog
-
-
-class Times:
-    def __init__(self) -> None:
-        self.at: list[float] = []
-
-    def note(self, seconds: float) -> None:
-        self.at.append(trio.current_time())
 
 
 async def start(

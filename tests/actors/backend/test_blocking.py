@@ -5,22 +5,18 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Callable
-from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
 
-from tests.actors.backend.test_actor import Times
+from tests.actors.backend.world import started
 from trioetcd.actors.backend import lmdb_engine
-from trioetcd.actors.backend.actor import BackendActor, CommitSchedule, run_backend
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.backend.lmdb_environment import OpenDatabase
-from trioetcd.actors.kernel.worker import ThreadWorker
-from trioetcd.wire.support.log import NullLog
 
 BLOCKING = [(os, "fsync"), (OpenDatabase, "close"), (lmdb_engine, "open_environment")]
 
@@ -80,19 +76,3 @@ async def test_installing_a_snapshot_blocks_only_the_worker(tmp_path: Path, on_l
         nursery.cancel_scope.cancel()
     backend.engine.close()
     assert LMDBEngine(tmp_path).get(KEY, b"r2") == b"of another member"
-
-
-async def started(nursery: trio.Nursery, backend: Backend) -> BackendActor:
-    async def run(*, task_status: trio.TaskStatus[BackendActor]) -> None:
-        await run_backend(
-            BackendActor(backend, 100, lambda **_: nullcontext()),
-            ThreadWorker(1),
-            schedule=CommitSchedule(0.01),
-            times=Times(),
-            directory="snap",
-            log=NullLog(),
-            task_status=task_status,
-        )
-
-    handle: BackendActor = await nursery.start(run)
-    return handle

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.actors.backend.test_blocking import started
+from tests.actors.backend.world import started
 from trioetcd.actors.backend.actor import LARGE_COMMIT_BYTES, READ_AHEAD_BYTES, Backend
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine

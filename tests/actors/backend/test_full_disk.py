@@ -10,7 +10,7 @@ from functools import partial
 import pytest
 import trio
 
-from tests.actors.backend.test_actor import Times
+from tests.actors.backend.world import Times
 from trioetcd.actors.backend.actor import BackendActor, CommitSchedule, run_backend
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import KEY

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.actors.lease.test_queue import grant, primary
+from tests.actors.lease.queues import grant, primary
 
 
 def test_only_deadlines_within_a_pause_are_postponed():

@@ -13,7 +13,7 @@ import pytest
 import trio
 import trio.testing
 
-from tests.actors.lease.test_actor import ELECTION, Log, renewed
+from tests.actors.lease.world import ELECTION, Log, renewed
 from trioetcd.process.trio_internals import repeatable
 from trioetcd.wire.errors import EtcdError, LeaseExists, RequestTimeout
 

@@ -7,8 +7,8 @@ import random
 
 import pytest
 
-from tests.actors.lease.test_queue import checkpoint, grant, primary, revoke
-from tests.actors.lease.test_table import Rows
+from tests.actors.lease.queues import checkpoint, grant, primary, revoke
+from tests.actors.lease.world import Rows
 from trioetcd.actors.lease.queue import (
     EXPIRIES_PER_SECOND_PROMOTED,
     NEVER,

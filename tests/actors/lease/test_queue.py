@@ -6,6 +6,7 @@ import random
 
 import pytest
 
+from tests.actors.lease.queues import checkpoint, grant, primary, revoke
 from trioetcd.actors.lease.queue import (
     CHECKPOINT_BATCH,
     EXPIRIES_PER_SECOND_PROMOTED,
@@ -18,24 +19,6 @@ from trioetcd.actors.lease.queue import (
 )
 from trioetcd.actors.lease.table import LeaseChanges
 from trioetcd.wire.errors import LeaseNotFound, NotPrimaryLessor
-
-
-def grant(queue: LeaseQueue, lease_id: int, ttl: int, now: float) -> None:
-    queue.change(LeaseChanges(granted={lease_id: ttl}), now)
-
-
-def revoke(queue: LeaseQueue, lease_id: int, now: float) -> None:
-    queue.change(LeaseChanges(revoked={lease_id}), now)
-
-
-def checkpoint(queue: LeaseQueue, lease_id: int, remaining_ttl: int, now: float) -> None:
-    queue.change(LeaseChanges(checkpointed={lease_id: remaining_ttl}), now)
-
-
-def primary(**options: float) -> LeaseQueue:
-    queue = LeaseQueue(**options)
-    queue.promote(0.0, 0.0)
-    return queue
 
 
 def test_a_lease_is_due_when_its_ttl_is_over_and_not_before():

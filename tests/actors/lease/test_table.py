@@ -6,6 +6,7 @@ import random
 
 import pytest
 
+from tests.actors.lease.world import Rows
 from trioetcd.actors.lease.table import (
     MAX_TTL,
     NO_LEASE,
@@ -16,21 +17,6 @@ from trioetcd.actors.lease.table import (
 )
 from trioetcd.wire.errors import LeaseExists, LeaseNotFound, LeaseTTLTooLarge
 from trioetcd.wire.pb import leasepb
-
-
-class Rows:
-    """A sink that keeps its rows."""
-
-    def __init__(self) -> None:
-        self.rows: dict[bytes, bytes] = {}
-
-    def put(self, bucket: str, key: bytes, value: bytes) -> None:
-        assert bucket == "lease"
-        self.rows[key] = value
-
-    def delete(self, bucket: str, key: bytes) -> None:
-        assert bucket == "lease"
-        del self.rows[key]
 
 
 @pytest.fixture

@@ -4,7 +4,15 @@ from __future__ import annotations
 
 from trioetcd.actors.raft.types import Entry, HardState
 from trioetcd.actors.wal.reader import LogContents, read_log
-from trioetcd.actors.wal.records import SnapshotRecord
+from trioetcd.actors.wal.records import (
+    Encoder,
+    Kind,
+    Record,
+    SnapshotRecord,
+    parse_entry,
+    parse_snapshot,
+    parse_state,
+)
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.testing.disk import SimulatedDisk
 
@@ -49,3 +57,19 @@ def resume(disk: SimulatedDisk, contents: LogContents) -> LogWriter:
 
 def last_path(log: LogWriter) -> str:
     return f"{DIRECTORY}/{log.segments[-1].name}"
+
+
+def encode_again(record: Record, encoder: Encoder) -> bytes:
+    match record.kind:
+        case Kind.CRC:
+            return encoder.crc_record()
+        case Kind.ENTRY:
+            pieces: list[bytes] = []
+            encoder.entries([parse_entry(record.data)], pieces)
+            return b"".join(pieces)
+        case Kind.STATE:
+            return encoder.state(parse_state(record.data))
+        case Kind.SNAPSHOT:
+            return encoder.snapshot(parse_snapshot(record.data))
+        case kind:
+            return encoder.record(Kind(kind), record.data)

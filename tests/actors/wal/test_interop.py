@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from google.protobuf.message import DecodeError
 
-from tests.actors.wal.test_records import encode_again
+from tests.actors.wal.logs import encode_again
 from tests.interop.processes import GO, Server
 from trioetcd.actors.raft.types import Entry, EntryType, HardState
 from trioetcd.actors.snapshot import files

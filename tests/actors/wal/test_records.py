@@ -8,37 +8,19 @@ import google_crc32c
 import pytest
 
 from tests.actors.wal.golden import ETCD_3_4_23, ETCD_3_5_1
+from tests.actors.wal.logs import encode_again
 from trioetcd.actors.raft.types import ConfState, Entry, HardState
 from trioetcd.actors.wal.records import (
     Encoder,
-    Kind,
-    Record,
     SnapshotRecord,
     parse_entry,
     parse_record,
     parse_snapshot,
-    parse_state,
     stated_size,
 )
 from trioetcd.actors.wal.segments import SegmentScan
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.wire.pb import raftpb, walpb
-
-
-def encode_again(record: Record, encoder: Encoder) -> bytes:
-    match record.kind:
-        case Kind.CRC:
-            return encoder.crc_record()
-        case Kind.ENTRY:
-            pieces: list[bytes] = []
-            encoder.entries([parse_entry(record.data)], pieces)
-            return b"".join(pieces)
-        case Kind.STATE:
-            return encoder.state(parse_state(record.data))
-        case Kind.SNAPSHOT:
-            return encoder.snapshot(parse_snapshot(record.data))
-        case kind:
-            return encoder.record(Kind(kind), record.data)
 
 
 @pytest.mark.parametrize("golden", [ETCD_3_4_23, ETCD_3_5_1])

@@ -13,7 +13,7 @@ import pytest
 import trio
 import trio.testing
 
-from tests.actors.watch.test_actor import PROGRESS, cancel
+from tests.actors.watch.member import PROGRESS, cancel
 from tests.actors.watch.world import Client, header, new_store
 from trioetcd.actors.kernel import Call
 from trioetcd.actors.watch.actor import Requests, WatchHub, run_watch_hub

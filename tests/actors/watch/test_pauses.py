@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from tests.actors.watch.test_actor import PROGRESS, Member, Waiter, cancel, create
+from tests.actors.watch.member import PROGRESS, Member, Waiter, cancel, create
 from tests.actors.watch.world import World, shown
 from trioetcd.actors.watch.actor import Requests
 from trioetcd.actors.watch.hub import WatchSet

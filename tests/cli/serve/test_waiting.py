@@ -9,7 +9,7 @@ import time
 import pytest
 
 from tests.architecture.source import ROOT
-from tests.cli.serve.test_main import DEADLINE, flags, page, serving
+from tests.cli.serve.command_line import DEADLINE, flags, page, serving
 from tests.free_port import free_port
 
 pytestmark = [pytest.mark.realtime, pytest.mark.slow]

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import trioetcd
-from tests.cli.serve.test_main import serving
+from tests.cli.serve.command_line import serving
 from tests.free_port import free_port
 from trioetcd.cli.main import main
 

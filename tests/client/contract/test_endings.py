@@ -17,7 +17,8 @@ import trio
 
 from tests.client.contract.hosts import LineTracer
 from tests.client.contract.scenario import TTL
-from tests.client.lifecycle.test_matrix import wait_until
+from tests.client.lifecycle.process import PATIENCE_SECONDS
+from tests.polling import wait_until
 from trioetcd import aio, blocking
 from trioetcd.client.bridge import thread
 from trioetcd.client.recipes.cache import Cache
@@ -45,7 +46,7 @@ def test_a_generator_is_closed_on_any_thread(etcd, where, block):
             trio.run(close)
         else:
             threading.Thread(target=source.close).start()
-        wait_until(lambda: not etcd.client.leases())
+        wait_until(lambda: not etcd.client.leases(), PATIENCE_SECONDS, interval=0.02)
 
 
 def test_a_block_without_a_statement_stays_open(etcd_client, etcd, monkeypatch):
@@ -80,7 +81,11 @@ def test_a_clients_own_block_is_interrupted_at_every_line(etcd, closes, monkeypa
             assert next(lines) <= point, "the exception was swallowed"
             break
     gc.collect()
-    wait_until(lambda: all(one.name != "trioetcd" for one in set(threading.enumerate()) - before))
+    wait_until(
+        lambda: all(one.name != "trioetcd" for one in set(threading.enumerate()) - before),
+        PATIENCE_SECONDS,
+        interval=0.02,
+    )
 
 
 def test_a_refused_call_in_a_finally_clause_does_not_hide_ctrl_c(etcd_client):

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import gc
 from functools import cache
-from itertools import count
-from unittest.mock import patch
 
 import pytest
 
@@ -18,14 +16,10 @@ from tests.client.contract.hosts import (
     TrioHost,
     careless,
 )
-from tests.client.contract.scenario import BLOCKS, LOSABLE, Trial, pause, put, stm, try_lock
-from trioetcd.client.lease import Lease
+from tests.client.contract.scenario import BLOCKS, LOSABLE, pause, put, stm, try_lock
+from tests.client.contract.sweep import BOTH, CANCEL, CLOSE, LOSS, outcomes
 
 pytestmark = pytest.mark.slow
-
-CANCEL, LOSS, CLOSE = {"cancel": 0}, {"loss": 0}, {"close": 0}
-# A loss takes a few steps to reach the task, and the cancellation may arrive at any of them.
-BOTH = [{"cancel": 0, "loss": 1}, *({"loss": 0, "cancel": later} for later in range(6))]
 
 
 @pytest.fixture(autouse=True)
@@ -39,29 +33,6 @@ def _collect_garbage():
     """Blocks that were interrupted before their entry must not log warnings in other tests."""
     yield
     gc.collect()
-
-
-def outcomes(host, block, step, *all_faults):
-    """Run the program once for each point, check each run, and return what the runs have seen."""
-    leases, finished, init = [], [], Lease.__init__
-
-    def record(lease, *arguments):
-        init(lease, *arguments)
-        leases.append(lease)
-
-    def trials():
-        for faults in all_faults:
-            for point in count():
-                yield (trial := Trial(host, block, step, faults, point, leases))
-                trial.check()
-                finished.append(trial)
-                if trial.is_past_the_end:
-                    break
-
-    with patch.object(Lease, "__init__", record):
-        host.run(trials())
-    assert len(finished) > 5 * len(all_faults)
-    return {trial.outcome for trial in finished}
 
 
 @cache

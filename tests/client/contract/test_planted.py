@@ -7,7 +7,7 @@ import pytest
 from tests.client.contract import hosts, scenario
 from tests.client.contract.hosts import AsyncioHost, BlockingHost
 from tests.client.contract.scenario import pause, put
-from tests.client.contract.test_every_point import BOTH, CANCEL, LOSS, outcomes
+from tests.client.contract.sweep import BOTH, CANCEL, LOSS, outcomes
 from trioetcd.client.bridge.block_state import BlockState
 from trioetcd.client.bridge.guest import Answer
 

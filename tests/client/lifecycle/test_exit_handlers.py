@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from tests.client.lifecycle.guarantees import check_exit_handlers
 from tests.client.lifecycle.process import output_of
 
 pytestmark = [
@@ -13,22 +14,6 @@ pytestmark = [
     pytest.mark.skipif(sys.implementation.name != "cpython", reason="needs reference counting"),
 ]
 
-AT_EVERY_POINT = """
-import atexit, sys
-
-def handler(name):
-    client.lock(name).acquire()
-    queue.put(name)
-    print(name, lock.is_lost)
-
-atexit.register(handler, "before-import")
-import trioetcd
-client = {opened}
-atexit.register(handler, "before-use")
-lock, queue = client.lock("held"), client.queue("queue")
-lock.acquire()
-atexit.register(handler, "after-use")
-"""
 ONLY_IN_HANDLER = """
 import atexit, sys
 
@@ -43,11 +28,7 @@ def handler():
 
 @pytest.mark.parametrize("opened", ["open_client(sys.argv[1])", "open_node().client()"])
 def test_handlers_find_the_client_and_its_locks_intact(server, opened):
-    program = AT_EVERY_POINT.format(opened=f"trioetcd.blocking.{opened}")
-    lines = output_of("-c", program, server.url).splitlines()
-    expected = ["after-use False", "before-use False", "before-import False"]
-    assert lines == expected, "a handler could not use the client"
-    assert server.client.leases() == []
+    check_exit_handlers(server, opened)
 
 
 def test_a_handler_may_be_the_first_to_import_the_client(server):

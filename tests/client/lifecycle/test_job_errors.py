@@ -4,57 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from tests.client.lifecycle.guarantees import RUN, check_job_errors
 from tests.client.lifecycle.process import CLIENTS, output_of
 from tests.prerequisites import require_module
 
 pytestmark = pytest.mark.realtime
 
-# Runs `jobs` on schedules until `is_done()`.
-RUN = """
-import asyncio, inspect, sys, time, trio, trioetcd
-url, kind = sys.argv[1:3]
-
-def start(client):
-    for job in jobs:
-        if kind != "blocking" or not inspect.iscoroutinefunction(job):
-            client.run_on_schedule(job.__name__, job, every=0.01, grace=60)
-
-async def main(library, open_client):
-    async with open_client(url) as client:
-        start(client)
-        while not is_done():
-            await library.sleep(0.02)
-
-if kind == "blocking":
-    with trioetcd.blocking.open_client(url) as client:
-        start(client)
-        while not is_done():
-            time.sleep(0.02)
-elif kind == "asyncio":
-    asyncio.run(main(asyncio, trioetcd.aio.open_client))
-else:
-    trio.run(main, trio, trioetcd.open_client)
-"""
-ERRORS = """
-import asyncio
-
-def errors():
-    group = BaseExceptionGroup("", [SystemExit(1), KeyError()])
-    exits = [SystemExit(2), KeyboardInterrupt(), GeneratorExit(), asyncio.CancelledError()]
-    return [StopIteration(), StopAsyncIteration(), BaseException(), group, *exits]
-
-def plain():
-    if plain.errors:
-        raise plain.errors.pop()
-
-async def awaited():
-    if awaited.errors:
-        raise awaited.errors.pop()
-
-plain.errors, awaited.errors = errors(), errors()
-jobs = plain, awaited
-is_done = lambda: not plain.errors and (kind == "blocking" or not awaited.errors)
-"""
 DJANGO = """
 import django.conf, django.db, sys
 
@@ -74,10 +29,7 @@ jobs, is_done = [query], lambda: len(runs) >= 5
 
 @pytest.mark.parametrize("kind", CLIENTS)
 def test_any_exception_fails_only_its_run(server, kind):
-    output = output_of("-c", ERRORS + RUN, server.url, kind)
-    assert output.count("'plain' has failed") == 8, output
-    assert output.count("'awaited' has failed") == (0 if kind == "blocking" else 8), output
-    assert server.client.leases() == []
+    check_job_errors(server, kind)
 
 
 @pytest.mark.parametrize("kind", ["trio", "blocking"])

@@ -10,7 +10,9 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.client.lifecycle import test_exit_handlers, test_job_errors, test_matrix, test_signals
+from tests.client.lifecycle import (
+    guarantees,
+)
 
 ROOT = Path(__file__).resolve().parents[3]
 WORK = "client/background/work.py"
@@ -30,12 +32,11 @@ class Bug(NamedTuple):
 
 
 def jobs(kind, ending):
-    return partial(test_matrix.test_jobs_finish_or_are_cut_off_in_order, kind=kind, ending=ending)
+    return lambda server: guarantees.check_jobs(server.url, kind, ending)
 
 
 def lock(kind, activity, ending):
-    test = test_matrix.test_a_process_leaves_no_lock_behind
-    return partial(test, kind=kind, activity=activity, ending=ending)
+    return partial(guarantees.check_locks, kind=kind, activity=activity, ending=ending)
 
 
 BUGS = {
@@ -107,7 +108,7 @@ BUGS = {
         "register_last(_stop_all)",
         "atexit.register(_stop_all)",
         partial(
-            test_exit_handlers.test_handlers_find_the_client_and_its_locks_intact,
+            guarantees.check_exit_handlers,
             opened="open_client(sys.argv[1])",
         ),
         "the client is closed",
@@ -116,14 +117,14 @@ BUGS = {
         "client/background/caller.py",
         'raise RuntimeError(f"{self._of} raised {error!r}") from error',
         "pass",
-        partial(test_job_errors.test_any_exception_fails_only_its_run, kind="trio"),
+        partial(guarantees.check_job_errors, kind="trio"),
         "the exit status is 1",
     ),
     "is-lost-ignores-the-clock": Bug(
         "client/lease.py",
         " or self._now() >= self.ends_at",
         "",
-        test_signals.test_is_lost_is_true_at_once_after_a_pause,
+        guarantees.check_pause,
         "an expired lock seems to be held",
     ),
 }

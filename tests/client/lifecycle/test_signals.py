@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import signal
-import time
 
 import pytest
 
+from tests.client.lifecycle.guarantees import check_pause
 from tests.client.lifecycle.process import CLIENTS, PROGRAMS, output_of, started
 
 pytestmark = pytest.mark.realtime
@@ -87,34 +87,8 @@ def test_a_second_ctrl_c_ends_the_grace_period(server, kind, is_busy):
     assert server.client.leases() == []
 
 
-PAUSED = """
-import asyncio, signal, sys, trio, trioetcd
-url = sys.argv[1]
-
-async def in_trio(locks):
-    async with trioetcd.open_client(url) as client, client.lock("trio", ttl=2) as lock:
-        locks.append(lock)
-        sys.setswitchinterval(60)  # so that no other thread runs first after the pause
-        print("before", [lock.is_lost for lock in locks])
-        signal.raise_signal(signal.SIGSTOP)
-        print("after", [lock.is_lost for lock in locks], "the pause")
-
-async def main(first):
-    async with trioetcd.aio.open_client(url) as client, client.lock("asyncio", ttl=2) as lock:
-        await asyncio.to_thread(trio.run, in_trio, [first, lock])
-
-with trioetcd.blocking.open_client(url).lock("blocking", ttl=2) as lock:
-    asyncio.run(main(lock))
-"""
-
-
 def test_is_lost_is_true_at_once_after_a_pause(server):
-    with started("-c", PAUSED, server.url) as process:
-        process.expect("before [False, False, False]")
-        time.sleep(2)
-        process.send_signal(signal.SIGCONT)
-        process.expect("the pause")
-    assert "after [True, True, True]" in process.output, "an expired lock seems to be held"
+    check_pause(server)
 
 
 STUCK = """

@@ -8,8 +8,9 @@ from queue import SimpleQueue
 
 import pytest
 
+from tests.client.lifecycle.guarantees import take_all
 from tests.client.lifecycle.process import PATIENCE_SECONDS, output_of
-from tests.client.lifecycle.test_matrix import take_all, wait_until
+from tests.polling import wait_until
 from tests.prerequisites import require_module
 from trioetcd import LeaseLost, blocking
 from trioetcd.wire.support import portability
@@ -25,7 +26,7 @@ def test_a_claim_is_renewed_after_close_until_its_function_returns(server):
     time.sleep(2.5)
     assert server.client.get("job/running")
     released.set()
-    wait_until(lambda: not server.client.leases())
+    wait_until(lambda: not server.client.leases(), PATIENCE_SECONDS, interval=0.02)
 
 
 def test_a_function_that_gives_up_at_a_shutdown_has_not_finished_its_item(server):
@@ -33,7 +34,7 @@ def test_a_function_that_gives_up_at_a_shutdown_has_not_finished_its_item(server
 
     def work(job):
         begun.set()
-        wait_until(lambda: job.is_lost)
+        wait_until(lambda: job.is_lost, PATIENCE_SECONDS, interval=0.02)
 
     with blocking.open_client(server.url) as client:
         client.queue("a-queue").put("item")
@@ -59,14 +60,14 @@ def test_a_waiting_call_raises_why_its_job_has_ended(server, error):
         queue.put("item")
         queue.run_worker(work, time_limit=0.1 if error is TimeoutError else None, ttl=2)
         assert raised.get(timeout=PATIENCE_SECONDS) is error
-        wait_until(queue.dead_count)
+        wait_until(queue.dead_count, PATIENCE_SECONDS, interval=0.02)
 
 
 def test_a_job_may_close_its_own_client(server):
     closed, client = threading.Event(), blocking.open_client(server.url)
     client.run_on_schedule("job", lambda: client.close() or closed.set(), every=1e9, grace=600)
     assert closed.wait(PATIENCE_SECONDS)
-    wait_until(lambda: not server.client.leases())
+    wait_until(lambda: not server.client.leases(), PATIENCE_SECONDS, interval=0.02)
 
 
 def test_a_suspend_of_the_system_counts_against_a_lease(server, monkeypatch):

@@ -11,6 +11,7 @@ import pytest
 import trio
 
 from tests.client.conftest import cut_off
+from tests.client.recipes.schedule_workers import one_run, work
 from trioetcd import MaybeApplied, NoAnswer, aio, open_node
 from trioetcd.testing import serve, simulate
 from trioetcd.wire.errors import Status
@@ -21,19 +22,6 @@ from trioetcd.wire.support.tasks import background_tasks
 async def local():
     async with open_node() as node, node.client() as client:
         yield client
-
-
-async def work(client, runs, seconds=0.0, **options):
-    async for period in client.schedule("job", **{"every": 100} | options):
-        async with period as run:
-            runs.append(run)
-            await trio.sleep(seconds)
-
-
-async def one_run(client, **options):
-    async for period in client.schedule("job", **{"every": 100} | options):
-        async with period as run:
-            return run
 
 
 @pytest.mark.slow

@@ -14,7 +14,7 @@ from zoneinfo import ZoneInfo
 import pytest
 import trio
 
-from tests.client.recipes.test_schedule import one_run, work
+from tests.client.recipes.schedule_workers import one_run, work
 from trioetcd import MaybeApplied, aio, open_client, open_node
 from trioetcd.client.recipes.schedule.claim import KEPT_RUNS
 from trioetcd.testing import serve

@@ -6,7 +6,6 @@ import json
 import re
 import subprocess
 import sys
-import traceback
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Mapping, Sequence
 from datetime import UTC, date, datetime, time, timedelta
@@ -22,42 +21,15 @@ import pytest
 from pydantic import AliasChoices, AliasPath, BaseModel, Field
 from typing_extensions import TypedDict
 
-from trioetcd.client.recipes.settings_parser import parse_settings
-from trioetcd.errors import InvalidSettings
+from tests.client.recipes.settings_models import (
+    MAKERS,
+    SECRET,
+    dataclass_of,
+    each_kind,
+    error_of,
+    parse,
+)
 
-
-def dataclass_of(name, **fields):
-    """Each field is a type and a default; `...` means that it has none."""
-
-    def field(default):
-        factory = dataclasses.MISSING if default is ... else lambda: default
-        return dataclasses.field(default_factory=factory)
-
-    described = [(one, hint, field(default)) for one, (hint, default) in fields.items()]
-    return dataclasses.make_dataclass(name, described, kw_only=True)
-
-
-def pydantic_dataclass_of(name, **fields):
-    return pydantic.dataclasses.dataclass(dataclass_of(name, **fields), kw_only=True)
-
-
-MAKERS = [dataclass_of, pydantic.create_model, pydantic_dataclass_of]
-each_kind = pytest.mark.parametrize("make", MAKERS)
-
-
-def parse(kind, values, prefix="app/"):
-    stored = {key: one.encode() if isinstance(one, str) else one for key, one in values.items()}
-    return parse_settings(kind, stored, prefix)
-
-
-def error_of(kind, values, prefix="app/"):
-    with pytest.raises(InvalidSettings) as caught:
-        parse(kind, values, prefix)
-    assert SECRET not in "".join(traceback.format_exception(caught.value))
-    return str(caught.value)
-
-
-SECRET = "hunter2"
 T = TypeVar("T")
 Level = enum.Enum("Level", {"LOW": 1, "HIGH": 2})
 Codec = enum.Enum("Codec", {"PLAIN": "none", "ZIP": "gzip"})

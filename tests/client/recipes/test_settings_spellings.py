@@ -10,7 +10,7 @@ import freezegun
 import pydantic
 import pytest
 
-from tests.client.recipes.test_settings_parser import dataclass_of, each_kind, error_of, parse
+from tests.client.recipes.settings_models import dataclass_of, each_kind, error_of, parse
 from trioetcd.client.errors import InvalidSettings
 from trioetcd.client.recipes.settings_parser import parse_settings
 

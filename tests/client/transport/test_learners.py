@@ -11,7 +11,7 @@ from functools import partial
 import pytest
 import trio
 
-from tests.client.test_administration import changed
+from tests.client.membership import changed
 from tests.interop.etcd_process import EtcdProcess, etcd_process
 from trioetcd import NodeSettings, errors, open_client, open_node
 from trioetcd.client import op

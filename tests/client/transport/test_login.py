@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
+from tests.client.transport.logins import with_users
 from tests.interop.processes import GO, Server, running
 from trioetcd import NodeSettings, open_client, open_node
 from trioetcd.actors.kernel import InlineWorker
@@ -18,13 +19,6 @@ from trioetcd.wire.net.memory_network import MemoryNetwork
 PASSWORDS = {"root": "first"}
 AUTHENTICATE = b"/etcdserverpb.Auth/Authenticate"
 KINDS = {"trioetcd": "trioetcd", **{version: kind for kind, version in GO.items()}}
-
-
-async def with_users(client) -> None:
-    """Authentication is on, and `root` knows his password."""
-    await client.auth.add_user("root", "first")
-    await client.auth.grant_role("root", "root")
-    await client.auth.enable()
 
 
 @pytest.mark.slow

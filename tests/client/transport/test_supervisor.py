@@ -4,53 +4,18 @@ import asyncio
 import dataclasses
 import subprocess
 import sys
-from contextlib import asynccontextmanager
 from queue import SimpleQueue
 from unittest.mock import Mock
 
 import pytest
 import trio
 
-from tests.client.transport.test_login import with_users
-from trioetcd import NodeSettings, blocking, open_client, open_node
-from trioetcd.actors.kernel import InlineWorker
+from tests.client.transport import logins
+from tests.client.transport.logins import Broken, client_with_password_function, fail
+from trioetcd import blocking, open_client, open_node
 from trioetcd.errors import LeaseLost, NoAnswer
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
-
-
-class Broken(Exception):
-    pass
-
-
-def fail(*_):
-    raise Broken("on purpose")
-
-
-@asynccontextmanager
-async def client_with_password_function():
-    """Yield a client, and a function that voids its token and fails its next logins."""
-    failures, network = 0, MemoryNetwork()
-
-    def password() -> str:
-        nonlocal failures
-        failures -= 1
-        return "first" if failures < 0 else fail()
-
-    def fail_logins(count: int) -> None:
-        nonlocal failures
-        failures, client._endpoints._credentials._metadata = count, None
-
-    async with (
-        open_node(NodeSettings(bcrypt_cost=4), password_worker=InlineWorker()) as node,
-        serve_clients(node, INSIDE, network=network),
-        open_client(INSIDE, network=network, user="root", password=password) as client,
-    ):
-        await with_users(client)
-        yield client, fail_logins
-        fail_logins(0)
-        async with client.lock("afterwards", ttl=3):
-            await trio.sleep(5)
 
 
 async def test_a_call_raises_the_error_of_the_password_function(autojump_clock):
@@ -160,7 +125,7 @@ def test_the_first_lookup_imports_nothing_that_a_fork_could_interrupt():
 
 @pytest.mark.parametrize("error", [SystemExit("no secret"), asyncio.CancelledError()], ids=repr)
 async def test_a_background_login_cannot_exit_the_program(error, autojump_clock, monkeypatch):
-    monkeypatch.setitem(globals(), "fail", Mock(side_effect=error))
+    monkeypatch.setattr(logins, "fail", Mock(side_effect=error))
     async with client_with_password_function() as (client, fail_logins):
         with pytest.raises(LeaseLost, match=type(error).__name__):  # noqa: PT012
             async with client.lock("a", ttl=6):

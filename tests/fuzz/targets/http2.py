@@ -15,9 +15,9 @@ import trio
 import trio.testing
 
 from tests.fuzz.inputs import Choice, join, split, take
-from tests.wire.grpc.server import test_differential as server
+from tests.wire.grpc.server import differential as server
 from tests.wire.hostile import peer
-from tests.wire.http2 import test_client_differential as client
+from tests.wire.http2 import client_differential as client
 from trioetcd.wire.http2 import headers
 from trioetcd.wire.http2.client_connection import ClientConnection
 from trioetcd.wire.http2.client_fast_path import FastClientConnection

@@ -14,7 +14,7 @@ import trio
 
 from tests.actors.mvcc.transactions import check_txn
 from tests.server.api.gateway.gateways import gateway_of
-from tests.server.api.gateway.test_websocket_calls import Service, connected, create, nth, result
+from tests.server.api.gateway.websocket_service import Service, connected, create, nth, result
 from tests.server.node.caller import Caller, FakeStream
 from trioetcd import open_node
 from trioetcd.actors.watch.watcher import NO_DELETIONS, options_of

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.server.config.test_certificates import configured
+from tests.server.config.loading import configured
 from tests.wire.certificates.forge import (
     BOTH,
     CLIENT,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from trioetcd.server.config.server import ServerConfig, load
+from tests.server.config.loading import configured
 from trioetcd.server.config.sources import ConfigError
 
 HTTPS = ["--listen-client-urls=https://127.0.0.1:1", "--advertise-client-urls=https://h:1"]
@@ -12,14 +12,6 @@ HTTPS_PEERS = ["--listen-peer-urls=https://127.0.0.1:2"]
 HTTPS_METRICS = ["--listen-metrics-urls=https://127.0.0.1:3"]
 PAIR = ["--cert-file=c.pem", "--key-file=k.pem"]
 PEER_PAIR = ["--peer-cert-file=c.pem", "--peer-key-file=k.pem"]
-
-
-def no_file(path: str) -> str:
-    raise FileNotFoundError(2, "No such file or directory")
-
-
-def configured(*arguments: str) -> ServerConfig:
-    return load(["--data-dir=d", *arguments], {}, no_file)
 
 
 @pytest.mark.parametrize(

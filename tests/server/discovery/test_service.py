@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.cli.serve.test_main import DEADLINE, command, flags, refused, serving
+from tests.cli.serve.command_line import DEADLINE, command, flags, refused, serving
 from tests.free_port import free_port
 from tests.interop.processes import clean_environment
-from tests.server.config.test_certificates import configured
+from tests.server.config.loading import configured
 from tests.wire.certificates import forge
 from tests.wire.certificates.verdicts import is_accepted
 from trioetcd.server.discovery.discover import discover

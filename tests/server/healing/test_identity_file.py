@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from tests.sim.cluster import Cluster
-from tests.sim.damage.test_healing import damage, healings
-from tests.sim.test_repair import followers, scenario, until
+from tests.sim.damage.healing import damage, healings
+from tests.sim.damage.repairs import followers, scenario, until
 from trioetcd.actors.wal.disk import DiskFull
 from trioetcd.server.healing import identity
 from trioetcd.server.healing.identity import Identity, read_identity, store_identity

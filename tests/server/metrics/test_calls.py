@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
-from tests.server.metrics.test_page import scrape
+from tests.server.metrics.scraping import scrape
 from trioetcd import Node, open_node
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.ports import Answers, make_port

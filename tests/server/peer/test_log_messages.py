@@ -9,7 +9,7 @@ import trio
 
 from tests.server.peer.cluster import Cluster, Member, three_members
 from tests.server.peer.members import Member as LinkedMember
-from tests.server.storage.test_log_messages import said
+from tests.wire.ports import said
 from trioetcd.actors.apply.actor import ApplyActor
 from trioetcd.actors.raft.types import Message, MessageType
 from trioetcd.actors.snapshot.actor import Retention

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from tests.server.peer.cluster import PATIENCE, Cluster, Member, three_members
-from tests.server.peer.test_membership import REMOVE, add_member
+from tests.server.peer.membership import REMOVE, add_member
 from tests.server.startup.member_files import database
 from tests.server.startup.storage import open_storage
 from trioetcd import StartError

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from tests.server.node.caller import Caller
-from tests.wire.ports import LinesLog
+from tests.wire.ports import LinesLog, said
 from trioetcd import Node, open_node
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.config.node_settings import NodeSettings
@@ -18,10 +18,6 @@ SIZES = {
     "current_db_size_in_use_bytes",
     "current_db_size_in_use",
 }
-
-
-def said(log: LinesLog, message: str) -> list[dict[str, object]]:
-    return [fields for _, words, fields in log.lines if words == message]
 
 
 async def compact(node: Node, revision: int) -> None:

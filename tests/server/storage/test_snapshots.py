@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.actors.backend.test_blocking import started
+from tests.actors.backend.world import started
 from tests.server.startup.member_files import database
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CONF_STATE, CONSISTENT_INDEX, KEY, META, TERM

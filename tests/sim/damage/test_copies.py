@@ -7,22 +7,16 @@ from dataclasses import replace
 import pytest
 import trio
 
+from tests.sim.clients import keys_at
 from tests.sim.cluster import Cluster
+from tests.sim.damage.copies import boot, put, roll_back, serving
+from tests.sim.damage.healing import damage, healings
 from tests.sim.damage.images import Image
-from tests.sim.damage.test_healing import damage, healings, refusal
+from tests.sim.damage.repairs import KEYS, assert_whole, scenario, until
+from tests.sim.joining import outcome
 from tests.sim.member import FaultyMember
-from tests.sim.test_join import outcome
-from tests.sim.test_repair import KEYS, assert_whole, scenario, until
-from tests.sim.test_scenarios import library
-from tests.sim.test_startup import allow_two_histories, keys_at
 
 pytestmark = pytest.mark.slow
-
-
-async def put(cluster: Cluster, key: str) -> None:
-    async with library(cluster, *cluster.serving) as client:
-        await client.put(key, "1")
-    await trio.sleep(2)  # until the databases and `log-end` have it
 
 
 async def copy_each(cluster: Cluster) -> dict[FaultyMember, Image]:
@@ -37,27 +31,6 @@ async def copy_each(cluster: Cluster) -> dict[FaultyMember, Image]:
 
 def copied_keys(cluster: Cluster) -> dict[bytes, bytes]:
     return {member.name.encode(): b"1" for member in cluster.members}
-
-
-async def roll_back(cluster: Cluster, copies: dict[FaultyMember, Image]) -> None:
-    """Stop all members and put the copies back, but leave `log-end` and `identity` in place."""
-    allow_two_histories(cluster)
-    for member in cluster.members:
-        await damage(member)
-    for member, copy in copies.items():
-        now = Image.of(member)
-        leftovers = {path: now.files[path] for path in map(now.path_of, ("log-end", "identity"))}
-        replace(copy, files=copy.files | leftovers).install(member)
-
-
-async def boot(*members: FaultyMember, pause: float = 0) -> None:
-    for member in members:
-        member.boot()
-        await trio.sleep(pause)
-
-
-def serving(cluster: Cluster) -> list[FaultyMember]:
-    return [member for member in cluster.members if member.node and not refusal(member)]
 
 
 @pytest.mark.parametrize("pause", [0, 10])

@@ -9,10 +9,11 @@ from pathlib import Path
 import pytest
 import trio
 
+from tests.sim.clients import library
 from tests.sim.cluster import Cluster
+from tests.sim.damage.healing import damage, healings, refusal
 from tests.sim.damage.images import Image, damaged
-from tests.sim.member import FaultyMember
-from tests.sim.test_repair import (
+from tests.sim.damage.repairs import (
     KEYS,
     OFTEN,
     assert_whole,
@@ -23,31 +24,11 @@ from tests.sim.test_repair import (
     until,
     writing,
 )
-from tests.sim.test_scenarios import library
+from tests.sim.member import FaultyMember
 from trioetcd import NodeSettings
 from trioetcd.actors.cluster.origin import FORGOTTEN
 from trioetcd.actors.kernel import describe
 from trioetcd.errors import EtcdError, LogIncomplete, OtherHistory
-
-
-async def damage(member: FaultyMember, *files: str, kind: str = "missing") -> Image:
-    """Kill a member and damage its files; returns its disk as it was."""
-    if member.is_up:
-        member.kill()
-    await member.ended()
-    image = before = Image.of(member)
-    for file in files:
-        image = damaged(image, file, kind, [before], random.Random(1))
-    image.install(member)
-    return before
-
-
-def healings(member: FaultyMember) -> int:
-    return member.node.parts.healer.healings if member.node else 0
-
-
-def refusal(member: FaultyMember) -> str:
-    return member.node.parts.gate.damage if member.node else ""
 
 
 async def exit_of(member: FaultyMember) -> str:

@@ -21,8 +21,8 @@ from tests.sim.checks.violations import (
     Stall,
     Violation,
 )
+from tests.sim.damage.healing import damage
 from tests.sim.damage.images import Image
-from tests.sim.damage.test_healing import damage
 from tests.sim.operators.procedures import Operator
 from tests.sim.operators.simulation import run_production
 from tests.sim.operators.site import Machine, Site

@@ -8,7 +8,7 @@ from contextlib import suppress
 import pytest
 import trio
 
-from tests.client.transport.test_login import with_users
+from tests.client.transport.logins import with_users
 from tests.sim.cluster import Cluster, run_scenario
 from tests.sim.recipes.failover import ROUTES, SICKNESSES, check_failover, open_witness
 from trioetcd import NoAnswer, open_client

@@ -8,7 +8,7 @@ from contextlib import suppress
 import trio
 from google.protobuf.message import Message
 
-from tests.actors.apply.test_quotas import KEYS, PREFIXES, random_deletion, random_txn
+from tests.actors.apply.quota_model import KEYS, PREFIXES, random_deletion, random_txn
 from tests.sim.workloads.client import UNRECORDED, Client
 from trioetcd.wire.errors import EtcdError, QuotaExceeded
 from trioetcd.wire.pb import etcdserverpb, quotapb

@@ -26,7 +26,7 @@ from tests.wire.hostile.peer import (
     settings,
     window_update,
 )
-from tests.wire.http1.test_tiny_pieces import CHUNKED, UPGRADE, handle
+from tests.wire.http1.uploads import CHUNKED, UPGRADE, handle
 from tests.wire.ports import LinesLog
 from tests.wire.single_connection import serve_alone
 from trioetcd.server.memory import without_collections

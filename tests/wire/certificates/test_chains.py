@@ -15,7 +15,7 @@ from tests.wire.certificates.cases import (
     of_a_namesake,
     root,
 )
-from tests.wire.certificates.test_verification import is_accepted, verify
+from tests.wire.certificates.verification import is_accepted, verify
 from trioetcd.wire.certificates import verification
 from trioetcd.wire.certificates.certificate import Certificate
 from trioetcd.wire.certificates.constraints import has_domain, satisfies_policies

@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives.asymmetric import x25519
 
 from tests.wire.certificates import forge as f
 from tests.wire.certificates.cases import PRINCIPAL, Sample
-from tests.wire.certificates.test_verification import is_accepted
+from tests.wire.certificates.verification import is_accepted
 from trioetcd.wire.certificates import asn1, names
 from trioetcd.wire.certificates.asn1 import Malformed
 from trioetcd.wire.certificates.certificate import (

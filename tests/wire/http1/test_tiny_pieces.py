@@ -10,31 +10,14 @@ import trio
 from wsproto.frame_protocol import FrameDecoder
 
 from tests.wire.http1.served import served
+from tests.wire.http1.uploads import CHUNKED, UPGRADE, handle
 from tests.wire.ports import read_all
-from trioetcd.wire.http import HTTPRequest, HTTPResponse
-from trioetcd.wire.websocket import WebSocket
 
 COUNT = 2000
-CHUNKED = b"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n"
-UPGRADE = (
-    b"GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
-    b"Sec-WebSocket-Key: a2V5\r\nSec-WebSocket-Version: 13\r\n\r\n"
-)
 
 
 def empty_frame(first: int) -> bytes:
     return bytes((first, 0x80, 0, 0, 0, 0))
-
-
-async def discard(socket: WebSocket) -> None:
-    while await socket.receive() is not None:
-        pass
-
-
-async def handle(request: HTTPRequest) -> HTTPResponse:
-    if request.asks_for_websocket:
-        return HTTPResponse(websocket=discard)
-    return HTTPResponse(200, b"%d" % len(request.body))
 
 
 @pytest.mark.slow

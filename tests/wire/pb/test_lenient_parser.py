@@ -3,23 +3,9 @@
 import pytest
 from google.protobuf.message import DecodeError
 
+from tests.wire.pb.nesting import DEEP, field, nested
 from trioetcd.wire.pb import authpb, etcdserverpb
 from trioetcd.wire.pb.lenient_parser import parse
-from trioetcd.wire.pb.varint import encode
-
-DEEP = 127  # transactions in each other, that etcd takes with its default --max-txn-ops
-
-
-def field(number: int, content: bytes) -> bytes:
-    return encode(number << 3 | 2) + encode(len(content)) + content
-
-
-def nested(depth: int) -> bytes:
-    """A TxnRequest that puts `a` below so many others."""
-    txn = field(2, field(2, field(1, b"a")))
-    for _ in range(depth):
-        txn = field(2, field(4, txn))
-    return txn
 
 
 def test_text_that_is_no_utf8_is_shown_in_hexadecimal():

@@ -15,8 +15,8 @@ from OpenSSL import SSL
 from tests.wire.certificates import forge as f
 from tests.wire.certificates.cases import CASES, Case
 from tests.wire.ports import LinesLog
+from tests.wire.tls.engine_pair import VERSIONS, carry, join
 from tests.wire.tls.ssl_contexts import StdlibPeer, client_context, server_context
-from tests.wire.tls.test_engine import VERSIONS, carry, join
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls import endpoint, files
 from trioetcd.wire.tls.engine import TLSEngine

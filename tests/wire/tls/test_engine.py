@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.wire.ca_files import Authority
+from tests.wire.tls.engine_pair import VERSIONS, carry, join
 from tests.wire.tls.ssl_contexts import StdlibPeer, client_context, server_context
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.engine import TLSEngine
@@ -20,7 +21,6 @@ from trioetcd.wire.tls.records import PublicBuffers, clear_errors_publicly
 from trioetcd.wire.tls.settings import RECORD_BYTES
 
 Pair = tuple[TLSEngine, TLSEngine]
-VERSIONS = ["TLS1.2", "TLS1.3"]
 
 
 class Engines:
@@ -52,23 +52,6 @@ def engines(request, monkeypatch, tmp_path: Path) -> Engines:
         monkeypatch.setattr("trioetcd.wire.tls.engine.buffers_of", PublicBuffers)
         monkeypatch.setattr("trioetcd.wire.tls.engine.clear_errors", clear_errors_publicly)
     return Engines(tmp_path)
-
-
-def carry(client: TLSEngine, server: TLSEngine) -> None:
-    """Move the output of each side to the other."""
-    client_says, server_says = client.drain(), server.drain()
-    if client_says:
-        server.feed(client_says)
-    if server_says:
-        client.feed(server_says)
-
-
-def join(client: TLSEngine, server: TLSEngine) -> None:
-    done = [False, False]
-    for _ in range(6):
-        done = [client.do_handshake(), server.do_handshake()]
-        carry(client, server)
-    assert done == [True, True]
 
 
 @pytest.mark.slow

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.cli.ctl.doctor.test_diagnosis import NOW, SICK, cluster, down, member
+from tests.cli.ctl.doctor.samples import NOW, SICK, cluster, down, member
 from tests.client.conftest import open_server
 from tests.interop.processes import Server, clean_environment, running
 from trioetcd import Client, open_client, open_node

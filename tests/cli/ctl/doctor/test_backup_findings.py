@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from tests.actors.backup.world import World
-from tests.cli.ctl.doctor.test_diagnosis import GOOD, NOW, member
+from tests.cli.ctl.doctor.samples import GOOD, NOW, member
 from trioetcd.cli.ctl.doctor.backup import summary
 from trioetcd.cli.ctl.doctor.diagnosis import diagnose
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts

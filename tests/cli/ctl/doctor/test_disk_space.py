@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.cli.ctl.doctor.test_diagnosis import GOOD, cluster, member, said_of
+from tests.cli.ctl.doctor.samples import GOOD, cluster, member, said_of
 from trioetcd.cli.ctl.doctor import disk_space
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.cli.ctl.monitor.prometheus import parse

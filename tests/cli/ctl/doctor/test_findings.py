@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.cli.ctl.doctor.test_diagnosis import GOOD, NOW, cluster, member
+from tests.cli.ctl.doctor.samples import GOOD, NOW, cluster, member
 from trioetcd.cli.ctl.doctor.advice import Shell
 from trioetcd.cli.ctl.doctor.diagnosis import diagnose
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, grouped

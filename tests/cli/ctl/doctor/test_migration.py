@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from tests.cli.ctl.doctor.test_diagnosis import GOOD, cluster, member
+from tests.cli.ctl.doctor.samples import GOOD, cluster, member
 from tests.cli.ctl.terminal import Terminal, open_terminal
 from tests.interop.processes import running
 from trioetcd.cli.ctl.doctor.findings import Severity

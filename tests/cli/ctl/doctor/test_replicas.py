@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 import trio
 
-from tests.cli.ctl.doctor.test_diagnosis import GOOD, NOW, cluster, member, said_of
+from tests.cli.ctl.doctor.samples import GOOD, NOW, cluster, member, said_of
 from tests.cli.ctl.terminal import URL, Terminal
 from trioetcd import NodeSettings, open_node
 from trioetcd.cli.ctl.doctor.diagnosis import diagnose

@@ -13,7 +13,7 @@ import yaml
 from tests.architecture.source import ROOT
 from tests.cli.ctl.jobs.samples import HOSTILE, run_job
 from tests.cli.ctl.terminal import say
-from tests.docs.test_monitoring import promtool_test
+from tests.docs.promtool import promtool_test
 from tests.prerequisites import require_program
 from trioetcd.wire.net.network import Address
 from trioetcd.wire.support.tasks import background_tasks

@@ -6,7 +6,6 @@ import json
 import subprocess
 import sys
 from collections.abc import Iterator
-from dataclasses import dataclass
 from functools import partial
 
 import pytest
@@ -15,10 +14,11 @@ import trio
 from tests.cli.ctl.jobs.samples import make_dead, run_job
 from tests.cli.ctl.terminal import Terminal, say
 from tests.cli.ctl.ui.browser import BrowserProcess, Page, connected
+from tests.cli.ctl.ui.scene import Scene, go
 from tests.cli.ctl.users import enable_users
 from tests.interop.processes import Server, clean_environment
 from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads
-from trioetcd import Client, NodeSettings, open_client, open_node
+from trioetcd import Client, NodeSettings, open_node
 from trioetcd.wire.support.tasks import background_tasks
 from trioetcd.wire.version import RELEASE
 
@@ -29,18 +29,6 @@ pytestmark = [
     pytest.mark.realtime,
     pytest.mark.timeout(600),
 ]
-
-
-@dataclass
-class Scene:
-    browser: BrowserProcess
-    address: str  # with the token
-    urls: dict[str, list[str]]  # of clusters
-    members: list[Server]  # of "three"
-    session: str = ""  # of the browser's page
-
-    def client(self, cluster: str):
-        return open_client(*self.urls[cluster])
 
 
 @pytest.fixture(scope="module")
@@ -74,25 +62,6 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
             browser.close()
             page.terminate()
             page.communicate()
-
-
-@pytest.fixture
-async def page(scene: Scene):
-    """The same for all tests; without a complaint in the end."""
-    async with connected(scene.browser) as browser:
-        if scene.session:
-            opened = browser.page(scene.session)
-        else:
-            opened = await browser.open(scene.address)
-            scene.session = opened.session
-        yield opened
-        assert opened.complaints == []
-
-
-async def go(page: Page, path: str) -> None:
-    """As the back button does, without loading all again."""
-    await page.run(f"history.pushState(null, '', {json.dumps(path)})")
-    await page.run("dispatchEvent(new PopStateEvent('popstate'))")
 
 
 @pytest.fixture(params=["three", "go"])

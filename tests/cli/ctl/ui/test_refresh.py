@@ -9,15 +9,13 @@ import time
 import pytest
 
 from tests.cli.ctl.jobs.samples import make_dead, run_job
-from tests.cli.ctl.ui import test_page
 from tests.cli.ctl.ui.browser import BrowserProcess, Page
-from tests.cli.ctl.ui.test_page import Scene, go
+from tests.cli.ctl.ui.scene import Scene, go
 from tests.interop.processes import clean_environment, running
 
 pytestmark = [pytest.mark.realtime, pytest.mark.timeout(600)]
 
 SELECTED = "getSelection().toString()"
-page = test_page.page  # the fixture
 
 
 @pytest.fixture(scope="module")

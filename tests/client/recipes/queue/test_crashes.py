@@ -7,7 +7,7 @@ import trio
 
 from tests.client.conftest import cut_off
 from tests.client.recipes.queue.conftest import crash, take_forever
-from tests.client.transport.test_supervisor import client_with_password_function
+from tests.client.transport.logins import client_with_password_function
 from trioetcd.testing import simulate
 from trioetcd.wire.support.tasks import background_tasks
 

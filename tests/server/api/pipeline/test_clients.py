@@ -12,7 +12,7 @@ import trio.lowlevel
 import trio.testing
 
 from tests.server.api.gateway.gateways import gateway_of
-from tests.server.api.pipeline.test_reads import EVERYTHING, KEYS, RANGE, READING, TXN, fill
+from tests.server.api.pipeline.large_reads import EVERYTHING, KEYS, RANGE, READING, TXN, fill
 from tests.server.node.caller import Caller, submit
 from trioetcd import Node, open_node
 from trioetcd.actors.mvcc.ranges import RangeCursor

@@ -7,8 +7,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from tests.actors.auth.test_models import change_password
-from tests.actors.auth.world import Rows, enabled, now
+from tests.actors.auth.world import Rows, change_password, enabled, now
 from trioetcd import errors
 from trioetcd.actors.auth.access_checks import AccessChecks
 from trioetcd.actors.auth.tokens import ANONYMOUS, Principal

@@ -3,15 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
 
 import pytest
 import trio
 import trio.testing
 
+from tests.server.api.pipeline.large_reads import (
+    EVERYTHING,
+    KEYS,
+    RANGE,
+    STREAM,
+    TXN,
+    VALUE,
+    ask,
+    connected,
+    fill,
+)
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
-from tests.wire.hostile.peer import RawPeer, attacked, data, headers, message, rst, window_update
+from tests.wire.hostile.peer import RawPeer, data, headers, message, rst, window_update
 from trioetcd import Node, open_node
 from trioetcd.server.api.pipeline.reads import LONG_READS
 from trioetcd.server.config.node_settings import NodeSettings
@@ -20,10 +30,6 @@ from trioetcd.wire.errors import ClientStalled, Compacted
 from trioetcd.wire.grpc.server.handlers import STALL_SECONDS
 from trioetcd.wire.pb import etcdserverpb as pb
 
-KEYS, VALUE = 1500, bytes(1000)
-RANGE, TXN, STREAM = (f"/etcdserverpb.KV/{name}" for name in ("Range", "Txn", "RangeStream"))
-EVERYTHING = pb.RangeRequest(key=b"k", range_end=b"l")
-READING = pb.TxnRequest(success=[pb.RequestOp(request_range=EVERYTHING)])
 INITIAL_WINDOW = 4
 DEAD = 9
 
@@ -33,36 +39,6 @@ async def node() -> AsyncIterator[Node]:
     async with open_node(NodeSettings()) as node:
         await fill(node)
         yield node
-
-
-async def fill(node: Node) -> int:
-    caller = Caller(node)
-    for start in range(0, KEYS, 100):
-        request = pb.TxnRequest()
-        for number in range(start, start + 100):
-            put = request.success.add().request_put
-            put.key, put.value = b"k%05d" % number, VALUE
-        answer = await caller.call("/etcdserverpb.KV/Txn", request, pb.TxnResponse)
-    return answer.header.revision
-
-
-@asynccontextmanager
-async def connected(node: Node, *, reads: bool = True) -> AsyncIterator[RawPeer]:
-    async with attacked(node, reads=reads) as peer:  # type: ignore[arg-type]  # has a registry
-        if reads:
-            await peer.hello()
-        yield peer
-
-
-async def ask(peer: RawPeer, count: int, path: str = RANGE, *, first: int = 1) -> list[int]:
-    """Ask for everything, `count` times; the answers' streams."""
-    body = (READING if path == TXN else EVERYTHING).SerializeToString()
-    streams = [first + 2 * number for number in range(count)]
-    for stream in streams:
-        await peer.send(headers(stream, path), data(stream, message(body)))
-        await trio.testing.wait_all_tasks_blocked()
-    await peer.settled()
-    return streams
 
 
 def held(node: Node) -> tuple[int, int]:

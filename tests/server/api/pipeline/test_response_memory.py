@@ -12,7 +12,7 @@ import trio
 from google.protobuf.json_format import MessageToJson
 
 from tests.server.api.gateway.gateways import gateway_of
-from tests.server.api.pipeline.test_reads import EVERYTHING, KEYS, RANGE, fill
+from tests.server.api.pipeline.large_reads import EVERYTHING, KEYS, RANGE, fill
 from tests.server.node.caller import Caller
 from tests.wire.hostile.peer import (
     RawPeer,

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import pytest
 import trio
 
-from tests.server.api.services.test_auth_table import KEY, LEASE, TABLE
+from tests.server.api.services.auth_table import KEY, LEASE, TABLE
 from tests.server.node.caller import Caller
 from tests.wire.hostile.peer import RawPeer, attacked, call, window_update
 from trioetcd import Node, open_node

@@ -11,21 +11,16 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 import pytest
-import trio
 from google.protobuf.message import Message
 
 from tests.server.api.authentic import READ, READWRITE, WRITE, done, grant, log_in
-from tests.server.api.streams import FakeStream
+from tests.server.api.services.permission_outcomes import ALLOWED, DENIED, LEASE, outcome
 from tests.server.node.caller import Caller
 from trioetcd import open_node
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.mvcc.step_limits import SLICE_OPERATIONS
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.wire.errors import EtcdError, PermissionDenied
-from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.pb import etcdserverpb as pb
-
-ALLOWED, DENIED = "allowed", PermissionDenied.text
 
 # -- Users and key ranges
 
@@ -33,7 +28,6 @@ ALLOWED, DENIED = "allowed", PermissionDenied.text
 USERS = {"limited reads": READ, "limited writes": WRITE, "both limited": READWRITE}
 GRANTED = [(b"b", b""), (b"d", b"f"), (b"f", b"h"), (b"j", b"l"), (b"x", b"\0")]
 PUBLIC = b"p"  # every user may read and write this key
-LEASE = 7
 
 
 class Keys(NamedTuple):
@@ -222,35 +216,3 @@ async def test_a_lease_needs_a_permission_for_each_of_its_keys(callers, name: st
 def expected(user: str, needs: int, keys: Keys) -> str:
     is_unlimited = {needs, USERS[user]} == {READ, WRITE}
     return ALLOWED if keys.is_granted or is_unlimited else DENIED
-
-
-async def outcome(caller: Caller, name: str, request: Message) -> str:
-    """Send a request, and return ALLOWED or the error's text.  An error must change no key."""
-    method = name.partition(" ")[0]
-    service = next((one for one in ("Lease", "Watch") if method.startswith(one)), "KV")
-    path, store = f"/etcdserverpb.{service}/{method}", caller.node.parts.store
-    revision = store.revision
-    with trio.fail_after(10):
-        if method in ("RangeStream", "Watch", "LeaseKeepAlive"):
-            return await stream_outcome(caller, path, request)
-        response = await caller.call(path, request, getattr(pb, f"{method}Response"))
-    if not isinstance(response, str):
-        return ALLOWED
-    assert store.revision == revision
-    return response
-
-
-async def stream_outcome(caller: Caller, path: str, request: Message) -> str:
-    stream = FakeStream()
-    stream.context = Context(path, caller.metadata, caller.peer)
-    stream.ask(request.SerializeToString())
-    try:
-        with trio.move_on_after(0.01):
-            await caller.node.registry.methods[path.encode()].stream(stream)
-    except EtcdError as error:
-        assert not stream.waiting
-        return str(error)
-    response = await stream.read()
-    if isinstance(request, pb.WatchRequest):  # a watch is refused in a response
-        return DENIED if DENIED in pb.WatchResponse.FromString(response).cancel_reason else ALLOWED
-    return ALLOWED

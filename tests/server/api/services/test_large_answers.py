@@ -9,7 +9,7 @@ from contextlib import contextmanager
 import pytest
 import trio
 
-from tests.server.api.pipeline.test_reads import ask, connected
+from tests.server.api.pipeline.large_reads import ask, connected
 from tests.server.node.caller import Caller
 from trioetcd import Node, open_node
 from trioetcd.server.api.observe.interceptors import HandlingTimes, observe

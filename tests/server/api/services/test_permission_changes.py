@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from tests.server.api.authentic import auth, done, enable, log_in, with_certificate
-from tests.server.api.services.test_key_permissions import ALLOWED, DENIED, LEASE, outcome
+from tests.server.api.services.permission_outcomes import ALLOWED, DENIED, LEASE, outcome
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
 from trioetcd import Node, open_node

@@ -10,7 +10,7 @@ import pytest
 import trio
 import trio.testing
 
-from tests.actors.watch.test_actor import Member
+from tests.actors.watch.member import Member
 from tests.actors.watch.world import shown
 from tests.server.api.streams import FakeStream
 from tests.wire.hostile.peer import EchoServer, attacked, data, headers, message

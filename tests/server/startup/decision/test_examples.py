@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.server.startup.decision.test_rules import (
+from tests.server.startup.decision.samples import (
     ADDED,
     CLUSTER,
     ORIGIN,

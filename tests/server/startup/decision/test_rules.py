@@ -6,14 +6,25 @@ import re
 from dataclasses import replace
 from functools import cache
 from itertools import product
-from pathlib import Path
 from typing import NamedTuple
 
 import pytest
 
+from tests.server.startup.decision.samples import (
+    ADDED,
+    CLUSTER,
+    ORIGIN,
+    REPLICA,
+    UNSTARTED,
+    URLS,
+    WAYS,
+    A,
+    B,
+    C,
+    table_rows,
+)
 from trioetcd import NodeSettings
-from trioetcd.actors.cluster.initial_cluster import initial_members
-from trioetcd.actors.cluster.member import Member, cluster_id
+from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.origin import Origin
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.server.healing.identity import Identity
@@ -23,35 +34,7 @@ from trioetcd.server.startup.decision.rules import decide
 from trioetcd.server.startup.disk_state import Condition, DiskState
 from trioetcd.server.startup.plan import Action, Plan
 from trioetcd.server.startup.survey import JOIN_URLS, Response, Survey
-from trioetcd.wire.replica_ids import replica_id
 
-PAGE = Path(__file__).parents[4] / "docs/internals/startup.md"
-
-URLS = {name: (f"http://{name}:2380",) for name in "abc"}
-UNSTARTED = initial_members(URLS, NodeSettings.cluster_token)
-A, B, C = (replace(one, client_urls=("http://x:2379",)) for one in UNSTARTED.values())
-CLUSTER = cluster_id([A.id, B.id, C.id])
-REPLICA = replace(A, id=replica_id(1), is_learner=True)
-ORIGIN = Origin(0, 42, is_settled=True)
-ADDED = Member(77, A.peer_urls)
-
-# The member that starts is always `a`.
-JOIN = {"join": ("http://b:2379",)}
-WAYS = {
-    "alone": {},
-    "alone and joinable": {"joinable": True},
-    "initial cluster": {"initial_cluster": URLS},
-    "another token": {"initial_cluster": URLS, "cluster_token": "new"},
-    "not listed": {"initial_cluster": {"b": URLS["b"]}},
-    "existing cluster": {"initial_cluster": URLS, "joins": True},
-    "founder": {"founders": URLS},
-    "no founder": {"founders": {name: URLS[name] for name in "bc"}},
-    "founder at another URL": {"founders": URLS | {"a": ("http://elsewhere:2380",)}},
-    "join": JOIN,
-    "replace": JOIN | {"replace": True},
-    "replace without join": {"replace": True},
-    "replica": JOIN | {"replica": True},
-}
 FLAGS = [{}, {"force_new_cluster": True}, {"auto_repair": False}]
 
 
@@ -215,16 +198,6 @@ def test_a_lasting_wait_says_what_ends_it():
     lasting = {case.plan.reason for case in cases(Action.WAIT) if case.survey.seconds >= 60}
     remedy = re.compile(r"[:;] (start|restart|keep) ")
     assert [reason for reason in lasting if not remedy.search(reason)] == []
-
-
-def table_rows() -> set[tuple[str, str, str]]:
-    rows = re.findall(r"^\| `([a-z-]+)` \| ([^|]+) \| [^|]+ \| ([^|]+) \|$", PAGE.read_text(), re.M)
-    return {
-        (rule, condition, action)
-        for rule, conditions, actions in rows
-        for condition in conditions.split(", ")
-        for action in actions.split(" or ")
-    }
 
 
 def test_the_page_lists_exactly_the_rules_with_their_directories_and_plans():

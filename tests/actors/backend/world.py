@@ -1,0 +1,36 @@
+"""A running backend actor, and a recorder for the durations that it reports."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+
+import trio
+
+from trioetcd.actors.backend.actor import BackendActor, CommitSchedule, run_backend
+from trioetcd.actors.backend.backend import Backend
+from trioetcd.actors.kernel.worker import ThreadWorker
+from trioetcd.wire.support.log import NullLog
+
+
+class Times:
+    def __init__(self) -> None:
+        self.at: list[float] = []
+
+    def note(self, seconds: float) -> None:
+        self.at.append(trio.current_time())
+
+
+async def started(nursery: trio.Nursery, backend: Backend) -> BackendActor:
+    async def run(*, task_status: trio.TaskStatus[BackendActor]) -> None:
+        await run_backend(
+            BackendActor(backend, 100, lambda **_: nullcontext()),
+            ThreadWorker(1),
+            schedule=CommitSchedule(0.01),
+            times=Times(),
+            directory="snap",
+            log=NullLog(),
+            task_status=task_status,
+        )
+
+    handle: BackendActor = await nursery.start(run)
+    return handle

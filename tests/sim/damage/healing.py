@@ -1,0 +1,28 @@
+"""Damages the files of a simulated member, and observes its recovery."""
+
+from __future__ import annotations
+
+import random
+
+from tests.sim.damage.images import Image, damaged
+from tests.sim.member import FaultyMember
+
+
+async def damage(member: FaultyMember, *files: str, kind: str = "missing") -> Image:
+    """Kill a member and damage its files; returns its disk as it was."""
+    if member.is_up:
+        member.kill()
+    await member.ended()
+    image = before = Image.of(member)
+    for file in files:
+        image = damaged(image, file, kind, [before], random.Random(1))
+    image.install(member)
+    return before
+
+
+def healings(member: FaultyMember) -> int:
+    return member.node.parts.healer.healings if member.node else 0
+
+
+def refusal(member: FaultyMember) -> str:
+    return member.node.parts.gate.damage if member.node else ""
