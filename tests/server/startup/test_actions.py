@@ -51,7 +51,7 @@ def test_a_lost_log_stays_incomplete_and_its_successor_lies_beyond_it(recorded):
     files.record_end(recorded)
     storage = act(files, Action.RECOVER, identity=files.identity, lost_log="it is cut")
     assert storage.lost
-    assert storage.log.end.sequence > recorded.sequence + 1
+    assert storage.log_writer.end.sequence > recorded.sequence + 1
     storage.close()
     assert files.state().condition is Condition.LOG_INCOMPLETE
 

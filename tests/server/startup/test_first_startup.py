@@ -80,9 +80,9 @@ def test_a_forced_new_cluster_keeps_entries_beyond_its_commit_index():
     storage = open_storage(settings, disk)
     committed = storage.hard_state.commit
     acknowledged = Entry(EntryType.NORMAL, 1, committed + 1, b"perhaps")
-    storage.log.append([acknowledged], storage.hard_state)
-    storage.log.write()
-    storage.log.sync()
+    storage.log_writer.append([acknowledged], storage.hard_state)
+    storage.log_writer.write()
+    storage.log_writer.sync()
     disk.kill()
     alone = open_storage(replace(settings, force_new_cluster=True), disk)
     assert acknowledged in alone.entries

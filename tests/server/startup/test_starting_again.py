@@ -22,8 +22,13 @@ async def test_an_embedded_copy_decides_again(autojump_clock, monkeypatch, caplo
     async def stop_as_copy(host):
         parts = app.nodes[host].parts
         await app.stop(host)
-        path = parts.log.directory.removesuffix("wal") + "log-end"
-        write_end(parts.disk, path, parts.log.metadata, parts.log.end._replace(offset=1 << 20))
+        path = parts.log_writer.directory.removesuffix("wal") + "log-end"
+        write_end(
+            parts.disk,
+            path,
+            parts.log_writer.metadata,
+            parts.log_writer.end._replace(offset=1 << 20),
+        )
 
     async with application() as app:
         await app.put("config/x", "1")

@@ -70,11 +70,11 @@ async def test_one_member_steps_aside_and_the_others_take_writes(place, free, au
         others = await with_limits(cluster)
         short = others.pop(place)
         await set_free([short], free)
-        written = node_of(short).parts.log.written_bytes
+        written = node_of(short).parts.log_writer.written_bytes
         for one in others:
             await put(one, bytes(MIB))
             assert not has_alarm(one)
-        assert node_of(short).parts.log.written_bytes == written
+        assert node_of(short).parts.log_writer.written_bytes == written
         assert not short.is_leader
         assert [await status_of(short, path) for path in ("/livez", "/readyz")] == [200, 503]
         with pytest.raises(EtcdError, match="the disk of this member is nearly full"):

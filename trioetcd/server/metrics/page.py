@@ -83,7 +83,7 @@ class MetricsPage:
         parts, maintenance = self._parts, self._services.maintenance
         yield from storage.disks(parts.disk_space, parts.gate.is_aside, parts.monitor.steps_aside)
         yield from storage.auto_reclaim(parts.reclaimer.actions)
-        yield from storage.log(parts.wal, parts.log.written_bytes, parts.snapshotter.saves)
+        yield from storage.log(parts.wal, parts.log_writer.written_bytes, parts.snapshotter.saves)
         yield from storage.database(
             parts.backend, parts.rows.engine, parts.commit_times, maintenance
         )

@@ -144,7 +144,7 @@ class Components:
         self.rng = seams.rng
         self.unix_seconds = seams.unix_seconds
         self.rows = storage.backend
-        self.log = storage.log
+        self.log_writer = storage.log_writer
         self.record_log_end = partial(self.file_worker.run, storage.record_end)
         self.formats = Formats(storage.identity.formats)
         # Ids must differ after a restart, though the clock may be reset, or the rng have a fixed
@@ -247,7 +247,9 @@ class Components:
     def _build_actors(self, storage: Storage) -> None:
         """Build the actors' handles; the supervision tree starts the actors."""
         settings, inline = self.settings, self.settings.inline_steps
-        self.wal = WalActor(SyncPolicy(self.log.is_disk_busy), self._has_peers, inline_steps=inline)
+        self.wal = WalActor(
+            SyncPolicy(self.log_writer.is_disk_busy), self._has_peers, inline_steps=inline
+        )
         self.backend = BackendActor(
             self.rows, settings.batch_rows, self.wal.during_large_writes, self._health_changed
         )
@@ -265,7 +267,9 @@ class Components:
         retention = (
             settings.retention if settings.data_dir else replace(settings.retention, max_wals=1)
         )
-        self.snapshotter = Snapshotter(storage.snapshot.index, retention, storage.log.segments)
+        self.snapshotter = Snapshotter(
+            storage.snapshot.index, retention, storage.log_writer.segments
+        )
         self.monitor = Monitor()
         self.disk_space = DiskSpace(
             self.disk,
@@ -357,7 +361,7 @@ class Components:
             self.membership,
             self.alarms,
             self.proposals,
-            Rebuilder(self.disk, self.log.directory, self.cluster_id, self.settings),
+            Rebuilder(self.disk, self.log_writer.directory, self.cluster_id, self.settings),
             self.backend_worker,
             log,
             is_enabled=self.settings.auto_repair,
@@ -369,7 +373,7 @@ class Components:
 
     def _build_arbiter(self, storage: Storage, log: Log, *, process: int) -> None:
         raft, core, links, membership = self.raft, self.core, self.links, self.membership
-        identity, disk, wal = storage.identity, self.disk, self.log.directory
+        identity, disk, wal = storage.identity, self.disk, self.log_writer.directory
         file = IdentityFile(identity, disk, storage.paths.identity, self.file_worker, log)
         origins = Origins(file, core, membership, links, partial(first_in_log, disk, wal))
         digests = RequestDigests(core.log, identity, disk, wal, self.backend_worker)
@@ -463,7 +467,7 @@ class Components:
         # At the last change of the membership:
         self._cluster_version = self.membership.version
         self._downgrade_target = self.membership.downgrade_target
-        catch_up = CatchUp(self.core, self.disk, self.log.directory, self.backend_worker)
+        catch_up = CatchUp(self.core, self.disk, self.log_writer.directory, self.backend_worker)
         self.links = Links(
             LinkSettings(
                 own=self.member_id,
@@ -578,7 +582,7 @@ def _make_shipper(parts: Components, seams: Seams) -> Shipper | None:
         parts.revision_times,
         parts.disk,
         seams.backend_worker,
-        parts.log.directory,
+        parts.log_writer.directory,
         lambda: parts.raft.status.term,
         parts.timekeeper.confirm,
         partial(parts.proposals.propose, "alarm", b""),  # lists the alarms

@@ -349,7 +349,7 @@ def _add_lazy_endpoints(
         from trioetcd.server.api.pages.debug import BackupHistoriesPage
 
         # Without a backup now, the member may have had one before its startup.
-        noted = read_own_histories(parts.disk, parts.log.directory).histories
+        noted = read_own_histories(parts.disk, parts.log_writer.directory).histories
         shipper = parts.shipper
         return BackupHistoriesPage(lambda: shipper.access.own_histories if shipper else noted)
 

@@ -101,11 +101,11 @@ def build_tree(
 
 
 def durable(parts: Components, services: Services) -> list[Child]:
-    ends = EndRecorder(parts.log, parts.record_log_end, parts.log_to)
+    ends = EndRecorder(parts.log_writer, parts.record_log_end, parts.log_to)
     wal = partial(
         run_wal,
         parts.wal,
-        parts.log,
+        parts.log_writer,
         parts.wal_worker,
         parts.raft.persisted,
         partial(files.save, parts.disk, parts.snapshot_directory),
@@ -158,7 +158,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
         parts.backend,
         parts.wal_worker,
         parts.raft.compact,
-        partial(parts.backend_worker.run, parts.log.remove),
+        partial(parts.backend_worker.run, parts.log_writer.remove),
         parts.log_to,
     )
     return [

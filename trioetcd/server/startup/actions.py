@@ -49,7 +49,7 @@ def open_storage(plan: Plan, situation: Situation) -> Storage:
     """Carry out a plan that neither waits nor refuses.  Raises StartError."""
     with as_start_error(), ExitStack() as on_failure:
         storage = _ACTIONS[plan.action](plan, situation)
-        on_failure.callback(storage.log.close)
+        on_failure.callback(storage.log_writer.close)
         storage.is_copy = situation.state.is_copy_of_voter
         storage.record_identity()
         on_failure.pop_all()
@@ -123,7 +123,7 @@ def force(plan: Plan, situation: Situation) -> Storage:
         identity.cluster_id = situation.rng.randrange(1, 1 << 64)
     identity.member_id, identity.healed_at = alone.member_id, {}
     position = SnapshotRecord(*storage.snapshot)
-    storage.log.replace(identity.metadata, position, alone.entries, alone.hard_state)
+    storage.log_writer.replace(identity.metadata, position, alone.entries, alone.hard_state)
     return replace(
         storage,
         entries=alone.entries,

@@ -80,7 +80,7 @@ class DiskSpace:
         """
         self._disk = disk
         self._directory = storage.snapshot_directory
-        self._wal = storage.log
+        self._wal = storage.log_writer
         self._backend = backend
         self._snapshotter = snapshotter
         self._raft_log = raft_log

@@ -25,7 +25,7 @@ class Storage:
     """A member's log and database, and what raft needs to continue from them."""
 
     identity: Identity
-    log: LogWriter
+    log_writer: LogWriter
     backend: Backend
     disk: Disk
     paths: Paths
@@ -54,7 +54,7 @@ class Storage:
 
     def record_end(self, end: LogEnd) -> None:
         """Record how far the log is synced.  Blocks."""
-        write_end(self.disk, self.paths.log_end, self.log.metadata, end)
+        write_end(self.disk, self.paths.log_end, self.log_writer.metadata, end)
 
     def record_identity(self) -> None:
         """Write the two files that describe the log.  Blocks.
@@ -66,7 +66,7 @@ class Storage:
                 store_identity(self.disk, self.paths.identity, self.identity.encode())
         if not self.lost:  # else it counts again if it comes back, as when its disk is mounted
             with suppress(DiskFull):  # the record may lag behind the log
-                self.record_end(self.log.end)
+                self.record_end(self.log_writer.end)
 
     def take_entries(self) -> list[Entry]:
         """Hand over the entries, so that their memory is freed when raft drops them."""
@@ -76,9 +76,9 @@ class Storage:
     def close(self) -> None:
         """Close the log; the database belongs to the `DataDirectory`."""
         with suppress(OSError):  # the file is then a moment behind, as after a crash
-            if not self.log.is_abandoned:
-                self.record_end(self.log.end)
-        self.log.close()
+            if not self.log_writer.is_abandoned:
+                self.record_end(self.log_writer.end)
+        self.log_writer.close()
 
 
 def applied_position(backend: Backend) -> SnapshotMetadata:

@@ -96,7 +96,7 @@ class Parts(Protocol):
     membership: Membership
     formats: Formats
     identity_file: IdentityFile
-    log: LogWriter
+    log_writer: LogWriter
     file_worker: Worker
     backend: BackendActor
     snapshotter: Snapshotter
@@ -168,7 +168,7 @@ class _Monitor:
             self.deadline = min(self.deadline, now + CHECK_SECONDS)
             if self._told != space.policy.report.level:
                 self._start(self._exchange_reports)
-        if parts.snapshotter.can_free_log and not parts.log.is_abandoned:
+        if parts.snapshotter.can_free_log and not parts.log_writer.is_abandoned:
             self._start(self._free_log)
         refused = [one for one in messages if isinstance(one, SpaceExceeded)]
         return partial(self._raise_quota_alarm, refused) if refused else None
@@ -264,7 +264,7 @@ class _Monitor:
     async def _free_log(self) -> None:
         """Remove obsolete segments now: a full disk may allow no snapshot, which would do so."""
         parts = self._parts
-        await parts.file_worker.run(parts.log.release, parts.snapshotter.last_index, 1)
+        await parts.file_worker.run(parts.log_writer.release, parts.snapshotter.last_index, 1)
         self._space.check()
 
 
