@@ -129,7 +129,7 @@ class Components:
     ) -> None:
         """`is_joining`: the member has just had itself added."""
         now = self.started_at = trio.current_time()
-        self.log_to = log
+        self.log = log
         self.settings = settings
         self.seams = seams
         self.member_id = storage.member_id
@@ -217,7 +217,7 @@ class Components:
                 election_timeout=settings.election_timeout,
                 heartbeat_interval=settings.heartbeat_interval,
                 release=settings.release,
-                log=self.log_to,
+                log=self.log,
                 on_membership_change=self._follow_members,
                 on_last_quota_removed=self._drop_log,
             )
@@ -239,7 +239,7 @@ class Components:
 
             return JWTTokens(chosen, seams.unix_seconds)
         rows = self.rows
-        self.log_to.warning("simple token is not cryptographically signed")
+        self.log.warning("simple token is not cryptographically signed")
         return SimpleTokens(
             chosen.ttl, trio.current_time, seams.secrets, lambda: rows.applied_index
         )
@@ -258,7 +258,7 @@ class Components:
             self.backend.flush,
             compacted_keys=settings.compaction.batch_keys,
             compaction_pause=settings.compaction.pause,
-            log=self.log_to,
+            log=self.log,
             inline_steps=inline,
         )
         self.raft = RaftActor(self.member_id, inline_steps=inline)
@@ -278,7 +278,7 @@ class Components:
             self.snapshotter,
             self.core.log,
             DiskPolicy(self.member_id),
-            self.log_to,
+            self.log,
             keeps_copy=settings.reserve_defrag_space,
             count_keys=lambda: len(self.store.index),
             peers=self._peers,
@@ -303,7 +303,7 @@ class Components:
         )
         self.commit_times = CommitTimes(self.quota)
         self.slow = SlowRequestLog(
-            self.log_to,
+            self.log,
             self.unix_seconds,
             apply_seconds=settings.slow_apply,
             request_seconds=settings.slow_request,
@@ -315,7 +315,7 @@ class Components:
             self.apply_actor,
             self.clients,
             settings.request_timeout,
-            self.log_to,
+            self.log,
             self.slow.long_range,
             inline_steps=settings.inline_steps,
         )
@@ -590,6 +590,6 @@ def _make_shipper(parts: Components, seams: Seams) -> Shipper | None:
         seams.secrets,
     )
     periods = parts.settings.backup_retention, parts.settings.backup_interval
-    shipper = Shipper(source, *seams.backup, *periods, parts.log_to)
+    shipper = Shipper(source, *seams.backup, *periods, parts.log)
     parts.duties.append(shipper.lead)
     return shipper

@@ -341,7 +341,7 @@ class _EtcdHandlers:
             self._services.peer_questions,
             PeerPages(parts.membership).handle,
             parts.unix_seconds,
-            parts.log_to,
+            parts.log,
         )
 
 
@@ -397,7 +397,7 @@ async def start_peer_ports(
     tls: ServerTLS | None,
 ) -> None:
     """Serve other members at these addresses, and through tunnels."""
-    answers, log = peer_answers(parts, services), parts.log_to
+    answers, log = peer_answers(parts, services), parts.log
     ports = ports_at(places, answers, tls, log)
     ports += await tunnel_ports(tls, parts.links.tunnel_listeners, answers, log)
     transport.start("peer-port", ports)

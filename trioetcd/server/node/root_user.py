@@ -58,7 +58,7 @@ class RootSetup:
         """Warn if this member has a root password that does not protect its cluster."""
         if not self._password:
             return
-        log, worker = self._parts.log_to, self._parts.seams.password_worker
+        log, worker = self._parts.log, self._parts.seams.password_worker
         if not self._auth.enabled:
             log.warning(STAYS_OPEN, remedy=HOW_TO_ENABLE)
         elif not await worker.run(matches_hash, self._password, self._auth.users[ROOT].password):
@@ -81,7 +81,7 @@ class RootSetup:
         await self._propose("auth_user_grant_role", grant)
         await self._propose("auth_enable", etcdserverpb.AuthEnableRequest())
         if self._auth.enabled:
-            self._parts.log_to.info(ENABLED)
+            self._parts.log.info(ENABLED)
 
     async def _propose(self, kind: str, request: Message) -> None:
         """Take one step, which another member may have taken first."""

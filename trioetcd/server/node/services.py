@@ -80,7 +80,7 @@ class Services:
             self.cluster,
             self.maintenance,
             SnapshotService(
-                parts.backend, parts.clients, parts.disk_space.fits_next_to_reserve, parts.log_to
+                parts.backend, parts.clients, parts.disk_space.fits_next_to_reserve, parts.log
             ),
             DowngradeService(
                 parts.membership, parts.links, parts.proposals, parts.reads, parts.headers
@@ -121,7 +121,7 @@ class Services:
             parts.arbiter,
             BackendTarget(parts.rows, parts.disk_space),
             parts.backend_worker,
-            parts.log_to,
+            parts.log,
             parts.links.traffic,
             parts.formats,
             parts.state.needed_format,
@@ -152,7 +152,7 @@ class Services:
 
     def _duties(self, parts: Components) -> Iterator[Duty]:
         settings, membership, links = parts.settings, parts.membership, parts.links
-        yield VersionDuty(parts.member_id, membership, links, parts.proposals, parts.log_to).run
+        yield VersionDuty(parts.member_id, membership, links, parts.proposals, parts.log).run
         yield partial(
             promote_learners, membership, parts.core.status, links, parts.formats, self.cluster
         )
@@ -192,7 +192,7 @@ def _make_cluster(parts: Components) -> ClusterService:
         parts.headers,
         parts.core.status,
         parts.permissions,
-        parts.log_to,
+        parts.log,
         next_id=parts.ids.next,
         unix_seconds=parts.unix_seconds,
         timeout=settings.request_timeout,
@@ -218,7 +218,7 @@ def _make_maintenance(parts: Components) -> MaintenanceService:
         parts.headers,
         parts.quota,
         parts.permissions,
-        parts.log_to,
+        parts.log,
         timeout=parts.settings.request_timeout,
     )
 
@@ -232,7 +232,7 @@ def _make_auth(parts: Components, seams: Seams) -> AuthService:
         parts.proposals,
         parts.reads,
         parts.headers.write,
-        parts.log_to,
+        parts.log,
         lambda: parts.membership.peers_of(parts.member_id),
         parts.formats,
         lambda: may_hold_3_4(parts.membership, parts.links),
@@ -275,7 +275,7 @@ def _make_corruption_checks(parts: Components, maintenance: MaintenanceService) 
         parts.store,
         parts.reads,
         parts.proposals,
-        parts.log_to,
+        parts.log,
     )
 
 
@@ -284,6 +284,6 @@ def _make_tracing(parts: Components, settings: TracingSettings) -> Tracing | Non
         from trioetcd.server.api.observe.tracing import Tracing
     except ImportError as error:
         message = "distributed tracing is off, because the extra tracing is not installed"
-        parts.log_to.warning(message, error=str(error), hint=install_command("tracing"))
+        parts.log.warning(message, error=str(error), hint=install_command("tracing"))
         return None
     return Tracing(parts.proposals.times, parts.unix_seconds, **asdict(settings))

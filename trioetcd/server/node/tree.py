@@ -101,7 +101,7 @@ def build_tree(
 
 
 def durable(parts: Components, services: Services) -> list[Child]:
-    ends = EndRecorder(parts.log_writer, parts.record_log_end, parts.log_to)
+    ends = EndRecorder(parts.log_writer, parts.record_log_end, parts.log)
     wal = partial(
         run_wal,
         parts.wal,
@@ -109,7 +109,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
         parts.wal_worker,
         parts.raft.persisted,
         partial(files.save, parts.disk, parts.snapshot_directory),
-        parts.log_to,
+        parts.log,
         ends,
     )
     scrub_interval = parts.settings.scrub_interval
@@ -120,7 +120,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
         schedule=CommitSchedule(parts.settings.batch_interval, parts.quota.limit_bytes),
         times=parts.commit_times,
         directory=parts.snapshot_directory,
-        log=parts.log_to,
+        log=parts.log,
         scrub_interval=scrub_interval if scrub_interval > 0 else math.inf,
         room=parts.disk_space,
     )
@@ -134,7 +134,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
         parts.shipper.backlog.applied if parts.shipper else None,
         parts.ended_leases,
         parts.slow,
-        parts.log_to,
+        parts.log,
     )
     apply_actor = partial(
         run_apply,
@@ -159,7 +159,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
         parts.wal_worker,
         parts.raft.compact,
         partial(parts.backend_worker.run, parts.log_writer.remove),
-        parts.log_to,
+        parts.log,
     )
     return [
         Child("wal", wal, inbox=parts.wal.inbox),
@@ -190,7 +190,7 @@ def derived(parts: Components) -> list[Child]:
             parts.store,
             parts.raft.status,
             parts.proposals,
-            parts.log_to,
+            parts.log,
             task_status=task_status,
         )
 
@@ -235,11 +235,11 @@ def edge(parts: Components, services: Services) -> list[Child]:
     ]
     if services.audit is not None:
         audit = partial(
-            run_audit, services.audit, services.audit_file, parts.backend_worker, parts.log_to
+            run_audit, services.audit, services.audit_file, parts.backend_worker, parts.log
         )
         children.append(Child("audit", audit))
     if services.tracing is not None:
-        tracing = partial(services.tracing.run, parts.backend_worker, parts.log_to)
+        tracing = partial(services.tracing.run, parts.backend_worker, parts.log)
         children.append(Child("tracing", tracing))
     return children
 

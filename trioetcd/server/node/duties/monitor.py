@@ -101,7 +101,7 @@ class Parts(Protocol):
     backend: BackendActor
     snapshotter: Snapshotter
     revision_times: RevisionTimes
-    log_to: Log
+    log: Log
 
     @property
     def is_replica(self) -> bool: ...
@@ -144,7 +144,7 @@ class _Monitor:
     def __init__(self, parts: Parts, nursery: trio.Nursery) -> None:
         self._parts = parts
         self._space = parts.disk_space
-        self._log = parts.log_to
+        self._log = parts.log
         self._nursery = nursery
         self._running: set[Callable[[], Awaitable[None]]] = set()
         self._told: SpaceLevel | None = None  # to the other members, in this check interval

@@ -128,7 +128,7 @@ class Parts(Protocol):
     alarms: Alarms
     proposals: Proposals
     links: Links
-    log_to: Log
+    log: Log
 
 
 class Reclaimer:
@@ -136,7 +136,7 @@ class Reclaimer:
 
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
-        self._log = parts.log_to
+        self._log = parts.log
         self._failed_at: dict[NodeID, float] = {}  # of defragmentations
         # The last measurement: when, at which compaction, and with how many bytes in use.
         self._measured: tuple[float, int, int, OldRevisions] | None = None
