@@ -18,7 +18,7 @@ from trioetcd.wire.errors import LogIncomplete, MemberDamaged, OtherHistory
 
 if TYPE_CHECKING:
     from trioetcd.actors.raft.status import RaftStatus
-    from trioetcd.server.api.pipeline.admission import CallFilter
+    from trioetcd.server.api.pipeline.admission import Gate
     from trioetcd.server.healing.decision.facts import Own
     from trioetcd.server.healing.decision.verdict import Verdict
 
@@ -31,7 +31,7 @@ class ClientRefusal:
 
     def __init__(
         self,
-        gate: CallFilter,
+        gate: Gate,
         status: RaftStatus,
         own: Callable[[], Own],
         *,

@@ -35,7 +35,7 @@ from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.sync_policy import SyncPolicy
 from trioetcd.actors.watch.actor import WatchHub
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
-from trioetcd.server.api.pipeline.admission import CallFilter, CommitTimes, Quota
+from trioetcd.server.api.pipeline.admission import CommitTimes, Gate, Quota
 from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.server.api.pipeline.dispatcher import Dispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
@@ -334,7 +334,7 @@ class Components:
             request_timeout=settings.request_timeout,
             max_request_bytes=settings.max_request_bytes,
         )
-        self.gate = CallFilter(
+        self.gate = Gate(
             self.raft.status, self.membership, settings.election_timeout, self.backend.suspect
         )
         self.lessors = PrimaryLessor(

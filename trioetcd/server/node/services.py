@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from trioetcd.actors.raft.actor import Duty
 from trioetcd.server.api.observe.interceptors import HandlingTimes, observe
-from trioetcd.server.api.pipeline.admission import FilteredRegistry
+from trioetcd.server.api.pipeline.admission import GatedRegistry
 from trioetcd.server.api.pipeline.local_calls import Caller
 from trioetcd.server.api.services.auth import AuthService, Passwords
 from trioetcd.server.api.services.cluster import ClusterService
@@ -58,7 +58,7 @@ class Services:
         self.auth = _make_auth(parts, seams)
         self.corruption = _make_corruption_checks(parts, self.maintenance)
         fast_path = parts.settings.fast_path
-        self.registry = FilteredRegistry(parts.gate, parts.permissions, fast_path=fast_path)
+        self.registry = GatedRegistry(parts.gate, parts.permissions, fast_path=fast_path)
         self.peer_registry = Registry(fast_path=fast_path)
         self._serve_clients(parts)
         self._observe_calls(parts)

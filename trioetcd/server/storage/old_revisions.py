@@ -17,7 +17,7 @@ from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.mvcc.rows import checked_rows, is_tombstone, key_of, parse_row_key
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, Slices
 from trioetcd.actors.mvcc.store import Store
-from trioetcd.server.api.pipeline.admission import CallFilter
+from trioetcd.server.api.pipeline.admission import Gate
 from trioetcd.server.api.pipeline.clients import Client
 from trioetcd.server.api.pipeline.sliced_work import in_turns
 from trioetcd.wire.errors import EtcdError, MemberDamaged
@@ -85,7 +85,7 @@ def measure(store: Store) -> Slices[OldRevisions]:
 class OldRevisionMeter:
     """Measures a member's old revisions once for all callers, and serves /debug/history."""
 
-    def __init__(self, store: Store, client: Client, gate: CallFilter) -> None:
+    def __init__(self, store: Store, client: Client, gate: Gate) -> None:
         """The rows are read in the turns of `client`."""
         self._store = store
         self._client = client

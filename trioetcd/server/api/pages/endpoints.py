@@ -16,7 +16,7 @@ from trioetcd.actors.apply.alarms import Alarms
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.kernel import TreeNode
 from trioetcd.actors.raft.status import RaftStatus
-from trioetcd.server.api.pipeline.admission import CallFilter
+from trioetcd.server.api.pipeline.admission import Gate
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.wire.errors import EtcdError, MemberDiskFull
 from trioetcd.wire.http import HTTPRequest, HTTPResponse, not_found
@@ -78,7 +78,7 @@ class ClientPages(Pages):
         alarms: Alarms,
         status: RaftStatus,
         reads: Reads,
-        gate: CallFilter,
+        gate: Gate,
         log: Log,
     ) -> None:
         self._gate = gate
@@ -203,7 +203,7 @@ class Probes:
         alarms: Alarms,
         status: RaftStatus,
         reads: Reads,
-        gate: CallFilter,
+        gate: Gate,
     ) -> None:
         self._gate = gate
         self._membership = membership

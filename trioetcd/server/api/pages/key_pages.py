@@ -26,7 +26,7 @@ from trioetcd.actors.mvcc.usage import KeyUsage
 from trioetcd.actors.mvcc.usage_scan import Place, read_slice
 from trioetcd.server.api.pages.debug import context_of
 from trioetcd.server.api.pages.endpoints import AWAITS_AUTH
-from trioetcd.server.api.pipeline.admission import CallFilter
+from trioetcd.server.api.pipeline.admission import Gate
 from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.sliced_work import run_slice
@@ -53,7 +53,7 @@ class KeyPages:
     times: RevisionTimes
     permissions: Permissions
     clients: Clients
-    gate: CallFilter
+    gate: Gate
     catch_up: Callable[[], Awaitable[object]]  # raises EtcdError
 
     async def usage(self, request: HTTPRequest) -> HTTPResponse:

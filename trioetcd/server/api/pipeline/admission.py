@@ -1,6 +1,6 @@
 """Admission: rejects calls that a member must not serve, before they are proposed.
 
-`CallFilter` rejects calls that require a leader while there is none, most calls on a learner, and
+`Gate` rejects calls that require a leader while there is none, most calls on a learner, and
 on a member that is short of disk space, and all calls on a member that was removed or has a damaged
 database.  `Quota` rejects writes that would exceed the backend's quota, for which it raises the
 NOSPACE alarm, or fill the disks of a majority.
@@ -60,7 +60,7 @@ Abort = Callable[[EtcdError], None]
 """Ends a stream with an error."""
 
 
-class CallFilter:
+class Gate:
     """Decides whether this member may serve a call, from its role in the cluster."""
 
     def __init__(
@@ -221,13 +221,13 @@ class CallFilter:
                     abort(NoLeader())
 
 
-class FilteredRegistry(Registry):
-    """A registry whose methods pass back-pressure, the filter and their permission rule first.
+class GatedRegistry(Registry):
+    """A registry whose methods pass back-pressure, the gate and their permission rule first.
 
     The dispatcher applies all three itself, to a whole batch.
     """
 
-    def __init__(self, gate: CallFilter, permissions: Permissions, *, fast_path: bool) -> None:
+    def __init__(self, gate: Gate, permissions: Permissions, *, fast_path: bool) -> None:
         super().__init__(fast_path=fast_path)
         self._gate = gate
         self._permissions = permissions

@@ -25,7 +25,7 @@ from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.observe.interceptors import Observer
 from trioetcd.server.api.observe.request_times import RANGE, ReadIndexWait
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
-from trioetcd.server.api.pipeline.admission import CallFilter, Quota
+from trioetcd.server.api.pipeline.admission import Gate, Quota
 from trioetcd.server.api.pipeline.clients import READ_SECONDS, Client
 from trioetcd.server.api.pipeline.permissions import RULES, NotYetApplied, Permissions, Rule
 from trioetcd.server.api.pipeline.proposals import PendingProposals, Proposals, refuse_all
@@ -116,7 +116,7 @@ class Dispatcher:
         write_header: Callable[[int], bytes],
         status: RaftStatus,
         quota: Quota,
-        call_filter: CallFilter,
+        gate: Gate,
         permissions: Permissions,
         slow: SlowRequestLog,
     ) -> None:
@@ -130,7 +130,7 @@ class Dispatcher:
         self.clients = reads.clients
         self._status = status
         self._quota = quota
-        self._filter = call_filter
+        self._gate = gate
         self._permissions = permissions
         self._slow = slow
         self._times = proposals.times
@@ -189,11 +189,13 @@ class Dispatcher:
                 consumer(items)
 
     def _serve(self, calls: list[UnaryCall], batch: Batch) -> None:
-        handlers, is_open = self._handlers, self._filter.is_open
+        handlers, is_open = self._handlers, self._gate.is_open
         for call in calls:
             try:
-                if not is_open and call.method.kind == "unary":  # streams are filtered as a whole
-                    self._filter.check(call)
+                if (
+                    not is_open and call.method.kind == "unary"
+                ):  # the gate checks a stream as a whole
+                    self._gate.check(call)
                 (call.next_step or handlers[call.method.path])(call, batch)
             except (EtcdError, NotYetApplied, DatabaseDamaged) as error:
                 self._failed(call, error)
@@ -218,7 +220,7 @@ class Dispatcher:
         elif isinstance(error, EtcdError):
             call.refuse(error)
         elif isinstance(error, DatabaseDamaged):
-            call.refuse(self._filter.unreadable_row())
+            call.refuse(self._gate.unreadable_row())
         else:  # the log has yet to be applied as far as its token needs
             self.later([call], partial(self._permissions.reached, error.index))
 

@@ -5,7 +5,7 @@ Source: grpc/doc/health-checking.md; etcd server/etcdserver/api/v3rpc/health.go.
 
 from __future__ import annotations
 
-from trioetcd.server.api.pipeline.admission import CallFilter
+from trioetcd.server.api.pipeline.admission import Gate
 from trioetcd.server.api.pipeline.request_parser import parse, parse_streamed
 from trioetcd.wire.errors import UnknownHealthService
 from trioetcd.wire.grpc.server.service import Registry, ServerStream, UnaryCall
@@ -16,7 +16,7 @@ _Response = healthpb.HealthCheckResponse
 
 
 class HealthService:
-    def __init__(self, gate: CallFilter) -> None:
+    def __init__(self, gate: Gate) -> None:
         self._gate = gate
 
     def _status(self) -> healthpb.HealthCheckResponse:

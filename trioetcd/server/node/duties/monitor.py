@@ -32,7 +32,7 @@ from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.actors.snapshot.actor import Snapshotter
 from trioetcd.actors.wal.writer import LogWriter
-from trioetcd.server.api.pipeline.admission import CallFilter, Quota
+from trioetcd.server.api.pipeline.admission import Gate, Quota
 from trioetcd.server.api.pipeline.dispatcher import Dispatcher
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.healing.identity import IdentityFile
@@ -89,7 +89,7 @@ class Parts(Protocol):
     alarms: Alarms
     proposals: Proposals
     raft: RaftActor
-    gate: CallFilter
+    gate: Gate
     dispatcher: Dispatcher
     quota: Quota
     links: Links

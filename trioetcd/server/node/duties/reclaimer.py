@@ -26,7 +26,7 @@ from trioetcd.actors.mvcc.revision_times import RevisionTimes, UnknownTime
 from trioetcd.actors.mvcc.rows import parse_row_key
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.types import NodeID
-from trioetcd.server.api.pipeline.admission import CallFilter, Quota
+from trioetcd.server.api.pipeline.admission import Gate, Quota
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.node.duties.compactor import compact
 from trioetcd.server.node.duties.monitor import change_no_space
@@ -120,7 +120,7 @@ class Parts(Protocol):
     store: Store
     backend: BackendActor
     quota: Quota
-    gate: CallFilter
+    gate: Gate
     disk_space: DiskSpace
     old_revisions: OldRevisionMeter
     revision_times: RevisionTimes
