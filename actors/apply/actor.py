@@ -1,4 +1,4 @@
-"""The apply actor ("mvcc"): owns the replicated state and applies committed entries in log order.
+"""The mvcc actor: owns the replicated state and applies committed entries in log order.
 
 Inbox     256 calls (waits for an index or a compaction); two notices (committed entries, which
           merge into one longer list; a leader's snapshot).
@@ -162,8 +162,8 @@ class WaitCompactionIdle(Call[None]):
 # Handle
 
 
-class ApplyActor:
-    """Handle of the apply actor; raft's `StateMachine`."""
+class MvccActor:
+    """Handle of the mvcc actor; raft's `StateMachine`."""
 
     def __init__(
         self,
@@ -223,31 +223,31 @@ class ApplyActor:
             await self._flush()
 
 
-async def run_apply(
-    handle: ApplyActor,
+async def run_mvcc(
+    handle: MvccActor,
     state: Restorable,
     members: Members,
     conf_state: ConfState,
     backend: BackendActor,
     listener: ApplyListener,
     *,
-    task_status: trio.TaskStatus[ApplyActor] = trio.TASK_STATUS_IGNORED,
+    task_status: trio.TaskStatus[MvccActor] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Apply entries until cancelled; `conf_state` is the configuration at the applied index."""
     with handle.inbox:
         task_status.started(handle)
-        await handle.inbox.serve(_Apply(handle, state, members, conf_state, backend, listener))
+        await handle.inbox.serve(_Mvcc(handle, state, members, conf_state, backend, listener))
 
 
 # Steps
 
 
-class _Apply:
+class _Mvcc:
     """The running actor."""
 
     def __init__(
         self,
-        handle: ApplyActor,
+        handle: MvccActor,
         state: Restorable,
         members: Members,
         conf_state: ConfState,

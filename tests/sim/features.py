@@ -347,7 +347,7 @@ class Quotas(Feature):
         self._patch(quotas, "COUNTED_KEYS", 4)  # so that entries are applied incrementally
         self._after(components.Components, "__init__", lambda parts, *_: self._recount(parts.state))
         self._after(ReplicatedState, "restore", self._recount)
-        self._after(apply._Apply, "_report", lambda actor, *_: self._recount(actor._state))
+        self._after(apply._Mvcc, "_report", lambda actor, *_: self._recount(actor._state))
         return members
 
     def _recount(self, state: ReplicatedState) -> None:

@@ -12,7 +12,7 @@ from tests.sim.cluster import Cluster, run_scenario
 from tests.sim.damage.repairs import followers
 from tests.sim.joining import writing
 from tests.sim.member import FaultyMember
-from trioetcd.actors.apply import actor as apply_actor
+from trioetcd.actors.apply import actor as mvcc
 from trioetcd.actors.raft.types import MessageType
 from trioetcd.server.peer.link import PeerLink
 from trioetcd.wire.errors import EtcdError
@@ -41,7 +41,7 @@ async def write_for(seconds: float, cluster: Cluster, member: FaultyMember) -> N
 @pytest.fixture
 def small_buffer(monkeypatch):
     """Applying waits for the database's disk after a few writes."""
-    monkeypatch.setattr(apply_actor, "BACKLOG_BYTES", 4000)
+    monkeypatch.setattr(mvcc, "BACKLOG_BYTES", 4000)
 
 
 def test_a_follower_whose_disk_hangs_renews_leases_and_serves_serializable_reads():

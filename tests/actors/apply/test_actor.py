@@ -1,4 +1,4 @@
-"""The apply actor: every result reaches the caller that proposed the entry."""
+"""The mvcc actor: every result reaches the caller that proposed the entry."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def without_raft(monkeypatch):
 async def test_a_cancelled_wait_for_an_entry_is_forgotten(autojump_clock):
     """Clients can make up a token that will be valid at an index that never comes."""
     async with open_node(NodeSettings()) as node:
-        machine = node.parts.apply_actor
+        machine = node.parts.mvcc
 
         async def wait_in_vain() -> None:
             with trio.move_on_after(1):
@@ -128,9 +128,7 @@ async def test_the_old_state_is_served_while_a_leaders_is_read(autojump_clock):
         parts.rows.engine.keep(theirs, index)
 
         seen = []
-        parts.apply_actor.install(
-            Snapshot(SnapshotMetadata(index, 2, ConfState((parts.member_id,))))
-        )
+        parts.mvcc.install(Snapshot(SnapshotMetadata(index, 2, ConfState((parts.member_id,)))))
         while not seen or b"new" not in seen[-1]:
             await trio.lowlevel.checkpoint()
             seen.append(store.read_key(b"k"))
@@ -150,7 +148,7 @@ async def test_a_step_applies_some_megabytes(autojump_clock):
             Entry(EntryType.NORMAL, 2, index + at, wrap(tag_of("put"), request, header_field(at)))
             for at in range(1, 41)
         ]
-        node.parts.apply_actor.apply(entries)
+        node.parts.mvcc.apply(entries)
         before, steepest = store.revision, 0
         while store.revision < 41:
             await trio.lowlevel.checkpoint()
@@ -163,7 +161,7 @@ async def test_a_step_applies_some_megabytes(autojump_clock):
 async def test_the_first_slice_is_applied_at_once_and_the_rest_in_order(autojump_clock):
     async with open_node(NodeSettings()) as node:
         machine, store, index = (
-            node.parts.apply_actor,
+            node.parts.mvcc,
             node.parts.store,
             node.parts.rows.applied_index,
         )

@@ -34,7 +34,7 @@ async def test_a_compaction_that_a_reader_held_back_continues_when_the_reader_is
         store = node.parts.store
         for number in range(20):
             await client.put("k", str(number))
-        with node.parts.apply_actor.pins.pinned(5):
+        with node.parts.mvcc.pins.pinned(5):
             await client.compact(10)
             await trio.sleep(60)
             assert store.finished_compaction < 10

@@ -38,7 +38,7 @@ def data_of(name: str, request, user: str = "") -> bytes:
 
 
 def apply(state: ReplicatedState, name: str, request, user: str = ""):
-    """Like the apply actor, which drops the first attempt at a long entry."""
+    """Like the mvcc actor, which drops the first attempt at a long entry."""
     data = data_of(name, request, user)
     for is_last in (False, True):
         try:

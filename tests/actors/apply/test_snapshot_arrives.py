@@ -28,7 +28,7 @@ async def install(node: Node, index: int) -> None:
     store_rows(theirs, {META: [(CONSISTENT_INDEX, index.to_bytes(8, "big"))]}, append_only=False)
     parts.rows.engine.keep(theirs, index)
     metadata = SnapshotMetadata(index, TERM, ConfState((parts.member_id,)))
-    parts.apply_actor.install(Snapshot(metadata))
+    parts.mvcc.install(Snapshot(metadata))
 
 
 async def test_a_wait_for_an_entry_ends_when_a_snapshot_contains_it(autojump_clock, monkeypatch):
@@ -36,7 +36,7 @@ async def test_a_wait_for_an_entry_ends_when_a_snapshot_contains_it(autojump_clo
     async with open_node(NodeSettings()) as node, trio.open_nursery() as nursery:
         monkeypatch.setattr(node.parts.raft, "applied", lambda *_: None)  # it knows no snapshot
         later = node.parts.rows.applied_index + 10
-        nursery.start_soon(node.parts.apply_actor.wait_applied, later - 1)
+        nursery.start_soon(node.parts.mvcc.wait_applied, later - 1)
         await trio.testing.wait_all_tasks_blocked()
         with trio.fail_after(5):
             await install(node, later)

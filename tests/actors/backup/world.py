@@ -14,7 +14,7 @@ import trio
 from tests.sim.checks.observer import Observer
 from tests.sim.cluster import Cluster, run_scenario
 from tests.sim.member import FaultyMember
-from trioetcd.actors.apply import actor as apply_actor
+from trioetcd.actors.apply import actor as mvcc
 from trioetcd.actors.backend.buckets import ALARM, AUTH_ROLES, AUTH_USERS, LEASE
 from trioetcd.actors.backup.archive import Archive, open_archive
 from trioetcd.actors.backup.chain import Chain
@@ -109,7 +109,7 @@ class World:
         return sorted(path for path in self.directory.glob("*/*") if path.suffix != ".cov")
 
     def run(self, seed: int, play: Callable[[World], Awaitable[None]], members=3, **settings):
-        report = apply_actor._Apply._report
+        report = mvcc._Mvcc._report
 
         def recording(actor, *arguments) -> None:
             report(actor, *arguments)
@@ -124,8 +124,8 @@ class World:
         self.states = {}
         with (
             patch.object(FaultyMember, "backup", (self.archive, self.worker)),
-            patch.object(apply_actor, "SLICE_ENTRIES", 1),  # so that every revision is seen
-            patch.object(apply_actor._Apply, "_report", recording),
+            patch.object(mvcc, "SLICE_ENTRIES", 1),  # so that every revision is seen
+            patch.object(mvcc._Mvcc, "_report", recording),
             patch.object(Observer, "look"),  # it cannot follow a store that is compacted
             patch("os.fsync"),
             patch("os.fdatasync"),

@@ -118,7 +118,7 @@ async def test_a_new_leader_renews_no_lease_that_the_last_one_has_revoked(autoju
         path = "/etcdserverpb.Lease/Lease"
         await old.caller.call(path + "Grant", grant, etcdserverpb.LeaseGrantResponse)
         await cluster.settled()
-        machine = new.node.parts.apply_actor
+        machine = new.node.parts.mvcc
         apply, held = machine.apply, []
         machine.apply = lambda *committed: held.append(committed)
         revoke = etcdserverpb.LeaseRevokeRequest(ID=9)

@@ -10,7 +10,7 @@ import trio
 from tests.server.peer.cluster import Cluster, Member, three_members
 from tests.server.peer.members import Member as LinkedMember
 from tests.wire.ports import said
-from trioetcd.actors.apply.actor import ApplyActor
+from trioetcd.actors.apply.actor import MvccActor
 from trioetcd.actors.raft.types import Message, MessageType
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.peer.link import PeerLink
@@ -124,7 +124,7 @@ async def test_a_snapshot_that_recovery_installs_is_logged(
             await leader.caller.put(b"a")
         await trio.sleep(1)
         with monkeypatch.context() as patch:
-            patch.setattr(ApplyActor, "install", lambda machine, snapshot: None)  # never gets there
+            patch.setattr(MvccActor, "install", lambda machine, snapshot: None)  # never gets there
             late.begin()
             await trio.sleep(5)
             assert said(late.log, "received and saved database snapshot")

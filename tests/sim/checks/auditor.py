@@ -97,7 +97,7 @@ class Auditor:
             self._cluster.trace.note("auditor", repr(violation))
 
     def _compare_state(self, name: str, parts: Components) -> None:
-        if not parts.rows.is_whole or parts.apply_actor.is_installing:
+        if not parts.rows.is_whole or parts.mvcc.is_installing:
             return
         index, state = parts.rows.applied_index, _state_of(parts)
         for part, expected in self._states.setdefault(index, state).items():

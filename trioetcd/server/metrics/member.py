@@ -18,7 +18,7 @@ from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.pool import word_of
 
 if TYPE_CHECKING:
-    from trioetcd.actors.apply.actor import ApplyActor
+    from trioetcd.actors.apply.actor import MvccActor
     from trioetcd.actors.apply.alarms import Alarms
     from trioetcd.actors.apply.applier import ApplyTimes
     from trioetcd.actors.cluster.membership import Membership
@@ -134,7 +134,7 @@ def replicas(
     yield from (seconds, entries)
 
 
-def applying(apply_actor: ApplyActor, times: ApplyTimes, slow_ranges: int) -> Iterator[Family]:
+def applying(mvcc: MvccActor, times: ApplyTimes, slow_ranges: int) -> Iterator[Family]:
     slow = times.slow + slow_ranges
     yield counter("etcd_server_slow_apply_total", "Slow applies and ranges.", slow)
     family = histogram("etcd_server_apply_duration_seconds", "How long entries took to apply.")
@@ -145,7 +145,7 @@ def applying(apply_actor: ApplyActor, times: ApplyTimes, slow_ranges: int) -> It
     yield gauge(
         "etcd_server_snapshot_apply_in_progress_total",
         "Whether a leader's snapshot is being installed.",
-        apply_actor.is_installing,
+        mvcc.is_installing,
     )
 
 

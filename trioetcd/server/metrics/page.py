@@ -74,7 +74,7 @@ class MetricsPage:
             status, parts.rows.applied_index, parts.dispatcher, parts.proposals, parts.reads
         )
         yield from member.replicas(parts.core, status, parts.membership, parts.started_at)
-        yield from member.applying(parts.apply_actor, parts.applier.times, parts.slow.listings)
+        yield from member.applying(parts.mvcc, parts.applier.times, parts.slow.listings)
         yield from member.request_times(parts.proposals.times)
         yield from member.promotions(self._services.cluster)
         yield from member.health_checks(self._health)
@@ -89,7 +89,7 @@ class MetricsPage:
         )
         yield from storage.damage(parts.repair, parts.backend.scrubs)
         yield from storage.keys(parts.store, parts.proposals.times, parts.applier.times)
-        yield from storage.compaction(parts.apply_actor.compactions, parts.unix_seconds())
+        yield from storage.compaction(parts.mvcc.compactions, parts.unix_seconds())
         yield from storage.watchers(parts.hub.watches, parts.store)
         yield from storage.leases(parts.leases, parts.lessor)
 

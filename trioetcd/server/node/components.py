@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from trioetcd.actors.apply.actor import ApplyActor
+from trioetcd.actors.apply.actor import MvccActor
 from trioetcd.actors.apply.alarms import DISKS, NOSPACE
 from trioetcd.actors.apply.operation import request_id
 from trioetcd.actors.auth.simple_tokens import SimpleTokens
@@ -253,7 +253,7 @@ class Components:
         self.backend = BackendActor(
             self.rows, settings.batch_rows, self.wal.during_large_writes, self._health_changed
         )
-        self.apply_actor = ApplyActor(
+        self.mvcc = MvccActor(
             self.applier,
             self.backend.flush,
             compacted_keys=settings.compaction.batch_keys,
@@ -312,7 +312,7 @@ class Components:
         self.clients = Clients(self._user_of)
         self.reads = Reads(
             self.raft,
-            self.apply_actor,
+            self.mvcc,
             self.clients,
             settings.request_timeout,
             self.log,
@@ -322,7 +322,7 @@ class Components:
         self.permissions = Permissions(
             self.applier.checks,
             self.tokens,
-            self.apply_actor.wait_applied,
+            self.mvcc.wait_applied,
             self.reads.current,
             trusts_certificates=settings.client_cert_auth,
             timeout=settings.request_timeout,
@@ -428,7 +428,7 @@ class Components:
             GivenUpData(self.backend, self.disk, directory, self.backend_worker, lack, log),
             self.reads,
             self.proposals,
-            self.apply_actor.wait_applied,
+            self.mvcc.wait_applied,
             log,
             is_enabled=settings.auto_repair,
             may_be_alone=len(settings.bootstrap_cluster) == 1 and not settings.join,
@@ -561,7 +561,7 @@ class Components:
         It starts after all entries of earlier leaders are applied.  They may have revoked a lease,
         which this member would otherwise renew for a client and then delete.
         """
-        await self.apply_actor.wait_applied(self.core.log.last_index)
+        await self.mvcc.wait_applied(self.core.log.last_index)
         self.lessor.lead(term)
         try:
             await trio.sleep_forever()

@@ -87,7 +87,7 @@ class Publisher:
         status, index = self.raft.status, self.raft.status.commit_index
         with trio.move_on_after(self.settings.election_timeout):
             while not (status.is_leader or any(one.has_published for one in self.membership.all)):
-                await self.reads.apply_actor.wait_applied(index)
+                await self.reads.mvcc.wait_applied(index)
                 index += 1
 
     async def wait_for_leader(self) -> None:

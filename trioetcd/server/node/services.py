@@ -209,7 +209,7 @@ def _make_maintenance(parts: Components) -> MaintenanceService:
     return MaintenanceService(
         parts.dispatcher,
         parts.store,
-        parts.apply_actor,
+        parts.mvcc,
         parts.backend,
         parts.raft,
         parts.membership,

@@ -24,7 +24,7 @@ from functools import partial
 
 import trio
 
-from trioetcd.actors.apply.actor import AppliedProgress, run_apply
+from trioetcd.actors.apply.actor import AppliedProgress, run_mvcc
 from trioetcd.actors.apply.operation import request_id
 from trioetcd.actors.backend.actor import CommitSchedule, run_backend
 from trioetcd.actors.kernel import Child, Strategy, Supervisor, TreeNode
@@ -136,18 +136,16 @@ def durable(parts: Components, services: Services) -> list[Child]:
         parts.slow,
         parts.log,
     )
-    apply_actor = partial(
-        run_apply,
-        parts.apply_actor,
+    mvcc = partial(
+        run_mvcc,
+        parts.mvcc,
         parts.state,
         parts.membership,
         parts.conf_state,
         parts.backend,
         listeners,
     )
-    driver = Driver(
-        parts.core, parts.raft.status, parts.wal, parts.apply_actor, parts.links, request_id
-    )
+    driver = Driver(parts.core, parts.raft.status, parts.wal, parts.mvcc, parts.links, request_id)
     raft = partial(run_raft, parts.raft, driver, parts.cluster_log, services.duties)
     snapshotter = partial(
         run_snapshotter,
@@ -165,7 +163,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
         Child("wal", wal, inbox=parts.wal.inbox),
         Child("log-end", ends.run),
         Child("backend", backend, inbox=parts.backend.inbox, grace=COMMIT_GRACE),
-        Child("mvcc", apply_actor, inbox=parts.apply_actor.inbox),
+        Child("mvcc", mvcc, inbox=parts.mvcc.inbox),
         Child("raft", raft, inbox=parts.raft.inbox),
         Child("snapshotter", snapshotter, inbox=parts.snapshotter.inbox),
         Child("repair", parts.repair.run),
@@ -246,7 +244,7 @@ def edge(parts: Components, services: Services) -> list[Child]:
 
 @dataclass(eq=False)
 class AppliedListeners:
-    """The apply actor's `ApplyListener`: sends each of these actors at most one notice a slice."""
+    """The mvcc actor's `ApplyListener`: sends each of these actors at most one notice a slice."""
 
     raft: RaftActor
     snapshotter: Snapshotter

@@ -26,7 +26,7 @@ from tests.wire.hostile.peer import (
     window_update,
 )
 from trioetcd import Node, open_node
-from trioetcd.actors.apply import actor as apply_actor
+from trioetcd.actors.apply import actor as mvcc
 from trioetcd.client.errors import MaybeApplied
 from trioetcd.client.txn import get_prefix, put
 from trioetcd.server.api.gateway.responses import TOO_SLOW
@@ -193,8 +193,8 @@ async def test_json_watches_that_are_not_read_count_towards_the_bound(node, auto
 
 @pytest.mark.slow
 async def test_the_results_of_one_slice_are_bounded_at_every_member(monkeypatch, autojump_clock):
-    monkeypatch.setattr(apply_actor, "SLICE_BYTES", 3 * VALUE)
-    sizes, report = [], apply_actor._Apply._report
+    monkeypatch.setattr(mvcc, "SLICE_BYTES", 3 * VALUE)
+    sizes, report = [], mvcc._Mvcc._report
 
     def note(actor, entries, results, *others) -> None:
         sizes.append(sum(len(body) for _, body in results))
@@ -204,7 +204,7 @@ async def test_the_results_of_one_slice_are_bounded_at_every_member(monkeypatch,
         leader = await cluster.wait_leader()
         await Caller(leader).put(b"big", bytes(VALUE))
         await trio.sleep(10)
-        monkeypatch.setattr(apply_actor._Apply, "_report", note)
+        monkeypatch.setattr(mvcc._Mvcc, "_report", note)
         async with not_reading(leader) as peer:
             await send(peer, "put and get", 50)
             await trio.sleep(1)

@@ -232,7 +232,7 @@ async def test_a_reader_delays_a_compaction_for_seconds_only(
             await node.registry.methods[STREAM.encode()].stream(stream)
     assert 15 <= trio.current_time() - began < 17
     with trio.fail_after(5):
-        await node.parts.apply_actor.wait_compacted(node.parts.store.revision)
+        await node.parts.mvcc.wait_compacted(node.parts.store.revision)
 
 
 # -- As kube-apiserver reads it

@@ -34,7 +34,7 @@ async def test_the_hash_at_a_compacted_revision_stays_for_ten_compactions(physic
             await caller.call("/etcdserverpb.KV/Compact", compaction, pb.CompactionResponse)
             assert await hash_at(caller, revision) == before[revision]
             assert (await hash_at(caller, 0))[1] == revision
-            await node.parts.apply_actor.wait_compacted(revision)
+            await node.parts.mvcc.wait_compacted(revision)
         before[min(before)] = Compacted.text
         assert {revision: await hash_at(caller, revision) for revision in before} == before
 
@@ -49,7 +49,7 @@ async def test_without_the_check_a_compacted_revision_has_the_hash_of_what_is_le
             compaction = pb.CompactionRequest(revision=revision, physical=physical)
             await caller.call("/etcdserverpb.KV/Compact", compaction, pb.CompactionResponse)
             at_once = await hash_at(caller, revision)
-            await node.parts.apply_actor.wait_compacted(revision)
+            await node.parts.mvcc.wait_compacted(revision)
             assert at_once == await hash_at(caller, revision) == await hash_at(caller, 0)
             assert await hash_at(caller, earlier) == Compacted.text
 

@@ -105,7 +105,7 @@ async def test_a_database_with_much_unused_is_made_small_before_it_serves(tmp_pa
         await caller.call("/etcdserverpb.KV/DeleteRange", everything, DELETED)
         compaction = etcdserverpb.CompactionRequest(revision=202)
         await caller.call("/etcdserverpb.KV/Compact", compaction, COMPACTED)
-        await node.parts.apply_actor.wait_compacted(202)
+        await node.parts.mvcc.wait_compacted(202)
         await node.parts.backend.flush()
         before = node.parts.rows.engine.size()
     log = LinesLog()

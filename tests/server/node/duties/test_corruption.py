@@ -109,14 +109,14 @@ async def test_a_leader_that_applies_later_than_others_raises_no_alarm(autojump_
         leader = await cluster.leader()
         follower = next(one for one in cluster.running if one is not leader)
         parts = leader.node.parts
-        apply, held = parts.apply_actor.apply, []
-        parts.apply_actor.apply = lambda *committed: held.append(committed)
+        apply, held = parts.mvcc.apply, []
+        parts.mvcc.apply = lambda *committed: held.append(committed)
         assert (await follower.caller.put(b"key", b"x")).header.revision == 2
         assert parts.store.revision == 1
         async with trio.open_nursery() as nursery:
             nursery.start_soon(leader.node.services.corruption.check_now)
             await trio.sleep(1)
-            parts.apply_actor.apply = apply
+            parts.mvcc.apply = apply
             for committed in held:
                 apply(*committed)
         assert await alarms(leader) == []
@@ -220,7 +220,7 @@ async def test_a_member_that_catches_up_while_it_is_checked_begins_to_serve(auto
     async with three_members() as cluster:
         leader = await cluster.leader()
         follower = next(one for one in cluster.running if one is not leader)
-        machine = follower.node.parts.apply_actor
+        machine = follower.node.parts.mvcc
         machine.compacted_keys, machine.compaction_pause = 1, 1.0
 
         async def write_and_compact() -> None:

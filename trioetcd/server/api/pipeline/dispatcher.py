@@ -120,9 +120,7 @@ class Dispatcher:
         permissions: Permissions,
         slow: SlowRequestLog,
     ) -> None:
-        self.pending = PendingProposals(
-            proposals, write_header, slow, reads.apply_actor.applier.times
-        )
+        self.pending = PendingProposals(proposals, write_header, slow, reads.mvcc.applier.times)
         self.flush = self.pending.propose  # `BatchHandler.flush`
         self.observer: Observer | None = None  # while it is full, new calls wait
         self._proposals = proposals

@@ -94,7 +94,7 @@ class PrimaryLessor:
         self, local: Lessor, status: RaftStatus, reads: Reads, links: Links, timeout: float
     ) -> None:
         self.local = local
-        self.holders = LeaseHolders(lambda lease: reads.apply_actor.applier.leases.exists(lease))
+        self.holders = LeaseHolders(lambda lease: reads.mvcc.applier.leases.exists(lease))
         self._status = status
         self._reads = reads
         self._links = links
@@ -134,7 +134,7 @@ class PrimaryLessor:
 
     def count_keys(self, lease_id: LeaseID) -> int:
         """The number of a lease's keys, as far as this member has applied them."""
-        leases = self._reads.apply_actor.applier.leases
+        leases = self._reads.mvcc.applier.leases
         return len(leases.unordered_keys_of(lease_id)) if leases.exists(lease_id) else 0
 
     def ask(self, queries: list[_Open]) -> None:
@@ -188,7 +188,7 @@ class PrimaryLessor:
     @property
     def count(self) -> int:
         """The number of leases that this member has applied."""
-        return len(self._reads.apply_actor.applier.leases)
+        return len(self._reads.mvcc.applier.leases)
 
     async def leases(self) -> list[LeaseID]:
         """All leases: current ones at a leader, and as in etcd the locally known ones elsewhere."""

@@ -25,7 +25,7 @@ from functools import partial
 
 import trio
 
-from trioetcd.actors.apply.actor import ApplyActor, WaitApplied
+from trioetcd.actors.apply.actor import MvccActor, WaitApplied
 from trioetcd.actors.kernel import ActorStopped, Call, Inbox, Notice, Reply
 from trioetcd.actors.mvcc.txn_cursor import Cursor
 from trioetcd.actors.raft.actor import RaftActor, ReadIndex
@@ -100,7 +100,7 @@ class Reads:
     def __init__(
         self,
         raft: RaftActor,
-        apply_actor: ApplyActor,
+        mvcc: MvccActor,
         clients: Clients,
         timeout: float,
         log: Log,
@@ -115,7 +115,7 @@ class Reads:
         self.long_inbox = Inbox("long-reads", calls=INBOX_CALLS)
         self.clients = clients
         self.raft = raft
-        self.apply_actor = apply_actor
+        self.mvcc = mvcc
         self.timeout = timeout
         self.list_finished = list_finished
         self.open_lists = 0  # being read, or waiting for a slot
@@ -152,7 +152,7 @@ class Reads:
             return
         try:
             with trio.fail_after(self.timeout):
-                await self.apply_actor.wait_applied(self.raft.status.commit_index)
+                await self.mvcc.wait_applied(self.raft.status.commit_index)
         except trio.TooSlowError:
             raise RequestTimeout from None
         except ActorStopped:
@@ -165,7 +165,7 @@ class Reads:
         return status.is_leader and not self.has_applied(status.commit_index)
 
     def has_applied(self, index: int) -> bool:
-        return index <= self.apply_actor.applier.store.backend.applied_index
+        return index <= self.mvcc.applier.store.backend.applied_index
 
     def read(
         self, cursor: Cursor, call: UnaryCall, finish: Callable[[UnaryCall, Cursor], None]
@@ -324,7 +324,7 @@ class _PendingReads:
             reads.inbox.notify(ApplyWaitOver(), inline=True)
 
         call = WaitApplied(applying[0].index, reply=Reply(over, over))
-        self._awaits_apply = reads.apply_actor.inbox.try_send(call, inline=True)
+        self._awaits_apply = reads.mvcc.inbox.try_send(call, inline=True)
 
     def _expire(self, now: float) -> None:
         reads = self._reads

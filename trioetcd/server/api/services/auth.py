@@ -149,7 +149,7 @@ class AuthService:
         response = etcdserverpb.AuthStatusResponse(
             enabled=self._store.enabled, authRevision=self._store.revision
         )
-        revision = self._reads.apply_actor.applier.store.revision
+        revision = self._reads.mvcc.applier.store.revision
         call.reply(self._header(revision) + response.SerializeToString())
 
     async def role_grant_permission(self, call: UnaryCall) -> bytes:

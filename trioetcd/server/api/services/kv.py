@@ -312,7 +312,7 @@ class KVService:
         request = parse(etcdserverpb.CompactionRequest, call)
         revision, body = await self._proposals.propose("compaction", call.payload, call.context)
         if request.physical:
-            await self._reads.apply_actor.wait_compacted(request.revision)
+            await self._reads.mvcc.wait_compacted(request.revision)
         return self._header(revision) + body
 
 

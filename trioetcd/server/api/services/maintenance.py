@@ -11,7 +11,7 @@ from functools import partial
 
 import trio
 
-from trioetcd.actors.apply.actor import ApplyActor
+from trioetcd.actors.apply.actor import MvccActor
 from trioetcd.actors.apply.alarms import Alarms
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.backend.actor import BackendActor
@@ -68,7 +68,7 @@ class MaintenanceService:
         self,
         dispatcher: Dispatcher,
         store: Store,
-        apply_actor: ApplyActor,
+        mvcc: MvccActor,
         backend: BackendActor,
         raft: RaftActor,
         membership: Membership,
@@ -84,7 +84,7 @@ class MaintenanceService:
         """`timeout` in seconds, for calls without a deadline."""
         self._dispatcher = dispatcher
         self._store = store
-        self._apply_actor = apply_actor
+        self._mvcc = mvcc
         self._backend = backend
         self._raft = raft
         self._membership = membership
@@ -186,8 +186,8 @@ class MaintenanceService:
         """Like `hash_kv_of`, but a recent compaction's revision keeps the hash it had before."""
         await self._reads.leader_applied()
         store, client = self._store, self._reads.clients.of(call.context)
-        with self._apply_actor.pins.pinned(0):
-            await self._apply_actor.wait_compaction_idle()
+        with self._mvcc.pins.pinned(0):
+            await self._mvcc.wait_compaction_idle()
             if revision and revision in store.compaction_hashes:
                 return self._hash_response(store.compaction_hashes[revision])
             is_pending = 0 < revision == store.compact_revision > store.finished_compaction
@@ -197,8 +197,8 @@ class MaintenanceService:
     async def hash_kv_of(self, payload: bytes) -> bytes:
         """The hash of all keys at a revision, computed in slices between other calls."""
         request = etcdserverpb.HashKVRequest.FromString(payload)
-        with self._apply_actor.pins.pinned(0):  # no compaction starts while rows are hashed
-            await self._apply_actor.wait_compaction_idle()
+        with self._mvcc.pins.pinned(0):  # no compaction starts while rows are hashed
+            await self._mvcc.wait_compaction_idle()
             return await self._compute(
                 KVHash(self._store, request.revision), self._reads.clients.own
             )
@@ -324,7 +324,7 @@ class DowngradeService:
             case _:
                 raise UnknownMethod
         response = etcdserverpb.DowngradeResponse(version=self._cluster_version())
-        return self._headers.write(self._reads.apply_actor.applier.store.revision) + (
+        return self._headers.write(self._reads.mvcc.applier.store.revision) + (
             response.SerializeToString()
         )
 
