@@ -43,7 +43,7 @@ from trioetcd.client.recipes.queue.protocol.policy import RetryPolicy
 from trioetcd.client.recipes.queue.protocol.refusals import explained
 from trioetcd.client.recipes.queue.status import QueueStatus, read_status
 from trioetcd.client.recipes.queue.taking import remove_next, take_next
-from trioetcd.client.recipes.queue.worker import Dispatcher, Worker
+from trioetcd.client.recipes.queue.worker import JobRunner, Worker
 from trioetcd.client.txn import Operation
 from trioetcd.client.values import Data, Value, prefix_end, to_bytes, to_seconds
 from trioetcd.wire.errors import EtcdError
@@ -155,7 +155,7 @@ class _Queue:
 
         async def main(work: Work) -> None:
             consumer = self._consumer(Kind.WORKER, slots=concurrency)
-            await Dispatcher(self._client, consumer, work, seconds, limit).run()
+            await JobRunner(self._client, consumer, work, seconds, limit).run()
 
         name, jobs = f"the worker of the queue {shown(self._keys.name)!r}", self._client._jobs
         return Worker(

@@ -35,7 +35,7 @@ class Worker(BackgroundJob):
     """A worker from `Queue.run_worker`.  It keeps running even if you discard this object."""
 
 
-class Dispatcher:
+class JobRunner:
     """Gives one worker's consumer its leases, and runs the jobs that the consumer starts."""
 
     _lease: Lease  # the latest
