@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from trioetcd.actors.raft.core.raft import Raft
     from trioetcd.actors.raft.status import RaftStatus
     from trioetcd.server.api.observe.request_times import RequestTimes
-    from trioetcd.server.api.pipeline.dispatcher import Dispatcher
+    from trioetcd.server.api.pipeline.dispatcher import ProposalsDispatcher
     from trioetcd.server.api.pipeline.proposals import Proposals
     from trioetcd.server.api.pipeline.reads import Reads
     from trioetcd.server.api.services.cluster import ClusterService
@@ -93,7 +93,7 @@ def admission(quota_bytes: int, auth_revision: int, raised: Alarms) -> Iterator[
 def raft(
     status: RaftStatus,
     applied_index: int,
-    dispatcher: Dispatcher,
+    dispatcher: ProposalsDispatcher,
     proposals: Proposals,
     reads: Reads,
 ) -> Iterator[Family]:

@@ -37,7 +37,7 @@ from trioetcd.actors.watch.actor import WatchHub
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.admission import CommitTimes, Gate, Quota
 from trioetcd.server.api.pipeline.clients import Clients
-from trioetcd.server.api.pipeline.dispatcher import Dispatcher
+from trioetcd.server.api.pipeline.dispatcher import ProposalsDispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
@@ -121,7 +121,7 @@ class Seams:
 class Components:
     """The parts of one member that its services share."""
 
-    dispatcher: Dispatcher
+    dispatcher: ProposalsDispatcher
     client_refusal: ClientRefusal
 
     def __init__(
@@ -340,7 +340,7 @@ class Components:
         self.lessors = PrimaryLessor(
             self.lessor, self.raft.status, self.reads, self.links, settings.request_timeout
         )
-        self.dispatcher = Dispatcher(
+        self.dispatcher = ProposalsDispatcher(
             self.proposals,
             self.reads,
             self.headers.write,

@@ -179,7 +179,8 @@ class _Batch:
         self._observer = observer
 
     def submit(self, calls: list[UnaryCall]) -> None:
-        # All calls arrived in one chunk, on one connection; see `Dispatcher.observer` for waiting.
+        # All calls arrived in one chunk, on one connection; see `ProposalsDispatcher.observer` for
+        # waiting.
         seen = _ObservedResponder(calls[0].connection, self._observer)
         for call in calls:
             call.connection = seen

@@ -106,8 +106,11 @@ class Batch:
         self.gathered.setdefault(consumer, []).append(item)
 
 
-class Dispatcher:
-    """Invariant: every accepted call is answered once, at the latest at its timeout."""
+class ProposalsDispatcher:
+    """Runs the handlers of a batch of calls, and proposes their writes together.
+
+    Invariant: every accepted call is answered once, at the latest at its timeout.
+    """
 
     def __init__(
         self,

@@ -32,7 +32,7 @@ from trioetcd.actors.backend.buckets import MAX_KEY_BYTES, MAX_NAME_BYTES, is_lo
 from trioetcd.actors.cluster.versions import LONG_NAMES, Formats, is_below
 from trioetcd.actors.kernel import Worker
 from trioetcd.server.api.pipeline.clients import Client, FairLimiter
-from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher
+from trioetcd.server.api.pipeline.dispatcher import Batch, ProposalsDispatcher
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse
@@ -81,7 +81,7 @@ class TokenMaker(Protocol):
 class AuthService:
     def __init__(
         self,
-        dispatcher: Dispatcher,
+        dispatcher: ProposalsDispatcher,
         store: AuthStore,
         tokens: TokenMaker,
         passwords: Passwords,

@@ -37,7 +37,7 @@ from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.actors.raft.core.ready import Status
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType, Message, MessageType, NodeID
-from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher
+from trioetcd.server.api.pipeline.dispatcher import Batch, ProposalsDispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
 from trioetcd.server.api.pipeline.permissions import AUTHORIZATION, BEARER, Permissions
 from trioetcd.server.api.pipeline.reads import Reads
@@ -84,7 +84,7 @@ _CHANGES = {
 class ClusterService:
     def __init__(
         self,
-        dispatcher: Dispatcher,
+        dispatcher: ProposalsDispatcher,
         membership: Membership,
         raft: RaftActor,
         links: Links,

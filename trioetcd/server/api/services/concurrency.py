@@ -13,7 +13,7 @@ from functools import partial
 
 import trio
 
-from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher
+from trioetcd.server.api.pipeline.dispatcher import Batch, ProposalsDispatcher
 from trioetcd.server.api.pipeline.local_calls import Caller, Relay
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.request_parser import parse, parse_flat, parse_streamed
@@ -148,7 +148,10 @@ _LOCK = "/v3lockpb.Lock"
 
 class LockService:
     def __init__(
-        self, caller: Callable[[Context], Caller], proposals: Proposals, dispatcher: Dispatcher
+        self,
+        caller: Callable[[Context], Caller],
+        proposals: Proposals,
+        dispatcher: ProposalsDispatcher,
     ) -> None:
         """`caller` returns a `Caller` that has the permissions of a call's client."""
         self._dispatcher = dispatcher
@@ -260,7 +263,10 @@ _Header = etcdserverpb.ResponseHeader
 
 class ElectionService:
     def __init__(
-        self, caller: Callable[[Context], Caller], proposals: Proposals, dispatcher: Dispatcher
+        self,
+        caller: Callable[[Context], Caller],
+        proposals: Proposals,
+        dispatcher: ProposalsDispatcher,
     ) -> None:
         """`caller` returns a `Caller` that has the permissions of a call's client."""
         self._dispatcher = dispatcher

@@ -37,7 +37,7 @@ from trioetcd.actors.mvcc.txn_request import Txn, decode_txn, txn_of
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.observe.request_times import RANGE, READ_ONLY_TXN
 from trioetcd.server.api.pipeline.clients import READ_SECONDS
-from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher, Handler
+from trioetcd.server.api.pipeline.dispatcher import Batch, Handler, ProposalsDispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.proposals import (
@@ -72,7 +72,7 @@ _LongRead = tuple[Cursor, int]  # with the number of values that it may return
 class KVService:
     def __init__(
         self,
-        dispatcher: Dispatcher,
+        dispatcher: ProposalsDispatcher,
         store: Store,
         proposals: Proposals,
         reads: Reads,

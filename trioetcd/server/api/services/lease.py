@@ -19,7 +19,7 @@ from trioetcd.actors.lease.table import NO_LEASE, LeaseID
 from trioetcd.actors.mvcc.checks import KEY_BYTES, LEASE_BYTES
 from trioetcd.actors.mvcc.step_limits import Slices, run_to_end
 from trioetcd.server.api.pipeline.clients import FairLimiter
-from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher
+from trioetcd.server.api.pipeline.dispatcher import Batch, ProposalsDispatcher
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
 from trioetcd.server.api.pipeline.reads import LONG_READS
@@ -42,7 +42,7 @@ SLICE_LEASES = 500  # of a list, encoded in one step: about a millisecond
 class LeaseService:
     def __init__(
         self,
-        dispatcher: Dispatcher,
+        dispatcher: ProposalsDispatcher,
         lessors: PrimaryLessor,
         ids: IDGenerator,
         header: Callable[[int], bytes],

@@ -27,7 +27,7 @@ from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.api.pipeline.admission import Quota
 from trioetcd.server.api.pipeline.clients import READ_SECONDS, Client, FairLimiter
-from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher
+from trioetcd.server.api.pipeline.dispatcher import Batch, ProposalsDispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.proposals import Proposals
@@ -66,7 +66,7 @@ _NOT_HASHED = {(META, CONSISTENT_INDEX), (META, TERM), (META, STORAGE_VERSION)}
 class MaintenanceService:
     def __init__(
         self,
-        dispatcher: Dispatcher,
+        dispatcher: ProposalsDispatcher,
         store: Store,
         mvcc: MvccActor,
         backend: BackendActor,

@@ -33,7 +33,7 @@ from trioetcd.actors.raft.types import NodeID
 from trioetcd.actors.snapshot.actor import Snapshotter
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.api.pipeline.admission import Gate, Quota
-from trioetcd.server.api.pipeline.dispatcher import Dispatcher
+from trioetcd.server.api.pipeline.dispatcher import ProposalsDispatcher
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.healing.identity import IdentityFile
 from trioetcd.server.peer.links import Links
@@ -90,7 +90,7 @@ class Parts(Protocol):
     proposals: Proposals
     raft: RaftActor
     gate: Gate
-    dispatcher: Dispatcher
+    dispatcher: ProposalsDispatcher
     quota: Quota
     links: Links
     membership: Membership
