@@ -241,7 +241,7 @@ class Leases(Feature):
             if not (held := await client.renew_after(self.CHECKPOINT_SECONDS + delay)):
                 return
             await trio.sleep(2 * self.SYNC_SECONDS)
-            leases = list((await cluster.leader()).node.parts.leases.leases())
+            leases = list((await cluster.leader()).node.parts.lease_table.leases())
             promised = held.renewed[-1][0] + held.ttl - trio.current_time()
             with suppress(EtcdError):
                 await client.rpc("Lease/LeaseRevoke", ID=held.lease)

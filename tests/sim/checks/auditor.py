@@ -108,7 +108,7 @@ class Auditor:
 
 def _state_of(parts: Components) -> dict[str, object]:
     """The replicated state apart from the keys, which the observer compares."""
-    leases = parts.leases
+    leases = parts.lease_table
     return {
         "revision": parts.store.revision,
         "compacted revision": parts.store.compact_revision,

@@ -91,7 +91,7 @@ class MetricsPage:
         yield from storage.keys(parts.store, parts.proposals.times, parts.applier.times)
         yield from storage.compaction(parts.mvcc.compactions, parts.unix_seconds())
         yield from storage.watchers(parts.hub.watches, parts.store)
-        yield from storage.leases(parts.leases, parts.lessor)
+        yield from storage.leases(parts.lease_table, parts.lessor)
 
     def _certificates(self) -> Iterator[Family]:
         failed = gauge("trioetcd_tls_reload_failed", "TLS files that cannot be loaded; 1 each.")

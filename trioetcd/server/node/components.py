@@ -221,7 +221,8 @@ class Components:
                 on_membership_change=self._follow_members,
                 on_last_quota_removed=self._drop_log,
             )
-        self.leases, self.alarms, self.membership = state.leases, state.alarms, state.membership
+        self.lease_table = state.leases
+        self.alarms, self.membership = state.alarms, state.membership
         self.store, self.auth, self.applier = state.store, state.auth, state.applier
         self.applier.is_awaited = lambda data: self.ids.may_have_issued(request_id(data))
         self.state = state

@@ -356,7 +356,7 @@ def _add_lazy_endpoints(
     def reused_leases() -> Page:
         from trioetcd.server.api.pages.debug import ReusedLeasesPage
 
-        return ReusedLeasesPage(parts.ended_leases, parts.leases.exists)
+        return ReusedLeasesPage(parts.ended_leases, parts.lease_table.exists)
 
     def clients() -> Page:
         from trioetcd.server.api.pages.debug import ClientsPage

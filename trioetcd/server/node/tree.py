@@ -176,7 +176,7 @@ def derived(parts: Components) -> list[Child]:
     lessor = partial(
         run_lessor,
         parts.lessor,
-        parts.leases,
+        parts.lease_table,
         parts.proposals.propose_as_leader,
         election_timeout=settings.election_timeout,
         checkpoint_interval=parts.checkpoint_interval,

@@ -346,7 +346,7 @@ async def test_a_clients_revoke_overtakes_its_own_writes(node, autojump_clock):
     await greedy.flood(TXN, WIDE, 100)
     assert len(greedy.errors) < 10  # its connection is read, and so are its renewals
     await greedy.flood(REVOKE, pb.LeaseRevokeRequest(ID=7), 1)
-    while node.parts.leases.exists(7):
+    while node.parts.lease_table.exists(7):
         await trio.lowlevel.checkpoint()
     assert len(greedy.errors) < 20
 
