@@ -28,7 +28,7 @@ from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.core.leader import StallDetector
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pipeline import reads
-from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
+from trioetcd.server.api.pipeline.leases_router import LeasesRouter
 from trioetcd.server.api.services.watch import StreamSink
 from trioetcd.server.healing.identity import IdentityFile
 from trioetcd.server.node.components import Seams
@@ -195,7 +195,7 @@ def test_lease_responses_from_a_lagging_leader_are_detected(monkeypatch):
             with trio.move_on_after(30):
                 await client.churn_leases()
 
-    monkeypatch.setattr(PrimaryLessor, "_ask_here", unconfirmed)
+    monkeypatch.setattr(LeasesRouter, "_ask_here", unconfirmed)
     stale = pytest.RaisesExc(Violation, match="after its revoke|reports the keys")
     with pytest.RaisesGroup(stale, flatten_subgroups=True):
         run_scenario(0, play)

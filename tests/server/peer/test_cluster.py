@@ -127,13 +127,13 @@ async def test_a_new_leader_renews_no_lease_that_the_last_one_has_revoked(autoju
         await trio.sleep(1)
         renewal = etcdserverpb.LeaseKeepAliveRequest(ID=9).SerializeToString()
         with pytest.raises(NotPrimaryLessor):  # members and clients ask again then
-            await new.node.parts.lessors.serve_renew(renewal)
+            await new.node.parts.leases_router.serve_renew(renewal)
         machine.apply = apply
         for committed in held:
             apply(*committed)
         await trio.sleep(1)
         with pytest.raises(LeaseNotFound):
-            await new.node.parts.lessors.serve_renew(renewal)
+            await new.node.parts.leases_router.serve_renew(renewal)
 
 
 @pytest.mark.slow

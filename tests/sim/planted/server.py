@@ -334,7 +334,7 @@ LEASES = [
     _bug(
         "lease-renewed-by-deposed-leader",
         StaleRead,
-        f"{PIPELINE}/primary_lessor.py",
+        f"{PIPELINE}/leases_router.py",
         "if self._status.reads_open or not self._status.is_leader:",
         "if True:",
         _focus("deposed-leader"),

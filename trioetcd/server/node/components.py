@@ -39,8 +39,8 @@ from trioetcd.server.api.pipeline.admission import CommitTimes, Gate, Quota
 from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.server.api.pipeline.dispatcher import ProposalsDispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
+from trioetcd.server.api.pipeline.leases_router import LeasesRouter
 from trioetcd.server.api.pipeline.permissions import Permissions
-from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.audit import AuditFile
@@ -338,7 +338,7 @@ class Components:
         self.gate = Gate(
             self.raft.status, self.membership, settings.election_timeout, self.backend.suspect
         )
-        self.lessors = PrimaryLessor(
+        self.leases_router = LeasesRouter(
             self.lessor, self.raft.status, self.reads, self.links, settings.request_timeout
         )
         self.dispatcher = ProposalsDispatcher(

@@ -366,7 +366,7 @@ def _add_lazy_endpoints(
     def lease_holders() -> Page:
         from trioetcd.server.api.pages.debug import LeaseHoldersPage
 
-        return LeaseHoldersPage(parts.lessors.holders, parts.permissions)
+        return LeaseHoldersPage(parts.leases_router.holders, parts.permissions)
 
     def key_pages() -> KeyPages:
         from trioetcd.server.api.pages.key_pages import KeyPages

@@ -133,7 +133,7 @@ class Services:
             parts.store,
             parts.links,
             self.cluster,
-            parts.lessors,
+            parts.leases_router,
             self.maintenance.hash_kv_of,
             self.corruption.verified_hash,
             parts.repair.send_database,
@@ -243,7 +243,7 @@ def _make_auth(parts: Components, seams: Seams) -> AuthService:
 def _make_lease(parts: Components) -> LeaseService:
     return LeaseService(
         parts.dispatcher,
-        parts.lessors,
+        parts.leases_router,
         parts.ids,
         parts.headers.write,
         lambda: parts.store.revision,

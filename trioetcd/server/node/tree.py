@@ -228,7 +228,7 @@ def peers(parts: Components, begin: Callable[[Child], None]) -> list[Child]:
 def edge(parts: Components, services: Services) -> list[Child]:
     children = [
         Child("proposals", parts.dispatcher.run),
-        Child("leases", parts.lessors.run),
+        Child("leases", parts.leases_router.run),
         Child("gate", parts.gate.run),
     ]
     if services.audit is not None:

@@ -214,7 +214,7 @@ async def test_lease_lists_of_one_chunk_share_their_work_only_with_the_same_cred
 
 async def test_a_call_that_waits_in_a_task_is_refused_when_the_member_stops(monkeypatch):
     async with open_node(NodeSettings()) as node:
-        monkeypatch.setattr(node.parts.lessors, "leases", trio.sleep_forever)
+        monkeypatch.setattr(node.parts.leases_router, "leases", trio.sleep_forever)
         greedy = Greedy(node)
         await greedy.flood("/etcdserverpb.Lease/LeaseLeases", pb.LeaseLeasesRequest(), 1)
         await trio.testing.wait_all_tasks_blocked()

@@ -14,8 +14,8 @@ from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
 from tests.wire.hostile.peer import attacked, block, data, message, raw, request_fields
 from trioetcd import open_node
-from trioetcd.server.api.pipeline import primary_lessor
-from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
+from trioetcd.server.api.pipeline import leases_router
+from trioetcd.server.api.pipeline.leases_router import LeasesRouter
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.peer.protocol import LEASE_QUERIES, LEASE_RENEW
 from trioetcd.wire.errors import (
@@ -83,7 +83,7 @@ async def test_a_revocation_answers_with_the_revision_after_it(caller):
 
 @pytest.mark.parametrize("sorted_at_once", [1, 100])
 async def test_time_to_live_tells_the_keys_only_if_asked(caller, monkeypatch, sorted_at_once):
-    monkeypatch.setattr(primary_lessor, "SORTED_ITEMS", sorted_at_once)
+    monkeypatch.setattr(leases_router, "SORTED_ITEMS", sorted_at_once)
     await lease(caller, "Grant", ID=3, TTL=100)
     for key in (b"b", b"a"):
         await caller.put(key, lease=3)
@@ -144,13 +144,13 @@ async def test_a_revoked_permission_stops_renewals_at_once(caller):
 @pytest.fixture
 def forwarded(monkeypatch) -> Counter[str]:
     """The RPCs to leaders, by path."""
-    counts, call_leader = Counter(), PrimaryLessor._call_leader
+    counts, call_leader = Counter(), LeasesRouter._call_leader
 
     async def counted(self, path, request):
         counts[path] += 1
         return await call_leader(self, path, request)
 
-    monkeypatch.setattr(PrimaryLessor, "_call_leader", counted)
+    monkeypatch.setattr(LeasesRouter, "_call_leader", counted)
     return counts
 
 
@@ -177,7 +177,7 @@ async def test_a_follower_forwards_renewals_in_one_rpc(autojump_clock, forwarded
 async def test_a_leader_without_the_batch_rpc_gets_single_ones(
     autojump_clock, forwarded, monkeypatch
 ):
-    monkeypatch.setattr(primary_lessor, "LEASE_QUERIES", "/trioetcd.Peer/Unknown")
+    monkeypatch.setattr(leases_router, "LEASE_QUERIES", "/trioetcd.Peer/Unknown")
     async with three_members() as cluster:
         _, follower = await leader_and_follower(cluster, 2)
         for _ in range(2):

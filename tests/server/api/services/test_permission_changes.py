@@ -91,14 +91,14 @@ async def test_a_refused_renewal_does_not_extend_the_lease(node: Node, autojump_
 async def test_a_key_that_is_attached_while_the_lessor_is_asked_is_checked(
     node, call, monkeypatch, autojump_clock
 ):
-    alice, ask = await log_in(node, "alice"), node.parts.lessors.ask
+    alice, ask = await log_in(node, "alice"), node.parts.leases_router.ask
     assert await outcome(alice, *call) == ALLOWED
 
     def attach_and_ask(queries) -> None:
         node.parts.state.leases.attach(LEASE, b"secret")
         ask(queries)
 
-    monkeypatch.setattr(node.parts.lessors, "ask", attach_and_ask)
+    monkeypatch.setattr(node.parts.leases_router, "ask", attach_and_ask)
     assert await outcome(alice, *call) == DENIED
 
 

@@ -1,7 +1,7 @@
 """The Lease service.
 
 Grants and revocations go through the log.  Renewals and TimeToLive are served by the primary
-lessor, which runs on the leader; see `pipeline/primary_lessor.py`.
+lessor, which runs on the leader; see `pipeline/leases_router.py`.
 Source: etcd server/etcdserver/api/v3rpc/lease.go; server/etcdserver/v3_server.go.
 """
 
@@ -20,8 +20,8 @@ from trioetcd.actors.mvcc.checks import KEY_BYTES, LEASE_BYTES
 from trioetcd.actors.mvcc.step_limits import Slices, run_to_end
 from trioetcd.server.api.pipeline.clients import FairLimiter
 from trioetcd.server.api.pipeline.dispatcher import Batch, ProposalsDispatcher
+from trioetcd.server.api.pipeline.leases_router import LeasesRouter
 from trioetcd.server.api.pipeline.permissions import Permissions
-from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
 from trioetcd.server.api.pipeline.reads import LONG_READS
 from trioetcd.server.api.pipeline.request_parser import parse, parse_flat, parse_streamed
 from trioetcd.server.api.pipeline.response_sizes import size_of, size_of_long_read
@@ -43,7 +43,7 @@ class LeaseService:
     def __init__(
         self,
         dispatcher: ProposalsDispatcher,
-        lessors: PrimaryLessor,
+        router: LeasesRouter,
         ids: IDGenerator,
         header: Callable[[int], bytes],
         revision: Callable[[], int],
@@ -51,13 +51,13 @@ class LeaseService:
     ) -> None:
         """`header` makes field 1 of a response for a revision; `revision` is the store's."""
         self._dispatcher = dispatcher
-        self._lessors = lessors
+        self._router = router
         self._ids = ids
         self._header = header
         self._revision = revision
         self._permissions = permissions
         self._auth = permissions.auth
-        self._holders = lessors.holders
+        self._holders = router.holders
         self._lists = FairLimiter(LONG_READS, per_client=1, both_ends=True)
 
     def register(self, registry: Registry) -> None:
@@ -89,13 +89,13 @@ class LeaseService:
         lease_id = request.ID
         if request.keys:
             self._permissions.checks.lease_read(user, [lease_id])
-            if not self._dispatcher.admit(call, size_of(1 + self._lessors.count_keys(lease_id))):
+            if not self._dispatcher.admit(call, size_of(1 + self._router.count_keys(lease_id))):
                 return
             respond = partial(self._answer_keys, call, lease_id, user, self._auth.revision)
         else:
             respond = partial(self._answer_time_left, call, lease_id)
-        query = self._lessors.query(lease_id, KEYS if request.keys else TIME_LEFT, respond)
-        batch.gather(self._lessors.ask, query)
+        query = self._router.query(lease_id, KEYS if request.keys else TIME_LEFT, respond)
+        batch.gather(self._router.ask, query)
 
     def _answer_keys(
         self,
@@ -129,7 +129,7 @@ class LeaseService:
 
     def leases(self, call: UnaryCall, batch: Batch) -> None:
         parse(etcdserverpb.LeaseLeasesRequest, call)
-        if self._dispatcher.admit(call, size_of_long_read(self._lessors.count // SLICE_LEASES)):
+        if self._dispatcher.admit(call, size_of_long_read(self._router.count // SLICE_LEASES)):
             batch.gather(self._list_later, call)
 
     def _list_later(self, calls: list[UnaryCall]) -> None:
@@ -139,7 +139,7 @@ class LeaseService:
             self._dispatcher.later(same, partial(self._answer_lists, same))
 
     async def _answer_lists(self, calls: list[UnaryCall]) -> None:
-        if self._lessors.count <= SLICE_LEASES:
+        if self._router.count <= SLICE_LEASES:
             response = run_to_end(await self._list(calls[0]))
         else:
             client = self._dispatcher.clients.of(calls[0].context)
@@ -152,7 +152,7 @@ class LeaseService:
             call.reply(response)
 
     async def _list(self, call: UnaryCall) -> Slices[bytes]:
-        leases = await self._lessors.leases()
+        leases = await self._router.leases()
         return self._encode(leases, await self._permissions.require_known(call.context))
 
     def _encode(self, leases: list[LeaseID], user: Principal) -> Slices[bytes]:
@@ -179,7 +179,7 @@ class LeaseService:
         # with that revision must not carry a TTL.
         header = self._header(self._revision())
         respond = partial(self._answer_renewal, call, lease_id, user, header)
-        batch.gather(self._lessors.ask, self._lessors.query(lease_id, RENEW, respond))
+        batch.gather(self._router.ask, self._router.query(lease_id, RENEW, respond))
 
     def _answer_renewal(
         self,

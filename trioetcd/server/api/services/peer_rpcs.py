@@ -12,7 +12,7 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.types import NodeID
-from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
+from trioetcd.server.api.pipeline.leases_router import LeasesRouter
 from trioetcd.server.api.services.cluster import ClusterService
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import (
@@ -42,7 +42,7 @@ class PeerRPCs:
         store: Store,
         links: Links,
         cluster: ClusterService,
-        lessors: PrimaryLessor,
+        leases_router: LeasesRouter,
         hash_kv: RPCHandler,
         verified_hash_kv: RPCHandler,
         send_database: RPCHandler,
@@ -54,9 +54,9 @@ class PeerRPCs:
         self._links = links
         self._cluster = cluster
         self.answers: Mapping[str, RPCHandler] = {
-            LEASE_QUERIES: lessors.serve_batch,
-            LEASE_RENEW: lessors.serve_renew,
-            LEASE_TIME_TO_LIVE: lessors.serve_time_to_live,
+            LEASE_QUERIES: leases_router.serve_batch,
+            LEASE_RENEW: leases_router.serve_renew,
+            LEASE_TIME_TO_LIVE: leases_router.serve_time_to_live,
             HASH_KV: hash_kv,
             VERIFIED_HASH_KV: verified_hash_kv,
             SEND_DATABASE: send_database,

@@ -1,4 +1,4 @@
-"""Primary lessor: takes renewals and TimeToLive requests to the leader's lessor, in batches.
+"""Leases router: takes renewals and TimeToLive requests to the leader's lessor, in batches.
 
 The leader responds only after a read index.  Its own state alone proves nothing: a follower may
 have applied and acknowledged a revoke that the leader has yet to apply, and a leader that is cut
@@ -70,21 +70,21 @@ Respond = Callable[[TimeLeft | EtcdError], None]
 class _Open:
     """A `Query` of a client, which is repeated until it has a result or times out."""
 
-    __slots__ = ("_primary", "kind", "lease_id", "respond")
+    __slots__ = ("_router", "kind", "lease_id", "respond")
 
     def __init__(
-        self, primary: PrimaryLessor, lease_id: LeaseID, kind: int, respond: Respond
+        self, router: LeasesRouter, lease_id: LeaseID, kind: int, respond: Respond
     ) -> None:
-        self._primary = primary
+        self._router = router
         self.lease_id = lease_id
         self.kind = kind
         self.respond = respond
 
     def settle(self, result: Result) -> None:
-        self._primary.settle(self, result)
+        self._router.settle(self, result)
 
 
-class PrimaryLessor:
+class LeasesRouter:
     """Calls the leader's lessor, here or on another member, for at most `timeout` seconds.
 
     Invariant: each query gets one response, and is in `_deadlines` until then.
