@@ -35,7 +35,7 @@ from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.sync_policy import SyncPolicy
 from trioetcd.actors.watch.actor import WatchHub
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
-from trioetcd.server.api.pipeline.admission import CommitTimes, Gate, Quota
+from trioetcd.server.api.pipeline.admission import CommitTimes, Gate, StorageQuota
 from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.server.api.pipeline.dispatcher import ProposalsDispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
@@ -293,7 +293,7 @@ class Components:
     def _build_pipeline(self, settings: NodeSettings) -> None:
         """Build what all services share: proposals, reads, permissions."""
         self.headers = HeaderWriter(self.cluster_id, self.member_id, self.raft.status)
-        self.quota = Quota(
+        self.quota = StorageQuota(
             settings.quota_bytes,
             self.rows.engine.size,
             self._count_puts,

@@ -2,8 +2,8 @@
 
 `Gate` rejects calls that require a leader while there is none, most calls on a learner, and
 on a member that is short of disk space, and all calls on a member that was removed or has a damaged
-database.  `Quota` rejects writes that would exceed the backend's quota, for which it raises the
-NOSPACE alarm, or fill the disks of a majority.
+database.  `StorageQuota` rejects writes that would exceed the backend's quota, for which it raises
+the NOSPACE alarm, or fill the disks of a majority.
 Source: etcd server/etcdserver/api/v3rpc/{interceptor,util,quota}.go, server/storage/quota.go.
 """
 
@@ -288,7 +288,7 @@ def _is_served_aside(call: UnaryCall) -> bool:
     return call.context.path == _DEFRAGMENT or _is_served_by_learners(call)
 
 
-class Quota:
+class StorageQuota:
     """Counts down from the free space at the last check of the backend's size and the disk.
 
     ENGINE_BYTES are not counted, so that a quota of a few pages works as in etcd.
@@ -375,7 +375,7 @@ class Quota:
 class CommitTimes(Histogram):
     """Commit times that also make the quota check the backend's size after each commit."""
 
-    def __init__(self, quota: Quota) -> None:
+    def __init__(self, quota: StorageQuota) -> None:
         super().__init__()
         self._quota = quota
 

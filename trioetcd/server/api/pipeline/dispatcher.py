@@ -25,7 +25,7 @@ from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.observe.interceptors import Observer
 from trioetcd.server.api.observe.request_times import RANGE, ReadIndexWait
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
-from trioetcd.server.api.pipeline.admission import Gate, Quota
+from trioetcd.server.api.pipeline.admission import Gate, StorageQuota
 from trioetcd.server.api.pipeline.clients import READ_SECONDS, Client
 from trioetcd.server.api.pipeline.permissions import RULES, NotYetApplied, Permissions, Rule
 from trioetcd.server.api.pipeline.proposals import PendingProposals, Proposals, refuse_all
@@ -118,7 +118,7 @@ class ProposalsDispatcher:
         reads: Reads,
         write_header: Callable[[int], bytes],
         status: RaftStatus,
-        quota: Quota,
+        quota: StorageQuota,
         gate: Gate,
         permissions: Permissions,
         slow: SlowRequestLog,

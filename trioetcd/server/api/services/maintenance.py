@@ -25,7 +25,7 @@ from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.actors.mvcc.store import Hash, Store
 from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.actors.raft.types import NodeID
-from trioetcd.server.api.pipeline.admission import Quota
+from trioetcd.server.api.pipeline.admission import StorageQuota
 from trioetcd.server.api.pipeline.clients import READ_SECONDS, Client, FairLimiter
 from trioetcd.server.api.pipeline.dispatcher import Batch, ProposalsDispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
@@ -75,7 +75,7 @@ class MaintenanceService:
         alarms: Alarms,
         reads: Reads,
         headers: HeaderWriter,
-        quota: Quota,
+        quota: StorageQuota,
         permissions: Permissions,
         log: Log,
         *,

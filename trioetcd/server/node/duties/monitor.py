@@ -32,7 +32,7 @@ from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.actors.snapshot.actor import Snapshotter
 from trioetcd.actors.wal.writer import LogWriter
-from trioetcd.server.api.pipeline.admission import Gate, Quota
+from trioetcd.server.api.pipeline.admission import Gate, StorageQuota
 from trioetcd.server.api.pipeline.dispatcher import ProposalsDispatcher
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.healing.identity import IdentityFile
@@ -91,7 +91,7 @@ class Parts(Protocol):
     raft: RaftActor
     gate: Gate
     dispatcher: ProposalsDispatcher
-    quota: Quota
+    quota: StorageQuota
     links: Links
     membership: Membership
     formats: Formats

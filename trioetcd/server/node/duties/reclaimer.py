@@ -26,7 +26,7 @@ from trioetcd.actors.mvcc.revision_times import RevisionTimes, UnknownTime
 from trioetcd.actors.mvcc.rows import parse_row_key
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.types import NodeID
-from trioetcd.server.api.pipeline.admission import Gate, Quota
+from trioetcd.server.api.pipeline.admission import Gate, StorageQuota
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.node.duties.compactor import compact
 from trioetcd.server.node.duties.monitor import change_no_space
@@ -119,7 +119,7 @@ class Parts(Protocol):
     member_id: NodeID
     store: Store
     backend: BackendActor
-    quota: Quota
+    quota: StorageQuota
     gate: Gate
     disk_space: DiskSpace
     old_revisions: OldRevisionMeter
