@@ -27,7 +27,7 @@ from trioetcd.actors.apply.operation import (
     unwrap,
     user_of,
 )
-from trioetcd.actors.apply.quotas import Quotas
+from trioetcd.actors.apply.quotas import PrefixQuotas
 from trioetcd.actors.apply.v2_request import UnknownEntry, apply_v2, v2_of
 from trioetcd.actors.auth.access_checks import AccessChecks
 from trioetcd.actors.auth.store import AuthStore
@@ -79,7 +79,7 @@ class Applier:
         store: Store,
         leases: LeaseTable,
         alarms: Alarms,
-        quotas: Quotas,
+        quotas: PrefixQuotas,
         members: Members,
         auth: AuthStore,
         auth_applied: Callable[[int, bytes], None],

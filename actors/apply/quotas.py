@@ -36,7 +36,7 @@ Use = dict[bytes, tuple[int, int]]
 _NOTHING = 0, 0
 
 
-class Quotas:
+class PrefixQuotas:
     """All quotas and their use.
 
     Invariant: between entries, the use equals a recount of the store.

@@ -340,7 +340,7 @@ class MemberUpdates(Feature):
             self.uses += 1
 
 
-class Quotas(Feature):
+class PrefixQuotas(Feature):
     """What a quota has counted must always equal a recount.  A use is a write that it refused."""
 
     def configure(self, members: Settings) -> Settings:
@@ -543,7 +543,7 @@ FEATURES: dict[str, type[Feature]] = {
     "maintenance": Maintenance,
     "auth": Auth,
     "member-updates": MemberUpdates,
-    "quotas": Quotas,
+    "quotas": PrefixQuotas,
     "auto-reclaim": AutoReclaim,
     "backup": Backup,
     "corruption-checks": CorruptionChecks,

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from trioetcd.actors.apply.alarms import BUCKET as ALARM
 from trioetcd.actors.apply.alarms import Alarms
 from trioetcd.actors.apply.applier import Applier
-from trioetcd.actors.apply.quotas import Quotas, Use, read_use
+from trioetcd.actors.apply.quotas import PrefixQuotas, Use, read_use
 from trioetcd.actors.auth.store import AuthStore
 from trioetcd.actors.auth.tokens import Tokens
 from trioetcd.actors.backend.backend import Backend
@@ -54,7 +54,7 @@ class ReplicatedState:
         self._on_membership_change = on_membership_change
         self.store = Store(rows, self.leases, follows_3_7=not is_below(release, "3.7.0"))
         self.auth = AuthStore(rows, tokens)
-        self.quotas = Quotas(self.store, on_last_quota_removed)
+        self.quotas = PrefixQuotas(self.store, on_last_quota_removed)
         self._prepared: tuple[StoredState, Use] | None = None
         self._load()
         self.applier = Applier(

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import trio
 
-from trioetcd.actors.apply.quotas import Quotas, check_quota
+from trioetcd.actors.apply.quotas import PrefixQuotas, check_quota
 from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.versions import QUOTAS, Formats
@@ -28,7 +28,7 @@ class QuotaService:
     def __init__(
         self,
         own: int,
-        quotas: Quotas,
+        quotas: PrefixQuotas,
         proposals: Proposals,
         reads: Reads,
         membership: Membership,
