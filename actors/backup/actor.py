@@ -28,7 +28,7 @@ from trioetcd.wire.support.log import Log
 FAREWELL = 2.0  # seconds for the last entries of a leadership
 
 
-class Shipper:
+class BackupActor:
     """Handle of the backup actor."""
 
     def __init__(

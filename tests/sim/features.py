@@ -411,7 +411,7 @@ class Backup(Feature):
 
         def complete_history() -> History | None:
             """Leaders that change before the first upload may each begin a history."""
-            for status in (one.node.parts.shipper.status for one in cluster.voters):
+            for status in (one.node.parts.backup.status for one in cluster.voters):
                 if status.archived is not None and status.archived.revision >= last:
                     return status.history
             return None

@@ -188,7 +188,7 @@ def test_a_gap_is_recorded_when_the_log_has_moved_on(world, state, monkeypatch):
         began = trio.current_time()
         await world.write(100, size=2000)
         assert trio.current_time() - began < 5  # clients do not wait
-        assert not (await world.cluster.leader()).node.parts.shipper.backlog._entries
+        assert not (await world.cluster.leader()).node.parts.backup.backlog._entries
         world.worker.state = "up"
         await trio.sleep(10)
         await world.write(5)

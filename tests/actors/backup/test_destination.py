@@ -56,7 +56,7 @@ def test_files_appear_whole_and_can_be_removed(url):
 async def test_what_a_member_ships_can_be_read(url):
     async with open_node(NodeSettings(backup_to=url)) as node, node.client() as client:
         with trio.fail_after(60):
-            while node.parts.shipper.status.archived is None:  # noqa: ASYNC110
+            while node.parts.backup.status.archived is None:  # noqa: ASYNC110
                 await trio.sleep(0.05)
         await client.put("a", "1")
         lease, _ = await client.grant_lease(500)
@@ -64,7 +64,7 @@ async def test_what_a_member_ships_can_be_read(url):
         await client.put("b", "3")
         with trio.fail_after(60):
             now = trio.current_time()
-            while node.parts.shipper.status.current_at < now:  # noqa: ASYNC110
+            while node.parts.backup.status.current_at < now:  # noqa: ASYNC110
                 await trio.sleep(0.05)
     found = keys_at(PointRequest(url, None), b"a", b"b", print)
     assert [(kv.key, kv.value, kv.lease) for kv in found.keys] == [

@@ -160,7 +160,7 @@ class World:
                     await _act(client, rng)
 
     async def status(self):
-        return (await self.cluster.leader()).node.parts.shipper.status
+        return (await self.cluster.leader()).node.parts.backup.status
 
     def state_at(self, moment: Moment, history: str = "") -> tuple[int, object]:
         request = PointRequest(str(self.directory), moment, self.key_file, history)

@@ -370,7 +370,7 @@ async def archived(settings: NodeSettings, puts: int = 1) -> None:
             return
         now = trio.current_time()
         with trio.fail_after(60):
-            while (node.parts.shipper.status.current_at or now) <= now:  # noqa: ASYNC110
+            while (node.parts.backup.status.current_at or now) <= now:  # noqa: ASYNC110
                 await trio.sleep(0.05)
 
 

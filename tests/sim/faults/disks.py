@@ -108,7 +108,7 @@ async def _fail_writes(fault: Fault, member: FaultyMember, pattern: str) -> None
 
 async def lose_backup_destination(fault: Fault) -> None:
     _, worker = FaultyMember.backup
-    statuses = [one.node.parts.shipper.status for one in fault.cluster.voters if one.node]
+    statuses = [one.node.parts.backup.status for one in fault.cluster.voters if one.node]
     fault.measure(lambda: sum(status.failures for status in statuses))
     worker.state = "down"
     await fault.last(8)

@@ -12,20 +12,20 @@ from trioetcd.server.metrics.families import Family, counter, gauge
 
 if TYPE_CHECKING:
     from trioetcd.actors.backup.access.status import BackupStatus
-    from trioetcd.actors.backup.actor import Shipper
+    from trioetcd.actors.backup.actor import BackupActor
 
 NAME = "trioetcd_backup"
 
 
-def families(shipper: Shipper | None) -> Iterator[Family]:
-    if shipper is None:
+def families(backup: BackupActor | None) -> Iterator[Family]:
+    if backup is None:
         return
-    access, status, now = shipper.access, shipper.status, trio.current_time()
+    access, status, now = backup.access, backup.status, trio.current_time()
     archive = access.archive
     yield gauge(f"{NAME}_info", "Where this member archives, and the id of its key.").add(
         1, destination=archive.destination.url, key=archive.key.id if archive.key else ""
     )
-    retention = 0 if math.isinf(shipper.retention) else shipper.retention
+    retention = 0 if math.isinf(backup.retention) else backup.retention
     yield gauge(f"{NAME}_retention_seconds", "The value of --backup-retention.", retention)
     yield gauge(f"{NAME}_interval_seconds", "The value of --backup-interval.", access.interval)
     errors = gauge(f"{NAME}_error", "Activities whose last attempt failed; 1 each.")

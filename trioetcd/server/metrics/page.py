@@ -58,7 +58,7 @@ class MetricsPage:
         yield healing.families(
             parts.healer, parts.origins, parts.client_refusal, parts.arbiter.refused
         )
-        yield backup.families(self._parts.shipper)
+        yield backup.families(self._parts.backup)
         yield peers.families(self._parts.member_id, self._parts.membership, self._parts.links)
         yield rpc.families(self._services.registry, self._services.handling)
         yield rpc.fairness(self._parts.clients)

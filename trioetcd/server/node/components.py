@@ -83,7 +83,7 @@ from trioetcd.wire.tls.factory import ClientTLS
 
 if TYPE_CHECKING:
     from trioetcd.actors.auth.jwt_tokens import JWTTokens
-    from trioetcd.actors.backup.actor import Shipper
+    from trioetcd.actors.backup.actor import BackupActor
     from trioetcd.actors.backup.archive import Archive
 
 
@@ -198,7 +198,7 @@ class Components:
             settings.heartbeat_interval,
             settings.election_timeout,
         )
-        self.shipper = _make_shipper(self, seams)
+        self.backup = _make_backup(self, seams)
         self.old_revisions = OldRevisionMeter(self.store, self.clients.own, self.gate)
         self.reclaimer = Reclaimer(self)
 
@@ -570,11 +570,11 @@ class Components:
             self.lessor.follow()
 
 
-def _make_shipper(parts: Components, seams: Seams) -> Shipper | None:
+def _make_backup(parts: Components, seams: Seams) -> BackupActor | None:
     if seams.backup is None:
         return None
     from trioetcd.actors.backup.access.actor import Source  # only for members with a backup
-    from trioetcd.actors.backup.actor import Shipper
+    from trioetcd.actors.backup.actor import BackupActor
 
     source = Source(
         parts.cluster_id,
@@ -591,6 +591,6 @@ def _make_shipper(parts: Components, seams: Seams) -> Shipper | None:
         seams.secrets,
     )
     periods = parts.settings.backup_retention, parts.settings.backup_interval
-    shipper = Shipper(source, *seams.backup, *periods, parts.log)
-    parts.duties.append(shipper.lead)
-    return shipper
+    backup = BackupActor(source, *seams.backup, *periods, parts.log)
+    parts.duties.append(backup.lead)
+    return backup

@@ -350,8 +350,8 @@ def _add_lazy_endpoints(
 
         # Without a backup now, the member may have had one before its startup.
         noted = read_own_histories(parts.disk, parts.log_writer.directory).histories
-        shipper = parts.shipper
-        return BackupHistoriesPage(lambda: shipper.access.own_histories if shipper else noted)
+        backup = parts.backup
+        return BackupHistoriesPage(lambda: backup.access.own_histories if backup else noted)
 
     def reused_leases() -> Page:
         from trioetcd.server.api.pages.debug import ReusedLeasesPage

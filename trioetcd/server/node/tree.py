@@ -131,7 +131,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
         parts.hub,
         parts.store,
         parts.revision_times,
-        parts.shipper.backlog.applied if parts.shipper else None,
+        parts.backup.backlog.applied if parts.backup else None,
         parts.ended_leases,
         parts.slow,
         parts.log,
@@ -172,7 +172,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
 
 
 def derived(parts: Components) -> list[Child]:
-    settings, shipper = parts.settings, parts.shipper
+    settings, backup = parts.settings, parts.backup
     lessor = partial(
         run_lessor,
         parts.lessor,
@@ -211,7 +211,7 @@ def derived(parts: Components) -> list[Child]:
         Child("compactor", compactor),
         Child("monitor", partial(run_monitor, parts), inbox=parts.monitor.inbox),
         Child("timekeeper", parts.timekeeper.run),
-        *([Child("backup", shipper.run, stop=shipper.stop)] if shipper else []),
+        *([Child("backup", backup.run, stop=backup.stop)] if backup else []),
     ]
 
 

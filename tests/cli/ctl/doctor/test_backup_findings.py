@@ -21,7 +21,7 @@ def world(tmp_path) -> World:
 
 def look(world: World) -> tuple[list[str], str | None]:
     """The findings, and the state on the web page."""
-    pages = [render(backup.families(one.node.parts.shipper)) for one in world.cluster.members]
+    pages = [render(backup.families(one.node.parts.backup)) for one in world.cluster.members]
     members = [member(number, GOOD + page.decode()) for number, page in enumerate(pages, 1)]
     facts = ClusterFacts(members, auth_enabled=True)
     findings = [
