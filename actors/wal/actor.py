@@ -11,8 +11,8 @@ A step **blocks the event loop** for the fdatasync of a fast disk, but not for t
 busy disk; `sync_policy` decides.  In a member with peers, the worker thread always makes the system
 calls, and a step waits for at most STALL_SECONDS: such a member can still serve without its disk.
 
-Soon after a sync, `EndRecorder` records how far the log has come (`log_end.py`).  It uses another
-thread, so that no write waits for it.
+Soon after a sync, `LogEndRecorder` records how far the log has come (`log_end.py`).  It uses
+another thread, so that no write waits for it.
 """
 
 from __future__ import annotations
@@ -124,7 +124,7 @@ async def run_wal(
     persisted: Callable[[int], None],
     save_snapshot: Callable[[Snapshot], None],
     log: Log,
-    ends: EndRecorder,
+    ends: LogEndRecorder,
     *,
     task_status: trio.TaskStatus[WalActor] = trio.TASK_STATUS_IGNORED,
 ) -> None:
@@ -156,7 +156,7 @@ class _Wal:
         persisted: Callable[[int], None],
         save_snapshot: Callable[[Snapshot], None],
         log: Log,
-        ends: EndRecorder,
+        ends: LogEndRecorder,
     ) -> None:
         self.deadline = math.inf
         self._ends = ends
@@ -309,7 +309,7 @@ class _Wal:
         return result
 
 
-class EndRecorder:
+class LogEndRecorder:
     """Keeps the record of the log's end up to date, concurrently with the log's writes."""
 
     def __init__(

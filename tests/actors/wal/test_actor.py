@@ -16,7 +16,7 @@ from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.recovery import recover
 from trioetcd.actors.wal.actor import (
     AFTER_LARGE_WRITES_SECONDS,
-    EndRecorder,
+    LogEndRecorder,
     WalActor,
     WriteLog,
     run_wal,
@@ -79,7 +79,7 @@ class Bench:
         return any(receipt == write.receipt for receipt, _ in self.persisted)
 
     async def start(self, nursery: trio.Nursery) -> WalActor:
-        ends = EndRecorder(self.writer, self.record_end, NullLog())
+        ends = LogEndRecorder(self.writer, self.record_end, NullLog())
         await nursery.start(ends.run)
 
         async def run(*, task_status: trio.TaskStatus[WalActor]) -> None:

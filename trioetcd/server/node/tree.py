@@ -38,7 +38,7 @@ from trioetcd.actors.raft.driver import Driver
 from trioetcd.actors.raft.types import Entry, Results, SnapshotMetadata
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.actor import Snapshotter, run_snapshotter
-from trioetcd.actors.wal.actor import EndRecorder, run_wal
+from trioetcd.actors.wal.actor import LogEndRecorder, run_wal
 from trioetcd.actors.watch.actor import WatchHub, run_watch_hub
 from trioetcd.actors.watch.watcher import ProgressSchedule
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
@@ -101,7 +101,7 @@ def build_tree(
 
 
 def durable(parts: Components, services: Services) -> list[Child]:
-    ends = EndRecorder(parts.log_writer, parts.record_log_end, parts.log)
+    ends = LogEndRecorder(parts.log_writer, parts.record_log_end, parts.log)
     wal = partial(
         run_wal,
         parts.wal,
