@@ -347,10 +347,10 @@ async def run_long_reads(
     with reads.long_inbox:
         async with trio.open_nursery() as nursery:
             task_status.started(reads)
-            await reads.long_inbox.serve(_LongReader(nursery, reads.list_finished))
+            await reads.long_inbox.serve(_LongReads(nursery, reads.list_finished))
 
 
-class _LongReader:
+class _LongReads:
     """Runs a task for each list."""
 
     deadline = math.inf
