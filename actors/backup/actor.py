@@ -5,9 +5,9 @@ Waits on  reads, for a read index; backend, to open a snapshot; its own threads,
 Restarts  yes: like a new leader, it finds out from the archive where to continue.
 
 Nothing waits for it.  This module starts the tasks of the member's current role.  A leader writes
-files (`leader/shipping`), and removes and merges them (`leader/cleaning`).  A follower checks that
+files (`shipping.py`), and removes and merges them (`cleaning.py`).  A follower checks that
 it can reach the destination, and notes which history is its own.  Both roles use the destination
-through `access`.
+through `access.py`.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ import math
 
 import trio
 
-from trioetcd.actors.backup.access.actor import ArchiveAccess, Source
+from trioetcd.actors.backup.access import ArchiveAccess, Source
 from trioetcd.actors.backup.archive import Archive
 from trioetcd.actors.backup.backlog import Backlog
-from trioetcd.actors.backup.leader.cleaning.actor import ArchiveCleaner
-from trioetcd.actors.backup.leader.shipment import Shipment
-from trioetcd.actors.backup.leader.shipping.actor import ArchiveWriter
+from trioetcd.actors.backup.cleaning import ArchiveCleaner
+from trioetcd.actors.backup.shipment import Shipment
+from trioetcd.actors.backup.shipping import ArchiveWriter
 from trioetcd.actors.kernel import Worker
 from trioetcd.wire.support.log import Log
 

@@ -1,4 +1,4 @@
-"""Who may import whom: `wire <- actors <- trioetcd`, and only an actor.py knows Trio."""
+"""Who may import whom: `wire <- actors <- trioetcd`, and only the actors' own modules know Trio."""
 
 from __future__ import annotations
 
@@ -19,11 +19,13 @@ from tests.architecture.source import (
 )
 
 KERNEL_MAY_IMPORT = {Path("wire/support/invariant.py")}  # a tool, not a layer
-KNOWS_TRIO = "actor.py"
+# The backup actor has several tasks, which would be too much for its `actor.py`.
+BACKUP_TASKS = {Path(f"actors/backup/{name}.py") for name in ("access", "cleaning", "shipping")}
 
 
 def is_core(path: Path) -> bool:
-    return path.parts[0] == "actors" and path.parts[1] in CONCEPTS and path.name != KNOWS_TRIO
+    knows_trio = path.name == "actor.py" or path in BACKUP_TASKS
+    return path.parts[0] == "actors" and path.parts[1] in CONCEPTS and not knows_trio
 
 
 def imported_from(package: str, *folders: str) -> dict[str, list[str]]:

@@ -15,11 +15,9 @@ import trio
 from tests.actors.backup.world import StampingDirectory, World, true_time
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.tokens import ANONYMOUS, Principal
-from trioetcd.actors.backup import actor, backlog
-from trioetcd.actors.backup.access import actor as access
+from trioetcd.actors.backup import access, actor, backlog, shipping
 from trioetcd.actors.backup.destination import DestinationError, FileLocked
 from trioetcd.actors.backup.layout import LOG, SNAPSHOT
-from trioetcd.actors.backup.leader.shipping import actor as shipping
 from trioetcd.actors.snapshot.actor import Retention, Snapshotter
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.moments import At

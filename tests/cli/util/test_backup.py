@@ -17,9 +17,8 @@ import trio
 from tests.actors.backup.world import World
 from tests.interop.etcd_process import program
 from trioetcd import NodeSettings, open_node
-from trioetcd.actors.backup import retention
+from trioetcd.actors.backup import retention, shipping
 from trioetcd.actors.backup.layout import SNAPSHOT, Position
-from trioetcd.actors.backup.leader.shipping import actor as shipping
 from trioetcd.actors.cluster.member import cluster_id, member_id
 from trioetcd.cli.moments import format_time
 from trioetcd.client import put

@@ -11,8 +11,8 @@ import trio
 from trioetcd.server.metrics.families import Family, counter, gauge
 
 if TYPE_CHECKING:
-    from trioetcd.actors.backup.access.status import BackupStatus
     from trioetcd.actors.backup.actor import BackupActor
+    from trioetcd.actors.backup.status import BackupStatus
 
 NAME = "trioetcd_backup"
 

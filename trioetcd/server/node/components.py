@@ -573,7 +573,7 @@ class Components:
 def _make_backup(parts: Components, seams: Seams) -> BackupActor | None:
     if seams.backup is None:
         return None
-    from trioetcd.actors.backup.access.actor import Source  # only for members with a backup
+    from trioetcd.actors.backup.access import Source  # only for members with a backup
     from trioetcd.actors.backup.actor import BackupActor
 
     source = Source(

@@ -12,14 +12,14 @@ from contextlib import suppress
 import trio
 
 from trioetcd.actors.backup import retention
-from trioetcd.actors.backup.access.actor import POLL_INTERVAL, ArchiveAccess
+from trioetcd.actors.backup.access import POLL_INTERVAL, ArchiveAccess
 from trioetcd.actors.backup.archive import BadFile
 from trioetcd.actors.backup.backlog import Backlog
 from trioetcd.actors.backup.chain import Chain
 from trioetcd.actors.backup.destination import BackupError, DestinationError, FileLocked
 from trioetcd.actors.backup.layout import LOG, ORIGIN, File, History
-from trioetcd.actors.backup.leader.shipment import Shipment
 from trioetcd.actors.backup.retention import Retention
+from trioetcd.actors.backup.shipment import Shipment
 
 # A listing is followed by a pause so many times as long, up to a limit in seconds.
 LISTING_PAUSES, MAX_LISTING_PAUSE = 30, 600.0

@@ -18,7 +18,6 @@ import trio
 
 from trioetcd.actors.apply.applier import Applier
 from trioetcd.actors.backend.actor import BackendActor
-from trioetcd.actors.backup.access.status import BackupStatus
 from trioetcd.actors.backup.archive import Archive
 from trioetcd.actors.backup.backlog import Backlog, LogMovedOn, OtherLog, Point, entries_after
 from trioetcd.actors.backup.chain import Chain, histories_in, read_chain
@@ -26,6 +25,7 @@ from trioetcd.actors.backup.destination import DestinationError, Upload
 from trioetcd.actors.backup.layout import History
 from trioetcd.actors.backup.own_histories import read_own_histories, write_own_histories
 from trioetcd.actors.backup.records import Frame, pack
+from trioetcd.actors.backup.status import BackupStatus
 from trioetcd.actors.kernel import Worker
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.wal.disk import Disk

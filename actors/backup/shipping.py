@@ -17,7 +17,7 @@ from contextlib import ExitStack, closing
 import trio
 
 from trioetcd.actors.backend.engine import Snapshot
-from trioetcd.actors.backup.access.actor import (
+from trioetcd.actors.backup.access import (
     ATTACH_GRACE,
     CHECK_INTERVAL,
     POLL_INTERVAL,
@@ -38,7 +38,6 @@ from trioetcd.actors.backup.layout import (
     request_digest,
     snapshot_at,
 )
-from trioetcd.actors.backup.leader.shipment import Shipment
 from trioetcd.actors.backup.records import (
     Coverage,
     Header,
@@ -47,6 +46,7 @@ from trioetcd.actors.backup.records import (
     snapshot_frames,
 )
 from trioetcd.actors.backup.retention import Retention
+from trioetcd.actors.backup.shipment import Shipment
 from trioetcd.actors.backup.state_hash import state_hash
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import Entry

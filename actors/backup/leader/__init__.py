@@ -1,1 +1,0 @@
-"""The two tasks of a leader's backup, and the state that they share."""

@@ -1,1 +1,0 @@
-"""Shipping: the leader writes log files, coverage files and snapshots to the archive."""
