@@ -1,6 +1,6 @@
 """Password hashes: bcrypt, in the form that etcd writes.
 
-Hashing and verifying are slow on purpose (50 ms at cost 10) and belong on a worker thread.
+Hashing and verifying are slow on purpose (50 ms at cost 10) and belong on another thread.
 Source: golang.org/x/crypto/bcrypt.
 """
 

@@ -2,7 +2,7 @@
 
 Inbox     16 calls (flush, defragment, install, read ahead, verify, set aside); two notices (there
           are changes; damage is suspected).
-Waits on  its worker thread.
+Waits on  its executor.
 Restarts  no: after a failed commit the disk cannot be trusted.  A commit that has met a full
           disk is repeated when there is space; the WAL has its changes.
 
@@ -27,7 +27,7 @@ from trioetcd.actors.backend.backend import Backend, Layer, limit_bytes
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import Engine, MapFull, Row, Snapshot, size_fields
 from trioetcd.actors.backend.errors import DatabaseDamaged
-from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice, Worker
+from trioetcd.actors.kernel import Call, Continuation, Executor, Inbox, Notice
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.go import show_duration
 from trioetcd.wire.support.invariant import invariant
@@ -237,8 +237,8 @@ class BackendActor:
     async def open_snapshot(self, *, read_ahead: bool = True) -> Snapshot:
         """Open a snapshot of everything that has been applied.
 
-        With `read_ahead`, the worker first reads the database into memory.  The snapshot's rows are
-        read on the event loop, which would otherwise wait for the disk.
+        With `read_ahead`, the executor first reads the database into memory.  The snapshot's rows
+        are read on the event loop, which would otherwise wait for the disk.
 
         Raises:
             Refused: the database is damaged.  The snapshot's rows raise it for a wrong checksum.
@@ -251,7 +251,7 @@ class BackendActor:
         return _OpenSnapshot(self)
 
     async def read_ahead(self) -> None:
-        """Have the worker fill the page cache, so that the event loop waits for no disk read."""
+        """Have the executor fill the page cache, so that the event loop waits for no disk read."""
         offset = 0
         while await self.inbox.call(ReadAhead(offset)):
             offset += READ_AHEAD_BYTES
@@ -285,7 +285,7 @@ class BackendActor:
         await self.inbox.call(SetAside())
 
     def close_unused_files(self) -> None:
-        """Have the worker close files that a defragmentation or a snapshot has left, if any."""
+        """Have the executor close files that a defragmentation or a snapshot has left, if any."""
         if self.backend.engine.has_unused_files() and not self.damage:
             self.changed()  # every commit begins by closing them
 
@@ -312,7 +312,7 @@ def _refusal(damage: str) -> Refused:
 
 
 class _OpenSnapshot:
-    """A Snapshot that reports damage, and has the worker close a replaced file after it."""
+    """A Snapshot that reports damage, and has the executor close a replaced file after it."""
 
     def __init__(self, handle: BackendActor) -> None:
         self._handle = handle
@@ -332,7 +332,7 @@ class _OpenSnapshot:
 
 async def run_backend(
     handle: BackendActor,
-    worker: Worker,
+    executor: Executor,
     *,
     schedule: CommitSchedule,
     times: CommitTimes,
@@ -344,11 +344,11 @@ async def run_backend(
 ) -> None:
     """Commit changes when `schedule` says so, or when a batch is full.
 
-    `worker` must be a single thread.  `directory` is the database's, for the log.  A cancelled
+    `executor` must have a single thread.  `directory` is the database's, for the log.  A cancelled
     actor makes a last commit before it stops.  `scrub_interval` is the pause before each pass of
     the scrub, in seconds.
     """
-    actor = _Committer(handle, worker, schedule, times, directory, log, scrub_interval, room)
+    actor = _Committer(handle, executor, schedule, times, directory, log, scrub_interval, room)
     with handle.inbox:
         task_status.started(handle)
         try:
@@ -367,7 +367,7 @@ class _Committer:
     def __init__(
         self,
         handle: BackendActor,
-        worker: Worker,
+        executor: Executor,
         schedule: CommitSchedule,
         times: CommitTimes,
         directory: str,
@@ -379,7 +379,7 @@ class _Committer:
         self._handle = handle
         self._backend = handle.backend
         self._engine = handle.backend.engine
-        self._worker = worker
+        self._executor = executor
         self._schedule = schedule
         self._times = times
         self._directory = directory
@@ -433,9 +433,9 @@ class _Committer:
         return False
 
     async def _check(self) -> None:
-        """Verify the whole database on the worker."""
+        """Verify the whole database on the executor."""
         try:
-            await self._worker.run(self._engine.check)
+            await self._executor.run(self._engine.check)
         except DatabaseDamaged as error:
             self._handle.set_damage(str(error))
         else:
@@ -452,7 +452,7 @@ class _Committer:
                     call.reply.answer(self._backend.durable_index)
                 case ReadAhead():
                     read = self._engine.read_ahead
-                    call.reply.answer(await self._worker.run(read, call.offset, READ_AHEAD_BYTES))
+                    call.reply.answer(await self._executor.run(read, call.offset, READ_AHEAD_BYTES))
                 case Defragment() if self._handle.damage:
                     call.reply.refuse(_refusal(self._handle.damage))
                 case Defragment():
@@ -478,14 +478,14 @@ class _Committer:
             return await self._commit()
         except Exception:  # LMDB has many errors for a damaged page
             with trio.CancelScope(shield=True):
-                await self._worker.run(self._engine.abort)
+                await self._executor.run(self._engine.abort)
                 await self._check()
             if not self._handle.damage:
                 raise
             return 0
 
     async def _commit(self) -> int:
-        backend, engine, run = self._backend, self._engine, self._worker.run
+        backend, engine, run = self._backend, self._engine, self._executor.run
         with trio.CancelScope(shield=True) as shield:
             began = trio.current_time()
             await run(engine.begin)
@@ -517,7 +517,7 @@ class _Committer:
         is_large = layer.stored_bytes >= LARGE_COMMIT_BYTES
         # A commit is synced, so it leaves nothing for the kernel to write back afterwards.
         with self._handle.large_writes(calm_seconds=0.0) if is_large else nullcontext():
-            await self._worker.run(self._engine.commit)
+            await self._executor.run(self._engine.commit)
 
     async def _wait_for_room(self, size: int, error: OSError, shield: trio.CancelScope) -> None:
         """Begin the transaction again when the disk has space.  The wait can be cancelled.
@@ -531,14 +531,14 @@ class _Committer:
             "the disk is full; database changes are kept in memory until space is freed",
             error=str(error),
         )
-        await self._worker.run(self._engine.abort)
+        await self._executor.run(self._engine.abort)
         self._handle.stall()
         shield.shield = False
         await trio.sleep(FULL_DISK_PAUSE)
         while self._room.is_full(size) or self._is_applying():  # noqa: ASYNC110 - there is no event
             await trio.sleep(FULL_DISK_PAUSE)
         self._handle.is_stalled, shield.shield = False, True
-        await self._worker.run(self._engine.begin)
+        await self._executor.run(self._engine.begin)
 
     def _is_applying(self) -> bool:
         """Whether an entry is half applied.  One that has failed makes the database suspect."""
@@ -546,7 +546,7 @@ class _Committer:
 
     async def _grow(self) -> None:
         """Enlarge the map and begin the transaction again; open snapshots are copied first."""
-        engine, run = self._engine, self._worker.run
+        engine, run = self._engine, self._executor.run
         await run(engine.abort)
         await self._release_snapshots()
         engine.grow()
@@ -555,7 +555,7 @@ class _Committer:
     async def _release_snapshots(self) -> None:
         """Copy all that open snapshots read; those without disk space for a copy are aborted."""
         while copy := self._engine.next_copy(must=True):
-            await self._worker.run(copy.step, MAX_COPY_BYTES)
+            await self._executor.run(copy.step, MAX_COPY_BYTES)
             copy.settle()
 
     async def _copy_for_snapshot(self, written: int) -> None:
@@ -565,7 +565,7 @@ class _Committer:
             await self._release_snapshots()  # the pages that they keep would raise NOSPACE
         elif copy := self._engine.next_copy(quota=quota):
             size = min(max(COPY_FACTOR * written, MIN_COPY_BYTES), MAX_COPY_BYTES)
-            await self._worker.run(copy.step, max(size, written))
+            await self._executor.run(copy.step, max(size, written))
             copy.settle()
 
     async def _defragment(self, call: Defragment) -> None:
@@ -577,7 +577,7 @@ class _Committer:
         handle.is_defragmenting = True
         try:
             with handle.large_writes():
-                await self._worker.run(engine.defragment)
+                await self._executor.run(engine.defragment)
             engine.swap()
         except OSError as error:  # the database has not changed
             self._log.warning("failed to defragment", error=str(error))
@@ -587,7 +587,7 @@ class _Committer:
             return
         finally:
             handle.is_defragmenting = False
-        await self._worker.run(engine.sync_swap)
+        await self._executor.run(engine.sync_swap)
         await self.commit()  # closes the old file, so that the caller finds its space free
         seconds = trio.current_time() - began
         handle.defragmentations.note(seconds)
@@ -599,12 +599,12 @@ class _Committer:
             self._engine.set_aside()
             self._backend.reload()
             # This syncs the rename, and closes the file: deleting it must free its space.
-            await self._worker.run(self._engine.begin)
-            await self._worker.run(self._engine.abort)
+            await self._executor.run(self._engine.begin)
+            await self._executor.run(self._engine.abort)
         call.reply.answer(None)
 
     async def _install(self, call: Install) -> None:
-        engine, run = self._engine, self._worker.run
+        engine, run = self._engine, self._executor.run
         received = await self._open_with_room(engine.open_kept, call.index)
         if received is not None:
             try:
@@ -625,7 +625,7 @@ class _Committer:
         """Open a received database.  That takes a few pages, for which it waits on a full disk."""
         while True:
             try:
-                return await self._worker.run(open_kept, index)
+                return await self._executor.run(open_kept, index)
             except OSError:
                 if not self._room.is_full(0):
                     raise

@@ -3,9 +3,9 @@
 Threads: py-lmdb releases the GIL around every row that it writes.  A thread that writes 10,000 rows
 concurrently with a busy event loop waits up to 5 ms for the GIL each time, which makes a commit
 hundreds of times slower.  So the rows are written on the event loop, which has the GIL already, and
-only `begin` and `commit`, one C call each, run on the worker.  LMDB requires that the thread which
-began a transaction commits it, so the worker must be a single thread.  Between the two calls the
-transaction is used by one thread at a time, which LMDB allows.
+only `begin` and `commit`, one C call each, run on the executor.  LMDB requires that the thread
+which began a transaction commits it, so the executor must have a single thread.  Between the two
+calls the transaction is used by one thread at a time, which LMDB allows.
 
 WRITEMAP is never used: with it, a stray write or a full disk causes corruption or SIGBUS.
 
@@ -122,7 +122,7 @@ class LMDBEngine:
         self._fsync = fsync
         self._map_bytes = map_bytes or FIRST_MAP_BYTES
         self._checked: dict[Path, Sums] = {}  # the kept database that was checked last
-        self._retired: list[Closeable] = []  # files and copies to close on the worker
+        self._retired: list[Closeable] = []  # files and copies to close on the executor
         remove(self._defragmented)
         self._copy.unlink(missing_ok=True)
         if name == FILE_NAME:  # an unfinished database may occupy all free disk space
@@ -164,7 +164,7 @@ class LMDBEngine:
         self._environment, self._databases = opened.environment, opened.databases
         self._read = self._reader()
         self._write: lmdb.Transaction[bytes] | None = None
-        # By transaction number: a snapshot may begin just before or after a commit on the worker.
+        # By transaction number: a snapshot may begin just before or after a commit on the executor.
         self._recent_sums = {self._read.id(): opened.checksums.sums}
 
     # -- Reads

@@ -180,7 +180,7 @@ class Closeable(Protocol):
 
 
 Retire = Callable[[Closeable], None]
-"""Queues an object to be closed on the worker."""
+"""Queues an object to be closed on the executor."""
 
 
 class LMDBSnapshot:

@@ -26,7 +26,7 @@ from trioetcd.actors.backup.layout import History
 from trioetcd.actors.backup.own_histories import read_own_histories, write_own_histories
 from trioetcd.actors.backup.records import Frame, pack
 from trioetcd.actors.backup.status import BackupStatus
-from trioetcd.actors.kernel import Worker
+from trioetcd.actors.kernel import Executor
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.wire.support.log import Log
@@ -51,7 +51,7 @@ class Source:
     backend: BackendActor
     times: RevisionTimes
     disk: Disk
-    disk_worker: Worker  # not the destination's, whose threads may all hang
+    disk_executor: Executor  # not the destination's, whose threads may all hang
     wal_directory: str
     current_term: Callable[[], int]
     # Waits until all entries are applied that were committed by the steady time that it returns.
@@ -65,15 +65,15 @@ class ArchiveAccess:
     """The part of the backup actor that lasts through all of a member's roles."""
 
     def __init__(
-        self, source: Source, archive: Archive, worker: Worker, interval: float, log: Log
+        self, source: Source, archive: Archive, executor: Executor, interval: float, log: Log
     ) -> None:
-        """`interval` is --backup-interval, in seconds.  `worker` abandons what is cancelled."""
+        """`interval` is --backup-interval, in seconds.  `executor` abandons what is cancelled."""
         self.source = source
         self.archive = archive
         self.interval = interval
         self.log = log.bind(destination=archive.destination.url)
         self.status = BackupStatus()
-        self._worker = worker
+        self._executor = executor
         self._is_prepared = False
         notes = read_own_histories(source.disk, source.wal_directory)
         self.own_histories, since, self.ancestor = notes
@@ -96,7 +96,7 @@ class ArchiveAccess:
     async def call(self, function: Callable[..., T], *args: object) -> T:
         """Call the destination on a thread.  Raises DestinationError."""
         with trio.move_on_after(CALL_TIMEOUT):
-            return await self._worker.run(function, *args)
+            return await self._executor.run(function, *args)
         url = self.archive.destination.url
         raise DestinationError(f"{url}: no response for {CALL_TIMEOUT:.0f} s")
 
@@ -203,7 +203,7 @@ class ArchiveAccess:
     async def _write_notes(self) -> None:
         source, notes = self.source, (self.own_histories, self._failing_since, self.ancestor)
         try:
-            await source.disk_worker.run(
+            await source.disk_executor.run(
                 write_own_histories, source.disk, source.wal_directory, *notes
             )
         except OSError as error:

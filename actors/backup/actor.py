@@ -22,7 +22,7 @@ from trioetcd.actors.backup.backlog import Backlog
 from trioetcd.actors.backup.cleaning import ArchiveCleaner
 from trioetcd.actors.backup.shipment import Shipment
 from trioetcd.actors.backup.shipping import ArchiveWriter
-from trioetcd.actors.kernel import Worker
+from trioetcd.actors.kernel import Executor
 from trioetcd.wire.support.log import Log
 
 FAREWELL = 2.0  # seconds for the last entries of a leadership
@@ -35,13 +35,13 @@ class BackupActor:
         self,
         source: Source,
         archive: Archive,
-        worker: Worker,
+        executor: Executor,
         retention: float,
         interval: float,
         log: Log,
     ) -> None:
-        """Times in seconds; a `retention` of 0 keeps all.  `worker` abandons what is cancelled."""
-        self.access = ArchiveAccess(source, archive, worker, interval, log)
+        """Times in seconds; a `retention` of 0 keeps all.  `executor` abandons cancelled calls."""
+        self.access = ArchiveAccess(source, archive, executor, interval, log)
         self.status = self.access.status
         self.retention = retention or math.inf
         self.backlog = Backlog()

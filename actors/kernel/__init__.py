@@ -1,5 +1,13 @@
-"""The actor framework: inboxes, replies, supervisors, the worker interface and the live tree."""
+"""The actor framework: inboxes, replies, supervisors, executors and the live tree."""
 
+from trioetcd.actors.kernel.executor import (
+    DedicatedThread,
+    Executor,
+    InlineExecutor,
+    StillRunning,
+    ThreadExecutor,
+    TimedExecutor,
+)
 from trioetcd.actors.kernel.inbox import (
     Actor,
     ActorStopped,
@@ -19,14 +27,6 @@ from trioetcd.actors.kernel.supervisor import (
     TreeNode,
     describe,
 )
-from trioetcd.actors.kernel.worker import (
-    DedicatedThread,
-    InlineWorker,
-    StillRunning,
-    ThreadWorker,
-    TimedWorker,
-    Worker,
-)
 
 __all__ = [
     "Actor",
@@ -37,17 +37,17 @@ __all__ = [
     "ChildEnded",
     "Continuation",
     "DedicatedThread",
+    "Executor",
     "Inbox",
-    "InlineWorker",
+    "InlineExecutor",
     "Notice",
     "Reply",
     "Restart",
     "StillRunning",
     "Strategy",
     "Supervisor",
-    "ThreadWorker",
-    "TimedWorker",
+    "ThreadExecutor",
+    "TimedExecutor",
     "TreeNode",
-    "Worker",
     "describe",
 ]

@@ -1,7 +1,7 @@
 """The snapshotter: records from time to time what the database has, so that old log can be deleted.
 
 Inbox     one notice (how far entries are applied).
-Waits on  backend, to make what is applied durable; wal, for its snapshot record; the worker, to
+Waits on  backend, to make what is applied durable; wal, for its snapshot record; the executor, to
           write the file; the removal of the log's obsolete segments.
 Restarts  no: after a failed fsync of its file nothing on that disk can be trusted.
 
@@ -20,7 +20,7 @@ from functools import partial
 import trio
 
 from trioetcd.actors.backend.actor import BackendActor
-from trioetcd.actors.kernel import Continuation, Inbox, Notice, Worker
+from trioetcd.actors.kernel import Continuation, Executor, Inbox, Notice
 from trioetcd.actors.raft.types import ConfState, Snapshot, SnapshotMetadata
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.wal.actor import WalActor
@@ -108,7 +108,7 @@ async def run_snapshotter(
     directory: str,
     wal: WalActor,
     backend: BackendActor,
-    worker: Worker,
+    executor: Executor,
     compact: Callable[[int], None],
     remove_segments: Callable[[list[Segment]], Awaitable[None]],
     log: Log,
@@ -118,13 +118,13 @@ async def run_snapshotter(
     """Make snapshots until cancelled.
 
     `directory` holds the snapshot files; `compact` tells raft to drop entries.
-    `remove_segments` must not use the wal's worker, or writes would wait for it.
+    `remove_segments` must not use the wal's executor, or writes would wait for it.
     """
     with snapshotter.inbox:
         task_status.started(snapshotter)
         await snapshotter.inbox.serve(
             _Saver(
-                snapshotter, disk, directory, wal, backend, worker, compact, remove_segments, log
+                snapshotter, disk, directory, wal, backend, executor, compact, remove_segments, log
             )
         )
 
@@ -138,7 +138,7 @@ class _Saver:
     directory: str
     wal: WalActor
     backend: BackendActor
-    worker: Worker
+    executor: Executor
     compact: Callable[[int], None]
     remove_segments: Callable[[list[Segment]], Awaitable[None]]
     log: Log
@@ -167,7 +167,7 @@ class _Saver:
         metadata = SnapshotMetadata(index, applied.term, applied.conf_state)
         began = trio.current_time()
         try:
-            await self.worker.run(files.save, self.disk, self.directory, Snapshot(metadata))
+            await self.executor.run(files.save, self.disk, self.directory, Snapshot(metadata))
         except DiskFull as error:  # nothing depends on the file yet
             self.log.warning("failed to save snapshot; retrying", error=str(error))
             handle.drops_log |= not kept_entries
@@ -183,6 +183,6 @@ class _Saver:
         compacted = max(0, index - kept_entries)
         self.compact(compacted)
         self.log.info("compacted Raft logs", compact_index=compacted)
-        await self.worker.run(
+        await self.executor.run(
             files.purge, self.disk, self.directory, index, retention.max_snapshots
         )

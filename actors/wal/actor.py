@@ -2,13 +2,13 @@
 
 Inbox     one notice from raft (`WriteLog`), to which it responds with `persisted(receipt)`;
           16 calls (`RecordSnapshot` from the snapshotter, `AbandonLog`).
-Waits on  its worker thread.
+Waits on  its executor.
 Restarts  no: after a failed write or fsync the disk is not trusted again.  Only a write or a new
           file that finds the disk full is repeated; to raft the disk is slow meanwhile.
 
 All writes that wait become one write and one fdatasync, while the next group gathers in the inbox.
 A step **blocks the event loop** for the fdatasync of a fast disk, but not for that of a slow or
-busy disk; `sync_policy` decides.  In a member with peers, the worker thread always makes the system
+busy disk; `sync_policy` decides.  In a member with peers, the executor always makes the system
 calls, and a step waits for at most STALL_SECONDS: such a member can still serve without its disk.
 
 Soon after a sync, `LogEndRecorder` records how far the log has come (`log_end.py`).  It uses
@@ -26,7 +26,7 @@ from typing import TypeVar
 
 import trio
 
-from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice, StillRunning, TimedWorker
+from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice, StillRunning, TimedExecutor
 from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.types import Snapshot
 from trioetcd.actors.wal.disk import DiskFull
@@ -120,7 +120,7 @@ class WalActor:
 async def run_wal(
     wal: WalActor,
     writer: LogWriter,
-    worker: TimedWorker,
+    executor: TimedExecutor,
     persisted: Callable[[int], None],
     save_snapshot: Callable[[Snapshot], None],
     log: Log,
@@ -131,14 +131,14 @@ async def run_wal(
     """Write the log until cancelled. The caller closes `writer` afterwards.
 
     `persisted(receipt)` must not block. `save_snapshot` saves the file of a leader's snapshot, on
-    the worker.
+    the executor.
     """
-    actor = _Wal(wal, writer, worker, persisted, save_snapshot, log, ends)
+    actor = _Wal(wal, writer, executor, persisted, save_snapshot, log, ends)
     with wal.inbox:
         task_status.started(wal)
         try:
             await wal.inbox.serve(actor)
-        finally:  # a cancelled actor skips its continuation, but the worker still uses the writer
+        finally:  # a cancelled actor skips its continuation, but the executor still uses the writer
             await actor.finish_late_sync()
 
 
@@ -152,7 +152,7 @@ class _Wal:
         self,
         wal: WalActor,
         writer: LogWriter,
-        worker: TimedWorker,
+        executor: TimedExecutor,
         persisted: Callable[[int], None],
         save_snapshot: Callable[[Snapshot], None],
         log: Log,
@@ -162,11 +162,11 @@ class _Wal:
         self._ends = ends
         self._wal = wal
         self._writer = writer
-        self._worker = worker
+        self._executor = executor
         self._persisted = persisted
         self._save_snapshot = save_snapshot
         self._log = log
-        self._now = trio.lowlevel.current_clock().current_time  # may be read on the worker, too
+        self._now = trio.lowlevel.current_clock().current_time  # may be read on the executor, too
         self._long_steps = long_steps()
         self._late_sync: StillRunning | None = None
 
@@ -183,11 +183,11 @@ class _Wal:
                 calls.append(message)
         began = self._now()
         if calls or not self._wal.policy.is_inline(writes, began):
-            return partial(self._write_on_worker, writes, calls)
+            return partial(self._write_on_executor, writes, calls)
         self._append(writes)
         try:
             if self._wal.has_peers():
-                seconds = self._worker.run_within(STALL_SECONDS, self._write_and_sync)
+                seconds = self._executor.run_within(STALL_SECONDS, self._write_and_sync)
             else:
                 seconds = self._write_and_sync()
         except NotWritten:
@@ -199,7 +199,7 @@ class _Wal:
         self._long_steps.ended("log", began)
         return self._cut if self._writer.is_full else None
 
-    async def _write_on_worker(
+    async def _write_on_executor(
         self, writes: list[Write], calls: list[RecordSnapshot | AbandonLog]
     ) -> None:
         writer = self._writer
@@ -227,7 +227,7 @@ class _Wal:
                 answered.reply.answer(writer.obsolete(answered.record.index, keep))
 
     async def _store(self, writes: list[Write]) -> None:
-        """Make the appended records durable, on the worker."""
+        """Make the appended records durable, on the executor."""
         seconds = await self.finish_late_sync() or await self._with_room(self._write_and_sync)
         self._report(writes, seconds, inline=False)
         if self._writer.is_full:
@@ -288,11 +288,11 @@ class _Wal:
         self._log.info("created a new WAL segment", path=self._writer.path)
 
     async def _with_room(self, function: Callable[[], T], full: type[DiskFull] = NotWritten) -> T:
-        """Like `_on_worker`, but repeat the function for as long as it raises `full`."""
+        """Like `_on_executor`, but repeat the function for as long as it raises `full`."""
         is_logged = False
         while True:
             try:
-                return await self._on_worker(function)
+                return await self._on_executor(function)
             except full as error:
                 if not is_logged:
                     self._log.warning(
@@ -302,10 +302,10 @@ class _Wal:
                 is_logged = True
             await trio.sleep(FULL_DISK_PAUSE)
 
-    async def _on_worker(self, function: Callable[..., T], *args: object) -> T:
-        """Run a function on the worker to its end, even if the actor is cancelled."""
+    async def _on_executor(self, function: Callable[..., T], *args: object) -> T:
+        """Run a function on the executor to its end, even if the actor is cancelled."""
         with trio.CancelScope(shield=True):
-            result = await self._worker.run(function, *args)
+            result = await self._executor.run(function, *args)
         return result
 
 
@@ -315,7 +315,7 @@ class LogEndRecorder:
     def __init__(
         self, writer: LogWriter, record: Callable[[LogEnd], Awaitable[None]], log: Log
     ) -> None:
-        """`record` must not use the wal's worker."""
+        """`record` must not use the wal's executor."""
         self._writer = writer
         self._record = record
         self._log = log
@@ -325,7 +325,7 @@ class LogEndRecorder:
         self._is_failing = False
 
     def synced(self) -> None:
-        """Note the log's end.  Call it only while the worker does not use the writer."""
+        """Note the log's end.  Call it only while the executor does not use the writer."""
         if not self._writer.is_abandoned:
             self._end = self._writer.end
             self._changed.set()

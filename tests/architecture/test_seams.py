@@ -51,7 +51,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/compat/torchrun/settings.py": "the password file and certificates",
     },
     "threads": {
-        "actors/kernel/worker.py": "the one door to threads",
+        "actors/kernel/executor.py": "the one door to threads",
         "wire/net/network.py": "a reverse lookup, which Trio runs on a thread too",
         "wire/tls/pyopenssl_adapter.py": "a buffer for each thread, and none made",
         "trioetcd/server/api/pages/startup_probe.py": "responds while the event loop is blocked",

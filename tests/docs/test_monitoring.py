@@ -19,7 +19,7 @@ from tests.server.metrics.scraping import scrape
 from tests.server.peer.cluster import three_members
 from trioetcd.actors.apply.alarms import DISKS, NOSPACE
 from trioetcd.actors.backup.archive import open_archive
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.wal.disk import Space
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import Transport
@@ -45,7 +45,7 @@ def expressions(path: Path) -> list[str]:
 
 @pytest.mark.slow
 async def test_every_metric_is_there(autojump_clock, monkeypatch, tmp_path):
-    backup = open_archive(str(tmp_path), None), InlineWorker()
+    backup = open_archive(str(tmp_path), None), InlineExecutor()
     monkeypatch.setattr("tests.server.peer.cluster.Seams", partial(Seams, backup=backup))
     monkeypatch.setattr(Transport, "reload_failures", lambda _: {"ca.pem"})
     monkeypatch.setattr(Transport, "expiries", lambda _: {"ca.pem": 1.0})

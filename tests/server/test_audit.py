@@ -16,7 +16,7 @@ from tests.server.api.gateway.gateways import gateway_of
 from tests.server.node.caller import Caller
 from tests.wire.hostile.peer import attacked, block, data, message, raw, request_fields
 from trioetcd import open_node
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.wal import actor as wal_actor
 from trioetcd.actors.wal.disk import DiskFull, RealDisk
 from trioetcd.actors.wal.sync_policy import SyncPolicy
@@ -271,7 +271,7 @@ async def test_calls_wait_while_too_much_is_unwritten(autojump_clock, tmp_path: 
     file = AuditFile(RealDisk(), str(tmp_path / "audit.log"), lambda: 0.0)
     with trio.fail_after(5):
         async with trio.open_nursery() as nursery:
-            await nursery.start(run_audit, audit, file, InlineWorker(), NullLog())
+            await nursery.start(run_audit, audit, file, InlineExecutor(), NullLog())
             await audit.wait_for_capacity()
             nursery.cancel_scope.cancel()
     lines = (tmp_path / "audit.log").read_text().splitlines()
@@ -291,7 +291,7 @@ async def test_a_write_whose_client_does_not_wait_for_it_has_one_line(
         route, body = PUT, message(etcdserverpb.PutRequest(key=b"a").SerializeToString())
     head = block(list((dict(request_fields(route)) | {b"content-type": content_type}).items()))
     path, may_write = tmp_path / "audit.log", trio.Event()
-    write = wal_actor._Wal._write_on_worker
+    write = wal_actor._Wal._write_on_executor
 
     async def slow_write(*arguments: Any) -> None:
         await may_write.wait()
@@ -299,7 +299,7 @@ async def test_a_write_whose_client_does_not_wait_for_it_has_one_line(
 
     async with open_node(NodeSettings(data_dir=tmp_path / "n", audit_log=path)) as node:
         monkeypatch.setattr(SyncPolicy, "is_inline", lambda *_: False)
-        monkeypatch.setattr(wal_actor._Wal, "_write_on_worker", slow_write)
+        monkeypatch.setattr(wal_actor._Wal, "_write_on_executor", slow_write)
         async with attacked(node, http_handler=gateway_of(node.registry).handle) as peer:
             await peer.hello()
             await peer.send(raw(1, 4, 1, head) + data(1, body))

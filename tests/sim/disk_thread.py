@@ -11,7 +11,7 @@ import outcome
 import trio
 
 from tests.sim.process import PausableProcess
-from trioetcd.actors.kernel.worker import StillRunning
+from trioetcd.actors.kernel.executor import StillRunning
 from trioetcd.testing.machine import Mount
 
 T = TypeVar("T")
@@ -21,7 +21,7 @@ LOOK_SECONDS = 0.25  # within which a hung job notices that the hang or the proc
 
 
 class DiskThread:
-    """A `Worker` that runs one job at a time.  Each sync of a job takes as long as the disk needs.
+    """An `Executor` that runs one job at a time.  Each sync takes as long as the disk needs.
 
     A job really runs in one instant.  If its function synced the last time, that instant is the end
     of its first sync, so that a power loss during a slow sync loses the data.

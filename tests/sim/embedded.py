@@ -22,7 +22,7 @@ import trio
 from tests.sim.clock import SimulatedClock
 from tests.sim.cluster import rare_collections
 from trioetcd import EtcdError, NoAnswer, NodeSettings, NodeStopped, StartError, op, open_node
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.process.trio_internals import repeatable
 from trioetcd.server.node import seams
 from trioetcd.testing.member import EPOCH_SECONDS, Environment, Member
@@ -67,7 +67,7 @@ class Process(Member):
                 disk=mount,
                 engine=self.open_engine(mount, Path()),
                 network=self._environment.network.host(self.name),
-                password_worker=InlineWorker(),
+                password_worker=InlineExecutor(),
             ) as node:
                 if mount.is_gone:
                     return

@@ -399,7 +399,7 @@ class Backup(Feature):
 
     def configure(self, members: Settings) -> Settings:
         self._world = World(self._cleanup.enter_context(data_directories()))
-        self._patch(FaultyMember, "backup", (self._world.archive, self._world.worker))
+        self._patch(FaultyMember, "backup", (self._world.archive, self._world.executor))
         note, path = Trace.note, str(self._world.directory)  # which differs in each run
         self._patch(
             Trace, "note", lambda trace, who, what: note(trace, who, what.replace(path, "archive"))

@@ -123,11 +123,11 @@ class FaultyMember(Member):
     def new_process(self) -> PausableProcess:
         return PausableProcess(self._turn_seconds)
 
-    def new_worker(self, mount: Mount) -> DiskThread:
+    def new_executor(self, mount: Mount) -> DiskThread:
         return DiskThread(self._rng, mount, self._process)
 
-    def new_database_worker(self, mount: Mount) -> DiskThread:
-        self.database_thread = self.new_worker(mount)
+    def new_database_executor(self, mount: Mount) -> DiskThread:
+        self.database_thread = self.new_executor(mount)
         return self.database_thread
 
     def new_disk(self) -> SimulatedDisk:

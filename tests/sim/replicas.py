@@ -14,7 +14,7 @@ from tests.sim.cluster import Cluster, replica_settings
 from tests.sim.joining import outcome
 from tests.sim.member import FaultyMember
 from trioetcd import Node, NodeSettings, open_node
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.testing.trace import TraceLog
@@ -51,7 +51,7 @@ async def embedded(
         log=TraceLog(cluster.trace, name),
         rng=cluster.generator(),
         network=cluster.network.host("app"),
-        password_worker=InlineWorker(),
+        password_worker=InlineExecutor(),
         disk=disk,
     ) as node:
         yield node

@@ -146,16 +146,16 @@ def test_a_thread_runs_one_job_at_a_time_and_waits_for_each_of_its_syncs():
     async def play(process: PausableProcess, nursery: trio.Nursery) -> None:
         mount, file = mounted(process)
         mount.sync_seconds = 1.0
-        worker = DiskThread(Chance(), mount, process)
+        executor = DiskThread(Chance(), mount, process)
 
         async def sync_twice() -> None:
-            await worker.run(lambda: (file.datasync(), file.datasync()))
+            await executor.run(lambda: (file.datasync(), file.datasync()))
             times.append(trio.current_time())
 
         inside(process, nursery, sync_twice)
         inside(process, nursery, sync_twice)
         await trio.sleep(5)
-        await worker.run(file.write, b"not synced")
+        await executor.run(file.write, b"not synced")
         times.append(trio.current_time())
 
     run(play)
@@ -167,7 +167,7 @@ def test_a_sync_on_a_thread_blocks_no_task_and_sees_its_duration():
 
     async def play(process: PausableProcess, nursery: trio.Nursery) -> None:
         mount, file = mounted(process)
-        worker = DiskThread(Chance(), mount, process)
+        executor = DiskThread(Chance(), mount, process)
 
         def sync() -> float:
             began = trio.current_time()
@@ -176,7 +176,7 @@ def test_a_sync_on_a_thread_blocks_no_task_and_sees_its_duration():
 
         async def write() -> None:
             mount.hangs_until = 5.0
-            assert await worker.run(sync) == 5
+            assert await executor.run(sync) == 5
             times.append(trio.current_time())
 
         async def other() -> None:

@@ -107,7 +107,7 @@ def test_elections_because_of_slow_syncs_are_detected(monkeypatch):
         return stalls._late_write.count(stalls._log.oldest_write or None) > 0
 
     def shared_thread(*seams, **more) -> Seams:
-        return replace(Seams(*seams, **more), file_worker=None)
+        return replace(Seams(*seams, **more), file_executor=None)
 
     monkeypatch.setattr(StallDetector, "_cannot_store", is_stuck)
     monkeypatch.setattr("trioetcd.testing.member.Seams", shared_thread)

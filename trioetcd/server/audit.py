@@ -1,7 +1,7 @@
 """Audit log: writes one line for each call to a file of its own.
 
 Inbox     none: calls append records; further calls wait while MAX_RECORDS are unwritten.
-Waits on  the worker, to write all gathered records at once.
+Waits on  the executor, to write all gathered records at once.
 Restarts  no: an operator who asked for an audit log wants no call without a line.
 
 Lines are handed to the operating system, and synced only when the file is closed.  If the file
@@ -21,7 +21,7 @@ from typing import NamedTuple
 import trio
 from google.protobuf.message import DecodeError
 
-from trioetcd.actors.kernel import Worker
+from trioetcd.actors.kernel import Executor
 from trioetcd.actors.wal.disk import Disk, WritableFile
 from trioetcd.server.api.observe.interceptors import Ended
 from trioetcd.server.api.observe.request_summary import request_of, summarize_message
@@ -174,7 +174,7 @@ class AuditFile:
 async def run_audit(
     audit: Audit,
     file: AuditFile,
-    worker: Worker,
+    executor: Executor,
     log: Log,
     *,
     task_status: trio.TaskStatus[Audit] = trio.TASK_STATUS_IGNORED,
@@ -184,28 +184,28 @@ async def run_audit(
     Raises:
         OSError: the file cannot be opened at startup.
     """
-    await worker.run(file.open)
+    await executor.run(file.open)
     task_status.started(audit)
     try:
         while True:
             await audit.gathered.wait()
-            if not await _write(audit, file, worker, log):
+            if not await _write(audit, file, executor, log):
                 await trio.sleep(RETRY_SECONDS)
     finally:
         if audit.records:
-            await _write(audit, file, worker, log)
+            await _write(audit, file, executor, log)
         try:
             with trio.CancelScope(shield=True):
-                await worker.run(file.close)
+                await executor.run(file.close)
         except OSError as error:
             log.error("failed to write audit log", error=str(error))
 
 
-async def _write(audit: Audit, file: AuditFile, worker: Worker, log: Log) -> bool:
+async def _write(audit: Audit, file: AuditFile, executor: Executor, log: Log) -> bool:
     """Write the gathered records.  Not cancellable, or records already taken would be lost."""
     try:
         with trio.CancelScope(shield=True):
-            await worker.run(file.write, audit.take())
+            await executor.run(file.write, audit.take())
     except OSError as error:
         log.error("failed to write audit log", error=str(error))
         return False

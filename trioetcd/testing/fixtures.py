@@ -121,10 +121,10 @@ def _etcd_trio() -> None:
 
 @pytest.fixture
 async def etcd_node(_etcd_trio: None) -> AsyncIterator[Node]:
-    from trioetcd.actors.kernel import InlineWorker
+    from trioetcd.actors.kernel import InlineExecutor
     from trioetcd.server.startup.start import open_node
 
-    async with open_node(password_worker=InlineWorker()) as node:  # no clock jumps past a thread
+    async with open_node(password_worker=InlineExecutor()) as node:  # no clock jumps past a thread
         yield node
 
 

@@ -234,8 +234,8 @@ class SimulatedEngine(MemoryEngine):
         return super().adopt(index)
 
 
-class SlowWorker:
-    """A `Worker` whose work takes time, during which anything else may happen."""
+class SlowExecutor:
+    """An `Executor` whose work takes time, during which anything else may happen."""
 
     def __init__(
         self, rng: random.Random, mean_seconds: float, mount: Mount, process: Process
@@ -256,5 +256,5 @@ class SlowWorker:
         return result.unwrap()
 
     def run_within(self, seconds: float, function: Callable[[], T]) -> T:
-        """The disk of this worker is always quick enough."""
+        """The disk of this executor is always quick enough."""
         return function()

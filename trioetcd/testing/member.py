@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.actors.backend.engine import Engine
-from trioetcd.actors.kernel import InlineWorker, TimedWorker, Worker
+from trioetcd.actors.kernel import Executor, InlineExecutor, TimedExecutor
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError
 from trioetcd.server.node.components import Seams
@@ -22,7 +22,7 @@ from trioetcd.server.node.running_node import Node
 from trioetcd.server.startup.start import may_start_again, start_node
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.testing.disk import SimulatedDisk
-from trioetcd.testing.machine import Mount, Process, SimulatedEngine, SlowWorker
+from trioetcd.testing.machine import Mount, Process, SimulatedEngine, SlowExecutor
 from trioetcd.testing.network import SimulatedNetwork
 from trioetcd.testing.trace import Trace, TraceLog
 from trioetcd.wire.http2.limits import KeepAlive, Limits
@@ -51,7 +51,7 @@ class Member:
     Invariant: at most one boot has power.
     """
 
-    backup: tuple[Archive, Worker] | None = None  # for the next boot; see `Seams`
+    backup: tuple[Archive, Executor] | None = None  # for the next boot; see `Seams`
 
     def __init__(
         self, environment: Environment, settings: NodeSettings, rng: random.Random
@@ -85,13 +85,13 @@ class Member:
         """Return an empty disk."""
         return SimulatedDisk(self._rng)
 
-    def new_worker(self, mount: Mount) -> TimedWorker:
+    def new_executor(self, mount: Mount) -> TimedExecutor:
         """Return a thread for the disk work of one boot."""
-        return SlowWorker(self._rng, SYNC_SECONDS, mount, self._process)
+        return SlowExecutor(self._rng, SYNC_SECONDS, mount, self._process)
 
-    def new_database_worker(self, mount: Mount) -> Worker:
+    def new_database_executor(self, mount: Mount) -> Executor:
         """Return the thread that commits the database."""
-        return self.new_worker(mount)
+        return self.new_executor(mount)
 
     def is_explained(self, error: Exception) -> bool:
         """Whether a fault explains the error with which the member has exited."""
@@ -202,15 +202,15 @@ class Member:
             network,
             None,
             mount,
-            self.new_worker(mount),
-            self.new_database_worker(mount),
-            InlineWorker(),
+            self.new_executor(mount),
+            self.new_database_executor(mount),
+            InlineExecutor(),
             self._rng,
             self._rng,
             lambda: EPOCH_SECONDS + clock() - booted,
             lambda: clock() % 2 > 1,  # the CPU is busy every other second
             backup=self.backup,
-            file_worker=self.new_worker(mount),
+            file_executor=self.new_executor(mount),
         )
         databases = Databases(partial(self.open_engine, mount), self.has_database)
         async with self._start_node(seams, databases, log) as node:

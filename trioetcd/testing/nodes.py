@@ -21,7 +21,7 @@ from weakref import WeakKeyDictionary
 import trio
 
 from trioetcd.actors.backend.engine import MemoryEngine
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.client.client import Client, open_client
 from trioetcd.embedding.member_thread import log_stop
@@ -223,7 +223,7 @@ class Cluster:
                 disk=member.disk if in_memory else None,
                 engine=member.engine if in_memory else None,
                 network=_PeerNetwork(self, name),
-                password_worker=InlineWorker(),
+                password_worker=InlineExecutor(),
             ) as node,
             serve_clients(node, _client_url(name), network=self._network.host(name)),
             serve_clients(node, *member.listen) as urls,

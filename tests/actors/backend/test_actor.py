@@ -23,7 +23,7 @@ from trioetcd.actors.backend.actor import (
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import MapFull, MemoryEngine, Row
-from trioetcd.actors.kernel import ActorStopped, InlineWorker
+from trioetcd.actors.kernel import ActorStopped, InlineExecutor
 from trioetcd.wire.errors import Refused
 from trioetcd.wire.support.log import NullLog
 
@@ -34,7 +34,7 @@ async def start(
     async def run(*, task_status: trio.TaskStatus[object]) -> None:
         await run_backend(
             BackendActor(backend, rows, lambda **_: nullcontext()),
-            InlineWorker(),
+            InlineExecutor(),
             schedule=CommitSchedule(1.0),
             times=times or Times(),
             directory="snap",

@@ -1,4 +1,4 @@
-"""Calls that wait for the disk, or take long, run on the worker's thread."""
+"""Calls that wait for the disk, or take long, run on the executor's thread."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def on_loop(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
     def recorded(name: str, function: Callable[..., Any]) -> Callable[..., Any]:
         def call(*args: object, **more: object) -> object:
-            found.append(name if threading.get_ident() == loop else "on the worker")
+            found.append(name if threading.get_ident() == loop else "on the executor")
             return function(*args, **more)
 
         return call
@@ -39,7 +39,7 @@ def on_loop(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return found
 
 
-async def test_a_defragmentation_blocks_only_the_worker(tmp_path: Path, on_loop: list[str]):
+async def test_a_defragmentation_blocks_only_the_executor(tmp_path: Path, on_loop: list[str]):
     backend = Backend(LMDBEngine(tmp_path))
     async with trio.open_nursery() as nursery:
         handle = await started(nursery, backend)
@@ -48,14 +48,14 @@ async def test_a_defragmentation_blocks_only_the_worker(tmp_path: Path, on_loop:
         on_loop.clear()
         await handle.defragment()
         await handle.flush()
-        assert set(on_loop) == {"on the worker"}
+        assert set(on_loop) == {"on the executor"}
         assert len(on_loop) >= 4  # the copy made durable, opened and named; the old file closed
         nursery.cancel_scope.cancel()
     backend.engine.close()
     assert LMDBEngine(tmp_path).get(KEY, b"r1") == b"v"
 
 
-async def test_installing_a_snapshot_blocks_only_the_worker(tmp_path: Path, on_loop: list[str]):
+async def test_installing_a_snapshot_blocks_only_the_executor(tmp_path: Path, on_loop: list[str]):
     backend = Backend(LMDBEngine(tmp_path))
     received = backend.engine.receive(0)
     other = Backend(received)
@@ -72,7 +72,7 @@ async def test_installing_a_snapshot_blocks_only_the_worker(tmp_path: Path, on_l
         await handle.install(7, lambda rows: iter(()), lambda: None)
         assert backend.row(b"r2") == b"of another member"
         await handle.flush()
-        assert set(on_loop) == {"on the worker"}
+        assert set(on_loop) == {"on the executor"}
         nursery.cancel_scope.cancel()
     backend.engine.close()
     assert LMDBEngine(tmp_path).get(KEY, b"r2") == b"of another member"

@@ -55,7 +55,7 @@ def test_uncached_rows_are_read_many_pages_at_a_time(tmp_path: Path):
 
 
 @pytest.mark.slow
-async def test_a_snapshot_is_read_from_the_disk_by_the_worker(
+async def test_a_snapshot_is_read_from_the_disk_by_the_executor(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     backend = Backend(filled(tmp_path))

@@ -15,7 +15,7 @@ from trioetcd.actors.backend.actor import BackendActor, CommitSchedule, run_back
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.snapshot.transfer import store_rows
 from trioetcd.wire.errors import Refused
 from trioetcd.wire.support.log import NullLog
@@ -53,7 +53,7 @@ def engine(tmp_path):
 async def start(nursery: trio.Nursery, engine: FillingEngine) -> BackendActor:
     handle = BackendActor(Backend(engine), 100, lambda **_: nullcontext())
     more = {"schedule": CommitSchedule(1.0), "times": Times(), "directory": "", "log": NullLog()}
-    return await nursery.start(partial(run_backend, handle, InlineWorker(), room=engine, **more))
+    return await nursery.start(partial(run_backend, handle, InlineExecutor(), room=engine, **more))
 
 
 @pytest.mark.parametrize("is_freed", [True, False], ids=["until there is space", "until it stops"])

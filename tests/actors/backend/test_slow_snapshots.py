@@ -17,7 +17,7 @@ from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import ALL, META
 from trioetcd.actors.backend.engine import Row, Snapshot
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.wire.errors import Refused
 from trioetcd.wire.support.log import NullLog
 
@@ -39,7 +39,7 @@ async def running(engine: LMDBEngine, quota_bytes: int = -1) -> AsyncIterator[Ba
         async def run(*, task_status: trio.TaskStatus[BackendActor]) -> None:
             await run_backend(
                 handle,
-                InlineWorker(),
+                InlineExecutor(),
                 schedule=CommitSchedule(0.1, quota_bytes),
                 times=Times(),
                 directory="snap",

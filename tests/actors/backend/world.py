@@ -8,7 +8,7 @@ import trio
 
 from trioetcd.actors.backend.actor import BackendActor, CommitSchedule, run_backend
 from trioetcd.actors.backend.backend import Backend
-from trioetcd.actors.kernel.worker import ThreadWorker
+from trioetcd.actors.kernel.executor import ThreadExecutor
 from trioetcd.wire.support.log import NullLog
 
 
@@ -24,7 +24,7 @@ async def started(nursery: trio.Nursery, backend: Backend) -> BackendActor:
     async def run(*, task_status: trio.TaskStatus[BackendActor]) -> None:
         await run_backend(
             BackendActor(backend, 100, lambda **_: nullcontext()),
-            ThreadWorker(1),
+            ThreadExecutor(1),
             schedule=CommitSchedule(0.01),
             times=Times(),
             directory="snap",

@@ -117,7 +117,7 @@ class BadDays:
     def run(self) -> Counter[str]:
         """Returns how often which command has answered or refused.  Raises AssertionError."""
         with (
-            patch.object(FaultyMember, "backup", (self.world.archive, self.world.worker)),
+            patch.object(FaultyMember, "backup", (self.world.archive, self.world.executor)),
             patch.object(Observer, "look"),  # it cannot follow a cluster that is restored
             patch("trioetcd.testing.member.Seams", self._seams),
             patch("os.fsync"),
@@ -245,17 +245,17 @@ class BadDays:
 
     async def _outage(self, *, restarts: bool = False) -> None:
         """Without a restart, an outage costs no time once the leader has caught up."""
-        worker = self.world.worker
+        executor = self.world.executor
         with self._bad_time():
             async with self._writing():
-                worker.state = self.rng.choice(("down", "hanging"))
+                executor.state = self.rng.choice(("down", "hanging"))
                 await trio.sleep(self.rng.uniform(2, 15))
                 self._ask_archive(2, is_failing=True)
                 if restarts:
                     await self._reboot()
-                worker.state = "up"
+                executor.state = "up"
             await trio.sleep(self.rng.random())
-            worker.finish_late_calls()
+            executor.finish_late_calls()
         if not restarts:
             await trio.sleep(RECOVERY)
             self.model.bad_times.pop()

@@ -44,14 +44,14 @@ async def cause_faults(world: World, rounds: int) -> None:
     for _ in range(rounds):
         await trio.sleep(rng.uniform(0.5, 2))
         leader = await cluster.leader(60)
-        world.worker.state = rng.choice(("up", "up", "down", "hanging"))
+        world.executor.state = rng.choice(("up", "up", "down", "hanging"))
         await trio.sleep(rng.random())
         rng.choice((leader.kill, leader.lose_power, leader.stop, partial(leader.pause, 3)))()
         await trio.sleep(rng.uniform(1, 4))
-        world.worker.state = "up"
+        world.executor.state = "up"
         await leader.repair()
         if rng.random() < 0.5:
-            world.worker.finish_late_calls()
+            world.executor.finish_late_calls()
 
 
 @pytest.mark.slow
@@ -69,7 +69,7 @@ def test_every_revision_is_restored_after_leader_changes_and_outages(world, seed
             await cause_faults(world, 5)
             nursery.cancel_scope.cancel()
         await trio.sleep(15)
-        world.worker.finish_late_calls()
+        world.executor.finish_late_calls()
 
     catchup = Retention(snapshot_count=20, catchup_entries=100, max_wals=0)
     world.run(seed, play, retention=catchup, real_storage=seed == 0)
@@ -98,13 +98,13 @@ def test_a_lone_member_continues_without_a_gap_after_a_restart(world, end):
         [member] = world.cluster.members
         await world.write(5)
         async with world.client() as client:
-            world.worker.state = "down" if end == "kill" else "up"
+            world.executor.state = "down" if end == "kill" else "up"
             for _ in range(30):
                 revision = (await client.put("a", "b")).revision
         getattr(member, end)()
         await member.ended()
         assert (world.chain.head.revision == revision) == (end == "stop")
-        world.worker.state = "up"
+        world.executor.state = "up"
         member.boot()
         await world.cluster.until_serving(10)
         await world.write(5)
@@ -149,9 +149,9 @@ def test_replay_follows_the_alarms_permissions_and_version_that_entries_met(worl
 def test_an_idle_cluster_writes_only_coverage_files_and_is_not_behind(world):
     async def play(world):
         await world.write(3)
-        files, world.worker.calls = world.files, []
+        files, world.executor.calls = world.files, []
         await trio.sleep(100)
-        assert len(world.worker.calls) < 40  # 13 files are written and removed
+        assert len(world.executor.calls) < 40  # 13 files are written and removed
         assert len(world.chain.all_coverage) <= 4
         status = await world.status()
         assert (world.files, status.errors) == (files, {})
@@ -182,12 +182,12 @@ def test_a_gap_is_recorded_when_the_log_has_moved_on(world, state, monkeypatch):
     async def play(world):
         nonlocal before
         before = await world.write(5)
-        world.worker.state = state
+        world.executor.state = state
         began = trio.current_time()
         await world.write(100, size=2000)
         assert trio.current_time() - began < 5  # clients do not wait
         assert not (await world.cluster.leader()).node.parts.backup.backlog._entries
-        world.worker.state = "up"
+        world.executor.state = "up"
         await trio.sleep(10)
         await world.write(5)
         assert (await world.status()).gaps == 1
@@ -216,7 +216,7 @@ def test_a_full_backlog_is_read_from_the_log(world, monkeypatch):
 def test_a_hanging_destination_does_not_keep_a_member_from_stopping(world):
     async def play(world):
         [member] = world.cluster.members
-        world.worker.state = "hanging"
+        world.executor.state = "hanging"
         await world.write(3)
         member.stop()
         with trio.fail_after(actor.FAREWELL + 1):
@@ -260,7 +260,7 @@ def test_retention_keeps_every_point_of_its_period_and_merges_files(world):
 
 @pytest.mark.slow
 def test_a_merge_that_is_interrupted_at_any_step_loses_nothing(world, monkeypatch):
-    run, checked = world.worker.run, []
+    run, checked = world.executor.run, []
 
     async def checking(function, *args):
         result = await run(function, *args)
@@ -270,7 +270,7 @@ def test_a_merge_that_is_interrupted_at_any_step_loses_nothing(world, monkeypatc
 
     async def play(world):
         await world.write(10, pause=0.6)
-        monkeypatch.setattr(world.worker, "run", checking)
+        monkeypatch.setattr(world.executor, "run", checking)
         await trio.sleep(access.CHECK_INTERVAL)
 
     world.run(9, play, members=1)
@@ -287,10 +287,10 @@ def test_a_second_cluster_with_the_same_ids_and_requests_gets_its_own_history(wo
 
     async def play(world):
         await world.write(8)
-        world.worker.state = "up"
+        world.executor.state = "up"
         await trio.sleep(20)
 
-    world.worker.state = "down"  # until its log has the indexes of the first
+    world.executor.state = "down"  # until its log has the indexes of the first
     world.run(11, play, members=1, backup_retention=2.0)
     histories = [chain.history for chain in world.archive.chains()]
     assert [history.cluster_id for history in histories] == [first.history.cluster_id] * 2
@@ -305,10 +305,10 @@ def test_a_second_cluster_whose_log_has_moved_on_neither_removes_nor_hides_the_f
 
     async def play(world):
         await world.write(100, size=2000)
-        world.worker.state = "up"
+        world.executor.state = "up"
         await world.write(10, pause=2)
 
-    world.worker.state = "down"
+    world.executor.state = "down"
     world.run(11, play, members=1, retention=SHORT_LOG, backup_retention=2.0)
     assert {path: path.read_bytes() for path in contents} == contents
     with pytest.raises(CommandFailed, match="choose a history with --history"):
@@ -321,7 +321,7 @@ def test_a_leader_that_begins_during_a_long_outage_continues_the_history(world, 
     async def play(world):
         cluster = world.cluster
         await world.write(5, pause=1)
-        world.worker.state = "down"
+        world.executor.state = "down"
         await world.write(100, size=2000)
         first = await cluster.leader()
         for member in cluster.members:
@@ -331,7 +331,7 @@ def test_a_leader_that_begins_during_a_long_outage_continues_the_history(world, 
             if member is not first or members == 1:
                 member.boot()
         await trio.sleep(10)
-        world.worker.state = "up"
+        world.executor.state = "up"
         await trio.sleep(10)
         await world.write(5)
         if members > 1:
@@ -354,7 +354,7 @@ def test_a_member_without_the_key_writes_nothing_next_to_an_encrypted_archive(tm
         member.stop()
         await member.ended()
         files = world.files
-        member.backup = World(world.directory).archive, world.worker
+        member.backup = World(world.directory).archive, world.executor
         member.boot()
         await world.cluster.until_serving(10)
         await world.write(3)
@@ -369,7 +369,7 @@ def test_a_member_without_the_key_writes_nothing_next_to_an_encrypted_archive(tm
 def test_directories_that_are_local_to_each_member_hold_restorable_archives(world, tmp_path):
     async def play(world):
         for member in world.cluster.members:
-            member.backup = World(tmp_path / member.name).archive, world.worker
+            member.backup = World(tmp_path / member.name).archive, world.executor
             member.stop()
             await member.repair()
             await world.cluster.until_serving(10)
@@ -508,14 +508,14 @@ def test_the_lag_survives_a_change_of_leader(world, members, fault, monkeypatch)
     async def play(world):
         await world.write(3, pause=1)
         monkeypatch.setattr(Limited, "size", 0 if fault == "full" else math.inf)
-        world.worker.state = "up" if fault == "full" else fault
+        world.executor.state = "up" if fault == "full" else fault
         await world.write(1)
         await trio.sleep(100)
         await restart(world, await world.cluster.leader())
         await trio.sleep(3)
         assert 100 <= trio.current_time() - (await world.status()).current_at < 140
         monkeypatch.setattr(Limited, "size", math.inf)
-        world.worker.state = "up"
+        world.executor.state = "up"
         await trio.sleep(6)
         assert trio.current_time() - (await world.status()).current_at < 1
 

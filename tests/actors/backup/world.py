@@ -38,7 +38,7 @@ def summary(state: ReplicatedState) -> object:
     return keys.result, [state.rows.scan(name) for name in (LEASE, AUTH_USERS, AUTH_ROLES, ALARM)]
 
 
-class UnreliableWorker:
+class UnreliableExecutor:
     """Calls take time, and fail or hang on demand.  One that was abandoned happens later."""
 
     def __init__(self, rng: random.Random) -> None:
@@ -89,7 +89,7 @@ class World:
     def __init__(self, directory: Path, key_file: str = "") -> None:
         self.directory = directory
         self.key_file = key_file
-        self.worker = UnreliableWorker(random.Random(0))
+        self.executor = UnreliableExecutor(random.Random(0))
         self.states: dict[int, object] = {}  # of the latest cluster, when it made each revision
         self.notes: list[str] = []
 
@@ -123,7 +123,7 @@ class World:
 
         self.states = {}
         with (
-            patch.object(FaultyMember, "backup", (self.archive, self.worker)),
+            patch.object(FaultyMember, "backup", (self.archive, self.executor)),
             patch.object(mvcc, "SLICE_ENTRIES", 1),  # so that every revision is seen
             patch.object(mvcc._Mvcc, "_report", recording),
             patch.object(Observer, "look"),  # it cannot follow a store that is compacted

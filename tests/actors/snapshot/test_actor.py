@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from trioetcd.actors.backend.actor import BackendActor
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.raft.types import ConfState
 from trioetcd.actors.snapshot.actor import Retention, Snapshotter, run_snapshotter
 from trioetcd.actors.wal.actor import WalActor
@@ -51,7 +51,7 @@ async def start(nursery: trio.Nursery) -> tuple[Snapshotter, Storage]:
     async def run(*, task_status: trio.TaskStatus[Snapshotter]) -> None:
         await run_snapshotter(
             *(snapshotter, disk, "snap", storage_as_wal, storage_as_backend),
-            *(InlineWorker(), storage.compacted.append, storage.remove, NullLog()),
+            *(InlineExecutor(), storage.compacted.append, storage.remove, NullLog()),
             task_status=task_status,
         )
 

@@ -9,7 +9,7 @@ from typing import TypeVar
 import pytest
 import trio
 
-from trioetcd.actors.kernel import ActorStopped, InlineWorker, StillRunning, Worker
+from trioetcd.actors.kernel import ActorStopped, Executor, InlineExecutor, StillRunning
 from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.types import ConfState, Entry, HardState, Snapshot, SnapshotMetadata
 from trioetcd.actors.snapshot import files
@@ -37,7 +37,7 @@ T = TypeVar("T")
 
 class Bench:
     def __init__(self) -> None:
-        self.worker: Worker = InlineWorker()
+        self.executor: Executor = InlineExecutor()
         self.disk = SimulatedDisk(random.Random(1))
         self.disk.mkdir("snap")
         self.writer = LogWriter.create(self.disk, "wal", b"m", 4096)
@@ -86,7 +86,7 @@ class Bench:
             await run_wal(
                 WalActor(self.policy, lambda: self.has_peers, inline_steps=True),
                 self.writer,
-                self.worker,
+                self.executor,
                 lambda receipt: self.persisted.append((receipt, self.durable())),
                 self.save_snapshot,
                 NullLog(),
@@ -107,7 +107,7 @@ async def test_everything_that_waits_is_one_fdatasync():
     async with trio.open_nursery() as nursery:
         wal = await bench.start(nursery)
         before = bench.disk.syncs
-        for receipt in range(1, 6):  # the last four wait while the first is on the worker
+        for receipt in range(1, 6):  # the last four wait while the first is on the executor
             wal.write(Write(receipt, None, entries(receipt, 1), None))
         await trio.testing.wait_all_tasks_blocked()
         assert bench.disk.syncs - before == 2
@@ -116,7 +116,7 @@ async def test_everything_that_waits_is_one_fdatasync():
         nursery.cancel_scope.cancel()
 
 
-class HeldWorker:
+class HeldExecutor:
     """A disk that takes until `free` is set."""
 
     def __init__(self) -> None:
@@ -134,13 +134,13 @@ class HeldWorker:
 
 async def test_with_peers_a_sync_that_hangs_is_reported_only_when_it_has_ended():
     bench = Bench().is_fast()
-    bench.worker, bench.has_peers = HeldWorker(), True
+    bench.executor, bench.has_peers = HeldExecutor(), True
     async with trio.open_nursery() as nursery:
         wal = await bench.start(nursery)
         for receipt in (1, 2):
             await trio.testing.wait_all_tasks_blocked()
             assert not bench.write(wal, Write(receipt, None, entries(receipt, 1), None))
-        bench.worker.free.set()
+        bench.executor.free.set()
         await trio.testing.wait_all_tasks_blocked()
         assert bench.persisted == [(1, 1), (2, 2)]
         nursery.cancel_scope.cancel()
@@ -148,13 +148,13 @@ async def test_with_peers_a_sync_that_hangs_is_reported_only_when_it_has_ended()
 
 async def test_a_cancelled_actor_waits_for_a_sync_that_has_outlasted_its_step():
     bench = Bench().is_fast()
-    bench.worker, bench.has_peers = HeldWorker(), True
+    bench.executor, bench.has_peers = HeldExecutor(), True
     async with trio.open_nursery() as nursery:
         wal = await bench.start(nursery)
         await trio.testing.wait_all_tasks_blocked()
         assert not bench.write(wal, Write(1, None, entries(1, 1), None))
         nursery.cancel_scope.cancel()
-        bench.worker.free.set()
+        bench.executor.free.set()
     assert bench.durable() == 1
 
 
@@ -164,7 +164,7 @@ async def test_nothing_is_called_durable_while_its_write_is_under_way(
     count: int, hard_state: HardState | None
 ):
     bench = Bench()
-    worker = bench.worker = HeldWorker()
+    executor = bench.executor = HeldExecutor()
     async with trio.open_nursery() as nursery:
         wal = await bench.start(nursery)
         reported = []
@@ -174,7 +174,7 @@ async def test_nothing_is_called_durable_while_its_write_is_under_way(
             )
             await trio.testing.wait_all_tasks_blocked()
         reported += bench.persisted
-        worker.free.set()  # before anything can fail: what is begun is done to the end
+        executor.free.set()  # before anything can fail: what is begun is done to the end
         assert reported == [False, False]
         await trio.testing.wait_all_tasks_blocked()
         assert bench.persisted == [(1, 1), (2, 1 + count)]

@@ -46,7 +46,7 @@ def run(
     return inline_count / count
 
 
-def test_the_first_runs_on_the_worker():
+def test_the_first_runs_on_the_executor():
     assert run(new_policy(), 1, 0.0001) == 0
     assert run(new_policy(), 1, 0.0001, entries=1) == 0
 

@@ -8,7 +8,7 @@ from io import BytesIO
 from typing import NamedTuple
 
 from trioetcd import Client, NodeSettings, open_client, open_node
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.main import run_ctl
 from trioetcd.server.node.embedded_node import serve_clients
@@ -65,7 +65,7 @@ async def open_terminal(*, is_terminal: bool = False, **settings) -> AsyncIterat
     network = MemoryNetwork()
     async with (
         open_node(
-            NodeSettings(**{"bcrypt_cost": 4, **settings}), password_worker=InlineWorker()
+            NodeSettings(**{"bcrypt_cost": 4, **settings}), password_worker=InlineExecutor()
         ) as node,
         serve_clients(node, URL, network=network),
     ):

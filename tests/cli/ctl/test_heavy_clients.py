@@ -7,7 +7,7 @@ import trio
 
 from tests.cli.ctl.terminal import URL, Terminal
 from trioetcd import NodeSettings, open_node
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.net.network import Peer
@@ -17,7 +17,7 @@ from trioetcd.wire.net.network import Peer
 async def served():
     network = MemoryNetwork()
     async with (
-        open_node(NodeSettings(bcrypt_cost=4), password_worker=InlineWorker()) as node,
+        open_node(NodeSettings(bcrypt_cost=4), password_worker=InlineExecutor()) as node,
         serve_clients(node, URL, network=network),
     ):
         yield node, Terminal(network)

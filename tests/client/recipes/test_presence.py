@@ -7,7 +7,7 @@ import trio
 
 from tests.client.conftest import Outlet, cut_off, open_server, restored_store
 from trioetcd import errors, open_client, open_node
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.client import key, op
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.pb import etcdserverpb
@@ -147,7 +147,7 @@ async def test_a_backup_that_knows_the_lease_and_an_older_value(autojump_clock):
 
 @pytest.mark.slow
 async def test_a_lost_token_is_requested_again(autojump_clock):
-    async with open_node(password_worker=InlineWorker()) as node, node.client() as root:
+    async with open_node(password_worker=InlineExecutor()) as node, node.client() as root:
         await root.auth.add_user("root", "r")
         await root.auth.add_role("root")
         await root.auth.grant_role("root", "root")

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import trio
 
 from trioetcd import NodeSettings, open_client, open_node
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
@@ -42,7 +42,7 @@ async def client_with_password_function():
         failures, client._endpoints._credentials._metadata = count, None
 
     async with (
-        open_node(NodeSettings(bcrypt_cost=4), password_worker=InlineWorker()) as node,
+        open_node(NodeSettings(bcrypt_cost=4), password_worker=InlineExecutor()) as node,
         serve_clients(node, INSIDE, network=network),
         open_client(INSIDE, network=network, user="root", password=password) as client,
     ):

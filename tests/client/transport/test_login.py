@@ -8,7 +8,7 @@ import trio
 from tests.client.transport.logins import with_users
 from tests.interop.processes import GO, Server, running
 from trioetcd import NodeSettings, open_client, open_node
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.client import open_client as open_memory_client
 from trioetcd.server.config.node_settings import SimpleTokenSettings
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
@@ -199,4 +199,4 @@ async def test_watches_and_leases_survive_an_expired_token(autojump_clock):
 def quick_node():
     """Passwords are hashed on the loop: a clock that jumps must not jump past a thread."""
     settings = NodeSettings(tokens=SimpleTokenSettings(ttl=20), bcrypt_cost=4)
-    return open_node(settings, password_worker=InlineWorker())
+    return open_node(settings, password_worker=InlineExecutor())

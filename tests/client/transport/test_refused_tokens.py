@@ -10,7 +10,7 @@ import trio
 
 from tests.client.conftest import Outlet
 from trioetcd import NodeSettings, open_client, open_node
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.client import NotApplied, Retry
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
@@ -58,7 +58,7 @@ def open_server(monkeypatch):
     @asynccontextmanager
     async def open_server():
         async with (
-            open_node(NodeSettings(bcrypt_cost=4), password_worker=InlineWorker()) as node,
+            open_node(NodeSettings(bcrypt_cost=4), password_worker=InlineExecutor()) as node,
             node.client(user="root", password="pw") as admin,
             Outlet() as outlet,
         ):

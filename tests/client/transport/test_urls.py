@@ -6,7 +6,7 @@ import pytest
 
 from tests.wire.ca_files import Authority
 from trioetcd import TLSSettings, errors, open_client, open_node
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.client import Retry
 from trioetcd.client.errors import advise
 from trioetcd.client.transport.urls import (
@@ -102,7 +102,7 @@ def test_only_the_password_of_a_url_is_hidden(url, shown):
 @pytest.mark.slow
 async def test_a_client_logs_in_as_the_url_says():
     async with (
-        open_node(listen=["http://127.0.0.1:0"], password_worker=InlineWorker()) as node,
+        open_node(listen=["http://127.0.0.1:0"], password_worker=InlineExecutor()) as node,
         node.client() as root,
     ):
         await root.auth.add_user("root", "r")
@@ -146,7 +146,7 @@ async def test_an_error_says_what_may_help(tmp_path, autojump_clock):
 
 @pytest.mark.slow
 async def test_a_client_without_a_user_gets_a_hint():
-    async with open_node(password_worker=InlineWorker()) as node, node.client() as root:
+    async with open_node(password_worker=InlineExecutor()) as node, node.client() as root:
         await root.auth.add_user("root", "r")
         await root.auth.add_role("root")
         await root.auth.grant_role("root", "root")

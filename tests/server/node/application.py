@@ -11,7 +11,7 @@ import trio
 
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backend.engine import MemoryEngine
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.server.node import seams
 from trioetcd.wire.net.memory_network import MemoryNetwork
@@ -72,7 +72,7 @@ class Application:
                     settings,
                     listen=[f"http://{host}:2379"] if settings.joinable else [],
                     network=self.network.host(host),
-                    password_worker=InlineWorker(),
+                    password_worker=InlineExecutor(),
                     **self._storage[host],
                 ) as node,
                 node.client(**self.user) as client,

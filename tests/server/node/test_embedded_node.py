@@ -21,7 +21,7 @@ from tests.cancelling import cancelled_at
 from tests.wire.ca_files import Authority
 from tests.wire.ports import read_all
 from trioetcd import NodeSettings, StartError, open_client, open_node
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.testing.disk import SimulatedDisk
@@ -159,10 +159,10 @@ async def test_what_a_block_raises_is_raised_as_it_is(error: BaseException):
 async def test_who_is_cancelled_from_outside_gives_his_lock_back(
     also_the_node: bool, autojump_clock: trio.testing.MockClock
 ):
-    worker = InlineWorker()
+    executor = InlineExecutor()
     began = trio.current_time()
     with trio.CancelScope() as outside:
-        async with open_node(password_worker=worker) as node, node.client() as other:
+        async with open_node(password_worker=executor) as node, node.client() as other:
             with trio.CancelScope() as inside:
                 async with node.client() as client, client.lock("a") as lock:
                     (outside if also_the_node else inside).cancel()

@@ -12,7 +12,7 @@ from tests.server.node.caller import Caller
 from tests.wire.ports import LinesLog
 from trioetcd import Node
 from trioetcd.actors.backend.engine import MemoryEngine
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import PeerTLS
@@ -62,10 +62,10 @@ class Member:
     async def _run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         network = self._cluster.network.host(self.settings.name)
         with self._scope:
-            worker = InlineWorker()
+            executor = InlineExecutor()
             rng = random.Random(trio.current_time() + self._seed)
             unix = self._cluster.unix
-            seams = Seams(network, None, self.disk, worker, worker, worker, rng, rng, unix)
+            seams = Seams(network, None, self.disk, executor, executor, executor, rng, rng, unix)
             async with start_node(
                 self.settings, seams, Databases(lambda _: self.engine), log=self.log, tls=PeerTLS()
             ) as node:

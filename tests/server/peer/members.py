@@ -15,7 +15,7 @@ import trio.testing
 
 from tests.wire.ports import LinesLog
 from trioetcd.actors.cluster.versions import FIRST_FORMAT, Formats
-from trioetcd.actors.kernel import Child, InlineWorker, Strategy, Supervisor, TreeNode
+from trioetcd.actors.kernel import Child, InlineExecutor, Strategy, Supervisor, TreeNode
 from trioetcd.actors.raft.types import (
     ConfState,
     Entry,
@@ -225,7 +225,7 @@ class Member:
             self.links,
             self.filter,
             self.sink,
-            InlineWorker(),
+            InlineExecutor(),
             self.log,
             self.links.traffic,
             formats,

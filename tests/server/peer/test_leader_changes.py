@@ -13,7 +13,7 @@ import trio
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
 from trioetcd import Node, open_node
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.errors import EtcdError
@@ -204,7 +204,7 @@ class Member:
             self._settings,
             listen=[self.url],
             network=self._network,
-            password_worker=InlineWorker(),
+            password_worker=InlineExecutor(),
         ) as self.node:
             task_status.started()
             await self._leave.wait()

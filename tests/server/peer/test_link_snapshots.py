@@ -177,7 +177,7 @@ async def test_opening_and_storing_a_snapshot_may_take_any_time(
             return function(*arguments)
 
         monkeypatch.setattr(one.source, "open", open_slowly)
-        monkeypatch.setattr(two.service, "_worker", SimpleNamespace(run=run_slowly))
+        monkeypatch.setattr(two.service, "_executor", SimpleNamespace(run=run_slowly))
         one.links.send([snapshot()])
         await trio.sleep(4 * STALL_SECONDS)
         assert await ended(one) == [True]

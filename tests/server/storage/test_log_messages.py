@@ -45,12 +45,12 @@ async def test_a_slow_disk_is_named(mock_clock):
         assert said(log, "slow fdatasync") == [{"took": "1.5s", "expected_duration": "1s"}]
 
 
-async def test_a_slow_disk_that_the_worker_writes_to_is_named_too(mock_clock):
+async def test_a_slow_disk_that_the_executor_writes_to_is_named_too(mock_clock):
     log = LinesLog()
     async with open_node(NodeSettings(), log=log) as node:
         writer, sync = node.parts.log_writer, node.parts.log_writer.sync
         writer.sync = lambda: (mock_clock.jump(2.0), sync())
-        for _ in range(2):  # after a slow write the next goes by the worker
+        for _ in range(2):  # after a slow write the next goes to the executor
             await Caller(node).put(b"a")
         del writer.sync
         assert [fields["took"] for fields in said(log, "slow fdatasync")] == ["2s", "2s"]

@@ -107,9 +107,9 @@ async def _fail_writes(fault: Fault, member: FaultyMember, pattern: str) -> None
 
 
 async def lose_backup_destination(fault: Fault) -> None:
-    _, worker = FaultyMember.backup
+    _, executor = FaultyMember.backup
     statuses = [one.node.parts.backup.status for one in fault.cluster.voters if one.node]
     fault.measure(lambda: sum(status.failures for status in statuses))
-    worker.state = "down"
+    executor.state = "down"
     await fault.last(8)
-    worker.state = "up"
+    executor.state = "up"

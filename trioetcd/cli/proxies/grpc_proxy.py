@@ -16,7 +16,7 @@ from pathlib import Path
 import h11
 import trio
 
-from trioetcd.actors.kernel import ThreadWorker
+from trioetcd.actors.kernel import ThreadExecutor
 from trioetcd.actors.kernel.sampler import Sampler
 from trioetcd.cli.ctl.member_http import get_page
 from trioetcd.cli.errors import CommandFailed
@@ -68,7 +68,7 @@ async def _serve(parsed: Parsed, network: Network, log: Log) -> None:
     metrics = partial(_member_metrics, network, client_tls)
     async with open_proxy(settings, network, client_tls, metrics, random.Random(), log) as proxy:
         if parsed.is_on("enable-pprof"):
-            proxy.pages.routes["/debug/profile"] = ProfilePage(ThreadWorker(1), Sampler)
+            proxy.pages.routes["/debug/profile"] = ProfilePage(ThreadExecutor(1), Sampler)
         if url := parsed.text("metrics-addr"):
             extra = address_of(url)
             tls = server_tls if extra.secure else None

@@ -18,7 +18,7 @@ from pathlib import Path
 import trio
 
 from trioetcd.actors.cluster.initial_cluster import BadInitialCluster, check_bootstrap, check_join
-from trioetcd.actors.kernel import ThreadWorker, describe
+from trioetcd.actors.kernel import ThreadExecutor, describe
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli import hints
 from trioetcd.cli.log_output import BadOutput, LineLog, open_log
@@ -213,9 +213,9 @@ async def _preload_modules() -> None:
     On a thread, because one such import may take longer than a step of the event loop should.
     """
     await trio.sleep(PRELOAD_DELAY)
-    worker = ThreadWorker(1)
+    executor = ThreadExecutor(1)
     for module in HTTP1:
-        await worker.run(import_module, module)
+        await executor.run(import_module, module)
 
 
 def _exit_on_next_signal() -> None:

@@ -1,7 +1,7 @@
 """Has every peer judged, and carries out the verdicts.  The rules are in `decision`.
 
 Inbox     none: the peer port and the links call its methods.
-Waits on  raft, for linearizable reads; other members; a worker, to save the identity file.
+Waits on  raft, for linearizable reads; other members; an executor, to save the identity file.
 Restarts  yes: a peer that is refused calls again, and is then judged again.
 
 Nothing else makes a running member abstain or exit on a peer's word.  etcd and releases before 0.4

@@ -11,7 +11,7 @@ from trioetcd.wire.errors import Refused, Status
 
 if TYPE_CHECKING:
     from trioetcd.actors.backend.actor import BackendActor
-    from trioetcd.actors.kernel import Worker
+    from trioetcd.actors.kernel import Executor
     from trioetcd.actors.wal.disk import Disk
     from trioetcd.wire.support.log import Log
 
@@ -23,7 +23,7 @@ class GivenUpData:
     backend: BackendActor
     disk: Disk
     directory: str
-    worker: Worker
+    executor: Executor
     lack_of_room: Callable[[str, int], str]  # see `DiskSpace`
     log: Log
 
@@ -42,17 +42,17 @@ class GivenUpData:
         # The checksum tells two copies apart that have reached the same index.
         checksum = sum(rows.engine.checksums().values()) % (1 << 32)
         name = f"{_PREFIX}{rows.applied_index}-{checksum:08x}.db"
-        if name not in await self.worker.run(disk.list, self.directory):
+        if name not in await self.executor.run(disk.list, self.directory):
             if lack := self.lack_of_room("a copy of the database", rows.engine.size_in_use()):
                 raise Refused(Status.RESOURCE_EXHAUSTED, lack)
             await self._write(path := f"{self.directory}/{name}")
             self.log.warning("saved the data that this member gives up as a snapshot", path=path)
-        await self.worker.run(disk.sync_directory, self.directory)
+        await self.executor.run(disk.sync_directory, self.directory)
 
     async def _write(self, path: str) -> None:
         from trioetcd.actors.bolt.snapshot_file import file_pieces  # not needed at startup
 
-        run, temporary = self.worker.run, f"{self.directory}/given-up.tmp"
+        run, temporary = self.executor.run, f"{self.directory}/given-up.tmp"
         try:
             with (
                 closing(await self.backend.open_snapshot()) as snapshot,

@@ -16,7 +16,7 @@ import google_crc32c
 import trio
 
 from trioetcd.actors.cluster.origin import Origin
-from trioetcd.actors.kernel import Worker
+from trioetcd.actors.kernel import Executor
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.actors.wal.disk import Disk, DiskFull, read_file, write_file
 from trioetcd.actors.wal.segments import SECTOR_BYTES
@@ -108,11 +108,13 @@ def store_identity(disk: Disk, path: str, encoded: bytes) -> None:
 class IdentityFile:
     """The identity of a running member."""
 
-    def __init__(self, identity: Identity, disk: Disk, path: str, worker: Worker, log: Log) -> None:
+    def __init__(
+        self, identity: Identity, disk: Disk, path: str, executor: Executor, log: Log
+    ) -> None:
         self.identity = identity
         self._disk = disk
         self._path = path
-        self._worker = worker
+        self._executor = executor
         self._log = log
         # A member may have started on a full disk, without writing the file.
         self._saved = read_identity(disk, path) or Identity(0, 0)
@@ -136,7 +138,7 @@ class IdentityFile:
     async def _store(self, identity: Identity) -> None:
         try:
             with trio.CancelScope(shield=True):
-                await self._worker.run(store_identity, self._disk, self._path, identity.encode())
+                await self._executor.run(store_identity, self._disk, self._path, identity.encode())
         except OSError as error:
             if str(error) != self._error:
                 self._log.warning("failed to save a file", path=self._path, error=str(error))

@@ -1,7 +1,7 @@
 """Finds the origin of this member's history, and records it.
 
 Inbox     none: the arbiter reports the callers.
-Waits on  other members, for their origins; a worker, to save the origin.
+Waits on  other members, for their origins; an executor, to save the origin.
 Restarts  yes: nothing in it is expected to fail.
 """
 

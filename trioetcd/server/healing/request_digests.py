@@ -15,7 +15,7 @@ from google.protobuf.message import DecodeError
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.cluster.change_checks import MAX_REPLICAS
 from trioetcd.actors.cluster.origin import digest
-from trioetcd.actors.kernel import Worker
+from trioetcd.actors.kernel import Executor
 from trioetcd.actors.raft.core.log import Log
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.segments import LogCorrupt
@@ -35,12 +35,12 @@ class RequestDigests:
     """A request is named by its index and its digest; zeros stand for none."""
 
     def __init__(
-        self, log: Log, identity: Identity, disk: Disk, directory: str, worker: Worker
+        self, log: Log, identity: Identity, disk: Disk, directory: str, executor: Executor
     ) -> None:
         """Reads from the disk if the log ends with a snapshot."""
         self._log = log
         self._identity = identity
-        self._worker = worker
+        self._executor = executor
         # A replica that is refused calls again and again.
         self._on_disk = lru_cache(MAX_REPLICAS)(partial(_read_digest, disk, directory))
         self._last = 0, 0
@@ -76,7 +76,7 @@ class RequestDigests:
         if index > self._log.offset:
             return digest(self._data(index)) == theirs
         with suppress(*_UNREADABLE):
-            return await self._worker.run(self._on_disk, index) == theirs
+            return await self._executor.run(self._on_disk, index) == theirs
         return False
 
     async def differs(self, index: int, theirs: int) -> bool:
@@ -90,7 +90,10 @@ class RequestDigests:
         if index > self._log.offset:
             return digest(self._data(index)) != theirs
         try:
-            return index > 0 and await self._worker.run(self._on_disk, index) not in (None, theirs)
+            return index > 0 and await self._executor.run(self._on_disk, index) not in (
+                None,
+                theirs,
+            )
         except _UNREADABLE as error:
             await trio.sleep(REREAD_SECONDS)
             why = f"this member cannot read its log to compare the replica's ({error})"

@@ -21,7 +21,7 @@ from trioetcd.actors.auth.simple_tokens import SimpleTokens
 from trioetcd.actors.auth.tokens import JWTSettings, NoTokens
 from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.cluster.versions import QUOTAS, Formats, is_below
-from trioetcd.actors.kernel import TimedWorker, Worker
+from trioetcd.actors.kernel import Executor, TimedExecutor
 from trioetcd.actors.lease.actor import Lessor
 from trioetcd.actors.lease.ended import EndedLeases
 from trioetcd.actors.lease.ids import START_BITS, IDGenerator
@@ -98,16 +98,16 @@ class Seams:
     network: Network
     peer_tls: ClientTLS | None  # for connections to other members
     disk: Disk
-    wal_worker: TimedWorker  # one thread
-    backend_worker: Worker  # another thread
-    password_worker: Worker  # few threads
+    wal_executor: TimedExecutor  # one thread
+    backend_executor: Executor  # another thread
+    password_executor: Executor  # few threads
     rng: random.Random
     secrets: random.Random  # unpredictable
     unix_seconds: Callable[[], float]
     cpus_are_busy: Callable[[], bool] = never
     steady_seconds: Callable[[], float] = trio.current_time  # also counts the time of a suspend
-    backup: tuple[Archive, Worker] | None = None  # the worker abandons calls that hang
-    file_worker: Worker | None = None  # for syncs that must not delay the log; None: the wal's
+    backup: tuple[Archive, Executor] | None = None  # the executor abandons calls that hang
+    file_executor: Executor | None = None  # for syncs that must not delay the log; None: the wal's
     audit_disk: Disk | None = None  # a real one also if the data are in memory; None: `disk`
 
     def audit_file(self, path: Path) -> AuditFile:
@@ -135,9 +135,9 @@ class Components:
         self.member_id = storage.member_id
         self.cluster_id = storage.cluster_id
         self.disk = seams.disk
-        self.wal_worker = seams.wal_worker
-        self.backend_worker = seams.backend_worker
-        self.file_worker = seams.file_worker or seams.wal_worker
+        self.wal_executor = seams.wal_executor
+        self.backend_executor = seams.backend_executor
+        self.file_executor = seams.file_executor or seams.wal_executor
         self.snapshot_directory = storage.snapshot_directory
         self.conf_state = storage.conf_state
         self._alone_until = storage.alone_until
@@ -145,7 +145,7 @@ class Components:
         self.unix_seconds = seams.unix_seconds
         self.rows = storage.backend
         self.log_writer = storage.log_writer
-        self.record_log_end = partial(self.file_worker.run, storage.record_end)
+        self.record_log_end = partial(self.file_executor.run, storage.record_end)
         self.formats = Formats(storage.identity.formats)
         # Ids must differ after a restart, though the clock may be reset, or the rng have a fixed
         # seed.
@@ -363,7 +363,7 @@ class Components:
             self.alarms,
             self.proposals,
             Rebuilder(self.disk, self.log_writer.directory, self.cluster_id, self.settings),
-            self.backend_worker,
+            self.backend_executor,
             log,
             is_enabled=self.settings.auto_repair,
             give_up_proposals=self.dispatcher.pending.give_up,
@@ -375,9 +375,9 @@ class Components:
     def _build_arbiter(self, storage: Storage, log: Log, *, process: int) -> None:
         raft, core, links, membership = self.raft, self.core, self.links, self.membership
         identity, disk, wal = storage.identity, self.disk, self.log_writer.directory
-        file = IdentityFile(identity, disk, storage.paths.identity, self.file_worker, log)
+        file = IdentityFile(identity, disk, storage.paths.identity, self.file_executor, log)
         origins = Origins(file, core, membership, links, partial(first_in_log, disk, wal))
-        digests = RequestDigests(core.log, identity, disk, wal, self.backend_worker)
+        digests = RequestDigests(core.log, identity, disk, wal, self.backend_executor)
         report = SelfReport(
             identity,
             origins,
@@ -426,7 +426,7 @@ class Components:
             self.origins,
             self.arbiter,
             self.client_refusal,
-            GivenUpData(self.backend, self.disk, directory, self.backend_worker, lack, log),
+            GivenUpData(self.backend, self.disk, directory, self.backend_executor, lack, log),
             self.reads,
             self.proposals,
             self.mvcc.wait_applied,
@@ -468,7 +468,7 @@ class Components:
         # At the last change of the membership:
         self._cluster_version = self.membership.version
         self._downgrade_target = self.membership.downgrade_target
-        catch_up = CatchUp(self.core, self.disk, self.log_writer.directory, self.backend_worker)
+        catch_up = CatchUp(self.core, self.disk, self.log_writer.directory, self.backend_executor)
         self.links = Links(
             LinkSettings(
                 own=self.member_id,
@@ -582,7 +582,7 @@ def _make_backup(parts: Components, seams: Seams) -> BackupActor | None:
         parts.backend,
         parts.revision_times,
         parts.disk,
-        seams.backend_worker,
+        seams.backend_executor,
         parts.log_writer.directory,
         lambda: parts.raft.status.term,
         parts.timekeeper.confirm,

@@ -335,7 +335,7 @@ class _EtcdHandlers:
                 parts.disk,
                 str(parts.snapshot_directory),
                 parts.rows,
-                parts.backend_worker,
+                parts.backend_executor,
                 parts.disk_space.lack_of_room,
             ),
             self._services.peer_questions,

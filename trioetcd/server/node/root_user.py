@@ -58,10 +58,10 @@ class RootSetup:
         """Warn if this member has a root password that does not protect its cluster."""
         if not self._password:
             return
-        log, worker = self._parts.log, self._parts.seams.password_worker
+        log, executor = self._parts.log, self._parts.seams.password_executor
         if not self._auth.enabled:
             log.warning(STAYS_OPEN, remedy=HOW_TO_ENABLE)
-        elif not await worker.run(matches_hash, self._password, self._auth.users[ROOT].password):
+        elif not await executor.run(matches_hash, self._password, self._auth.users[ROOT].password):
             log.warning(OTHER_PASSWORD, remedy="`trioetcd ctl user passwd root` changes it")
 
     def _is_due(self) -> bool:
@@ -92,7 +92,7 @@ class RootSetup:
     async def _new_user(self) -> etcdserverpb.AuthUserAddRequest:
         parts, seams = self._parts, self._parts.seams
         cost, salt = effective_cost(parts.settings.bcrypt_cost), seams.secrets.randbytes(SALT_BYTES)
-        hashed = await seams.password_worker.run(hash_password, self._password, cost, salt)
+        hashed = await seams.password_executor.run(hash_password, self._password, cost, salt)
         user = etcdserverpb.AuthUserAddRequest(name=ROOT, hashedPassword=b64encode(hashed).decode())
         if may_hold_3_4(parts.membership, parts.links):  # it ignores the hash; see `AuthService`
             user.password = self._password

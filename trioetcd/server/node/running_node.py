@@ -15,7 +15,7 @@ import trio
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.kernel import (
     ActorStopped,
-    ThreadWorker,
+    ThreadExecutor,
     TreeNode,
     describe,
 )
@@ -390,7 +390,7 @@ def _add_lazy_endpoints(
         from trioetcd.actors.kernel.sampler import Sampler
         from trioetcd.server.api.pages.debug import ProfilePage
 
-        return ProfilePage(ThreadWorker(1), Sampler)
+        return ProfilePage(ThreadExecutor(1), Sampler)
 
     pages.add("/metrics", made_late(metrics))
     pages.add("/debug/backup-histories", made_late(backup_histories))

@@ -14,8 +14,14 @@ import trio
 
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine, has_database
-from trioetcd.actors.kernel import DedicatedThread, InlineWorker, ThreadWorker, TimedWorker, Worker
-from trioetcd.actors.kernel.worker import AbandoningWorker
+from trioetcd.actors.kernel import (
+    DedicatedThread,
+    Executor,
+    InlineExecutor,
+    ThreadExecutor,
+    TimedExecutor,
+)
+from trioetcd.actors.kernel.executor import AbandoningExecutor
 from trioetcd.actors.wal.disk import Disk, RealDisk
 from trioetcd.server.api.services.auth import THREADS as PASSWORD_THREADS
 from trioetcd.server.config.node_settings import NodeSettings
@@ -38,7 +44,7 @@ async def real_seams(
     network: Network,
     peer_tls: ClientTLS | None,
     disk: Disk | None,
-    password_worker: Worker | None,
+    password_executor: Executor | None,
     rng: random.Random | None,
 ) -> AsyncIterator[Seams]:
     """Open a member's seams, with the caller's where given; the threads stop with the block."""
@@ -49,16 +55,16 @@ async def real_seams(
             network,
             peer_tls,
             disk or _disk(settings),
-            await _worker("wal", settings, stack),
-            await _worker("backend", settings, stack),
-            password_worker or ThreadWorker(PASSWORD_THREADS),
+            await _executor("wal", settings, stack),
+            await _executor("backend", settings, stack),
+            password_executor or ThreadExecutor(PASSWORD_THREADS),
             rng or random.Random(),
             rng or random.SystemRandom(),
             time.time,
             load.is_busy,
             _steady_clock(),
             _backup(settings),
-            await _worker("files", settings, stack),
+            await _executor("files", settings, stack),
             disk or RealDisk(fsync=settings.fsync),
         )
 
@@ -69,7 +75,7 @@ def _steady_clock() -> Callable[[], float]:
     return lambda: running() + suspended()
 
 
-def _backup(settings: NodeSettings) -> tuple[Archive, Worker] | None:
+def _backup(settings: NodeSettings) -> tuple[Archive, Executor] | None:
     """Raises StartError."""
     if not settings.backup_to:
         return None
@@ -95,7 +101,7 @@ def _backup(settings: NodeSettings) -> tuple[Archive, Worker] | None:
         archive = open_archive(str(settings.backup_to), settings.backup_key_file)
     except BackupError as error:
         raise StartError(f"cannot back up: {error}") from error
-    return archive, AbandoningWorker(BACKUP_THREADS)
+    return archive, AbandoningExecutor(BACKUP_THREADS)
 
 
 def _disk(settings: NodeSettings) -> Disk:
@@ -106,10 +112,10 @@ def _disk(settings: NodeSettings) -> Disk:
     return MemoryDisk()
 
 
-async def _worker(name: str, settings: NodeSettings, stack: AsyncExitStack) -> TimedWorker:
+async def _executor(name: str, settings: NodeSettings, stack: AsyncExitStack) -> TimedExecutor:
     """A thread for disk access; a member in memory needs none."""
     if settings.data_dir is None:
-        return InlineWorker()
+        return InlineExecutor()
     return await stack.enter_async_context(DedicatedThread(name))
 
 

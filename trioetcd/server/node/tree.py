@@ -106,7 +106,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
         run_wal,
         parts.wal,
         parts.log_writer,
-        parts.wal_worker,
+        parts.wal_executor,
         parts.raft.persisted,
         partial(files.save, parts.disk, parts.snapshot_directory),
         parts.log,
@@ -116,7 +116,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
     backend = partial(
         run_backend,
         parts.backend,
-        parts.backend_worker,
+        parts.backend_executor,
         schedule=CommitSchedule(parts.settings.batch_interval, parts.quota.limit_bytes),
         times=parts.commit_times,
         directory=parts.snapshot_directory,
@@ -154,9 +154,9 @@ def durable(parts: Components, services: Services) -> list[Child]:
         parts.snapshot_directory,
         parts.wal,
         parts.backend,
-        parts.wal_worker,
+        parts.wal_executor,
         parts.raft.compact,
-        partial(parts.backend_worker.run, parts.log_writer.remove),
+        partial(parts.backend_executor.run, parts.log_writer.remove),
         parts.log,
     )
     return [
@@ -233,11 +233,11 @@ def edge(parts: Components, services: Services) -> list[Child]:
     ]
     if services.audit is not None:
         audit = partial(
-            run_audit, services.audit, services.audit_file, parts.backend_worker, parts.log
+            run_audit, services.audit, services.audit_file, parts.backend_executor, parts.log
         )
         children.append(Child("audit", audit))
     if services.tracing is not None:
-        tracing = partial(services.tracing.run, parts.backend_worker, parts.log)
+        tracing = partial(services.tracing.run, parts.backend_executor, parts.log)
         children.append(Child("tracing", tracing))
     return children
 

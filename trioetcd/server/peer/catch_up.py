@@ -14,7 +14,7 @@ from contextlib import closing, suppress
 import trio
 from google.protobuf.message import DecodeError
 
-from trioetcd.actors.kernel import Worker
+from trioetcd.actors.kernel import Executor
 from trioetcd.actors.raft.core.raft import Raft
 from trioetcd.actors.raft.types import Entry, Message, MessageType, NodeID
 from trioetcd.actors.wal.disk import Disk
@@ -35,11 +35,11 @@ class _Missing(Exception):
 
 
 class CatchUp:
-    def __init__(self, core: Raft, disk: Disk, directory: str, worker: Worker) -> None:
+    def __init__(self, core: Raft, disk: Disk, directory: str, executor: Executor) -> None:
         self._core = core
         self._disk = disk
         self._directory = directory
-        self._worker = worker
+        self._executor = executor
         self._turn = trio.StrictFIFOLock()
 
     def is_outdated(self, link: PeerLink, term: int) -> bool:
@@ -105,7 +105,7 @@ class CatchUp:
     async def _send_next(self, link: PeerLink, appends: Iterator[Message], sent: list[int]) -> bool:
         """Send one slice, and leave the disk to the log for a while; False after the last."""
         began = trio.current_time()
-        if (append := await self._worker.run(next, appends, None)) is None:
+        if (append := await self._executor.run(next, appends, None)) is None:
             return False
         if append.entries:
             link.send(append)

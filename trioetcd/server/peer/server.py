@@ -13,7 +13,7 @@ from typing import Protocol
 import trio
 
 from trioetcd.actors.cluster.versions import FORMAT, Formats
-from trioetcd.actors.kernel import Worker
+from trioetcd.actors.kernel import Executor
 from trioetcd.actors.raft.codec import MalformedMessage
 from trioetcd.actors.raft.types import Message, NodeID
 from trioetcd.actors.snapshot.transfer import SnapshotTarget
@@ -101,13 +101,13 @@ class PeerService:
         links: Links,
         peer_filter: Filter,
         sink: SnapshotTarget,
-        worker: Worker,
+        executor: Executor,
         log: Log,
         traffic: TrafficBook,
         formats: Formats,
         needed_format: Callable[[], int],
     ) -> None:
-        """`worker` stores snapshots.
+        """`executor` stores snapshots.
 
         `formats` records the callers' format versions; `needed_format` is the one that a member
         needs to receive this member's state.
@@ -122,7 +122,7 @@ class PeerService:
         self._links = links
         self._filter = peer_filter
         self._sink = sink
-        self._worker = worker
+        self._executor = executor
         self._log = log
         self._is_receiving = False
 
@@ -269,7 +269,7 @@ class PeerService:
         counts.under_way += 1
         try:
             await receive_database(
-                stream, message, self._sink, self._worker, self._links.timeouts.stall
+                stream, message, self._sink, self._executor, self._links.timeouts.stall
             )
         except BaseException as error:
             counts.failed += 1

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from trioetcd.actors.kernel import Worker
+from trioetcd.actors.kernel import Executor
 from trioetcd.actors.raft.codec import MalformedMessage, decode, encode
 from trioetcd.actors.raft.types import Message, MessageType, SnapshotMetadata
 from trioetcd.actors.raft.types import Snapshot as RaftSnapshot
@@ -142,7 +142,7 @@ async def receive_announcement(stream: ServerStream) -> Message:
 
 
 async def receive_database(
-    stream: ServerStream, message: Message, sink: SnapshotTarget, worker: Worker, stall: float
+    stream: ServerStream, message: Message, sink: SnapshotTarget, executor: Executor, stall: float
 ) -> None:
     """Receive and store the database that `message` has announced.
 
@@ -152,18 +152,18 @@ async def receive_database(
     assert message.snapshot is not None
     incoming = sink.begin(message.snapshot.metadata, message.hint)
     try:
-        await _receive_chunks(stream, incoming, worker, stall)
-        await worker.run(incoming.finish)
+        await _receive_chunks(stream, incoming, executor, stall)
+        await executor.run(incoming.finish)
     except BaseException as error:
         with trio.CancelScope(shield=True):
-            await worker.run(incoming.abort)
+            await executor.run(incoming.abort)
         if isinstance(error, OSError | SnapshotBroken):
             raise _Incomplete(str(error)) from error
         raise
 
 
 async def _receive_chunks(
-    stream: ServerStream, incoming: IncomingSnapshot, worker: Worker, stall: float
+    stream: ServerStream, incoming: IncomingSnapshot, executor: Executor, stall: float
 ) -> None:
     digest, size = sha256(), 0
     while True:
@@ -172,7 +172,7 @@ async def _receive_chunks(
             chunk = data[1:]
             digest.update(chunk)
             size += len(chunk)
-            await worker.run(incoming.write, chunk)
+            await executor.run(incoming.write, chunk)
         elif data[:1] == END and len(data) == 1 + DIGEST_BYTES + SIZE_BYTES:
             if data[1:] != digest.digest() + size.to_bytes(SIZE_BYTES, "big"):
                 raise _Incomplete("checksum mismatch")

@@ -10,7 +10,7 @@ from trioetcd.actors.backend.buckets import MEMBERS
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.origin import Origin
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.raft.core.log import Log as RaftLog
 from trioetcd.actors.raft.types import Snapshot
 from trioetcd.actors.snapshot import files
@@ -116,5 +116,5 @@ def replica_standing(identity: Identity, origin: Origin, facts: Facts, disk: Dis
     entries = RaftLog(applied) if log is None else RaftLog(log.position, log.entries)
     if log is not None:
         entries.commit_to(max(log.hard_state.commit, min(applied.index, entries.last_index)))
-    last = RequestDigests(entries, identity, disk, facts.paths.wal, InlineWorker()).last()
+    last = RequestDigests(entries, identity, disk, facts.paths.wal, InlineExecutor()).last()
     return Standing(origin, entries.committed, 0, 0, {}, is_replica=True, last_request=last)

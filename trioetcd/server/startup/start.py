@@ -25,7 +25,7 @@ from google.protobuf.message import DecodeError
 
 from trioetcd.actors.auth.tokens import BadTokenOptions
 from trioetcd.actors.backend.engine import Engine
-from trioetcd.actors.kernel import Worker
+from trioetcd.actors.kernel import Executor
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error
@@ -87,7 +87,7 @@ async def open_node(
     disk: Disk | None = None,
     engine: Engine | None = None,
     network: Network | None = None,
-    password_worker: Worker | None = None,
+    password_worker: Executor | None = None,
     peer_tls: PeerTLS | None = None,
     serve_early: ServeEarly | None = None,
     serve_lobby: ServeLobby | None = None,

@@ -155,7 +155,7 @@ class DiskSpace:
     def usage(self) -> Usage | None:
         """The present figures; None if the disks have no limit, or could never be measured.
 
-        While the log's worker creates a segment, the last figures count: new ones would show its
+        While the wal's executor creates a segment, the last figures count: new ones would show its
         space as taken, and the segment as still needed.
         """
         spaces = self._measure()

@@ -1,7 +1,7 @@
 """Repair of a damaged database: the member replaces it by another's, or rebuilds it from its log.
 
 Inbox     none: the backend calls `health_changed`.
-Waits on  backend, to set the database aside; other members, for their copy; the backend's worker.
+Waits on  backend, to set the database aside; other members, for their copy; the backend's executor.
 Restarts  no: it fails only when the member cannot repair itself, and has to stop.
 
 1. The member refuses clients, applies nothing and gives up its leadership.  It still votes and
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from trioetcd.actors.apply.alarms import Alarms
     from trioetcd.actors.backend.actor import BackendActor
     from trioetcd.actors.cluster.membership import Membership
-    from trioetcd.actors.kernel import Worker
+    from trioetcd.actors.kernel import Executor
     from trioetcd.actors.raft.actor import RaftActor
     from trioetcd.actors.raft.core.raft import Raft
     from trioetcd.server.api.pipeline.proposals import Proposals
@@ -81,7 +81,7 @@ class Repair:
         alarms: Alarms,
         proposals: Proposals,
         rebuilder: Rebuilder,
-        worker: Worker,
+        executor: Executor,
         log: Log,
         *,
         is_enabled: bool,
@@ -97,7 +97,7 @@ class Repair:
         self._alarms = alarms
         self._proposals = proposals
         self._rebuilder = rebuilder
-        self._worker = worker
+        self._executor = executor
         self._log = log
         self._is_enabled = is_enabled
         self._give_up_proposals = give_up_proposals
@@ -180,7 +180,7 @@ class Repair:
 
     async def _rebuild(self) -> Snapshot:
         """Build the state after the committed entries on the disk.  Raises CannotRebuild."""
-        log, run = self._core.log, self._worker.run
+        log, run = self._core.log, self._executor.run
         index = min(log.committed, log.stable)
         self._log.info("rebuilding the database from the log", commit_index=index)
         steps = self._rebuilder.rebuild(self._backend.backend.engine, index, log.term(index) or 0)

@@ -44,19 +44,19 @@ def test_a_backup_is_reported_from_when_it_stops_until_it_works_again(world):
         await world.write(1)
         await trio.sleep(15)
         assert look(world) == ([], "current")
-        world.worker.state = "hanging"
+        world.executor.state = "hanging"
         await world.write(1)
         await trio.sleep(15)
         [finding], state = look(world)
         assert (finding.partition(" is ")[0], state) == ("WARNING the backup", "behind")
-        world.worker.state = "down"
+        world.executor.state = "down"
         await trio.sleep(31)
         findings, state = look(world)
         assert state == "stopped"
         assert sum("the backup has stopped" in one for one in findings) == 1
         assert sum("cannot reach the backup destination" in one for one in findings) == 2
         assert all(one.endswith("the destination is down") for one in findings)
-        world.worker.state = "up"
+        world.executor.state = "up"
         await trio.sleep(31)
         assert look(world) == ([], "current")
 
@@ -69,7 +69,7 @@ def test_a_directory_that_is_not_shared_is_found(world, tmp_path):
         leader = await world.cluster.leader()
         follower = next(one for one in world.cluster.members if one is not leader)
         archive = World(tmp_path / "local").archive
-        await restart(world, follower, (archive, world.worker))
+        await restart(world, follower, (archive, world.executor))
         [finding], _ = look(world)
         assert "different backup settings" in finding
         archive.destination.url = str(world.directory)  # the same path on another machine

@@ -14,7 +14,7 @@ from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
 from trioetcd import Node
 from trioetcd.actors.backend.engine import MemoryEngine
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
 from trioetcd.actors.raft.proposals import ProposalTiming
 from trioetcd.server.api.observe import request_summary
@@ -44,7 +44,7 @@ class Remembering(NullLog):
         self.warnings.append((message, fields))
 
 
-class SlowWorker(InlineWorker):
+class SlowExecutor(InlineExecutor):
     """Takes its time on the test's clock."""
 
     def __init__(self) -> None:
@@ -58,13 +58,13 @@ class SlowWorker(InlineWorker):
 
 @asynccontextmanager
 async def member_with_slow_disk(
-    log: Remembering, worker: SlowWorker, **settings: Any
+    log: Remembering, executor: SlowExecutor, **settings: Any
 ) -> AsyncIterator[Node]:
     rng = random.Random(1)
     network = MemoryNetwork("test").host("a")
-    fast = InlineWorker()
+    fast = InlineExecutor()
     seams = Seams(
-        network, None, SimulatedDisk(rng), worker, fast, fast, rng, rng, lambda: 1_700_000_000.0
+        network, None, SimulatedDisk(rng), executor, fast, fast, rng, rng, lambda: 1_700_000_000.0
     )
     async with start_node(
         NodeSettings(**settings), seams, Databases(lambda _: MemoryEngine()), log=log, tls=PeerTLS()
@@ -76,13 +76,13 @@ async def member_with_slow_disk(
 async def test_a_put_on_a_slow_disk_is_logged_with_its_stages_and_without_its_value(
     autojump_clock,
 ):
-    log, worker = Remembering(), SlowWorker()
-    async with member_with_slow_disk(log, worker) as node:
+    log, executor = Remembering(), SlowExecutor()
+    async with member_with_slow_disk(log, executor) as node:
         caller = Caller(node)
         await caller.put(b"quick", b"1")
         assert log.warnings == []
         node.parts.wal.policy._typical = 0.01  # the disk was found to be slow
-        worker.seconds = 0.5
+        executor.seconds = 0.5
         await caller.put(b"a", b"secret")
     [fields] = [fields for message, fields in log.warnings if message == "request stats"]
     assert fields["response type"] == "/etcdserverpb.KV/Put"
@@ -149,8 +149,8 @@ async def test_slow_request_lines_are_rate_limited(autojump_clock):
 
 
 async def test_entries_that_take_long_to_apply_are_logged_and_counted(autojump_clock):
-    log, worker = Remembering(), SlowWorker()
-    async with member_with_slow_disk(log, worker, slow_apply=-1.0) as node:
+    log, executor = Remembering(), SlowExecutor()
+    async with member_with_slow_disk(log, executor, slow_apply=-1.0) as node:
         before = node.parts.applier.times.slow
         await Caller(node).put(b"a", b"secret")
         assert node.parts.applier.times.slow == before + 1
@@ -164,8 +164,8 @@ async def test_entries_that_take_long_to_apply_are_logged_and_counted(autojump_c
 
 @pytest.mark.slow
 async def test_a_long_listing_is_logged_by_its_range_and_counted(autojump_clock):
-    log, worker = Remembering(), SlowWorker()
-    async with member_with_slow_disk(log, worker) as node:
+    log, executor = Remembering(), SlowExecutor()
+    async with member_with_slow_disk(log, executor) as node:
         caller = Caller(node)
         for number in range(SLICE_KEYS + 1):
             await caller.put(b"k%06d" % number)

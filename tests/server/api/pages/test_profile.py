@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from trioetcd import open_node
-from trioetcd.actors.kernel import ThreadWorker
+from trioetcd.actors.kernel import ThreadExecutor
 from trioetcd.actors.kernel.sampler import Sampler
 from trioetcd.server.api.pages.debug import ProfilePage
 from trioetcd.server.config.node_settings import NodeSettings
@@ -21,7 +21,7 @@ def asked(query: str) -> HTTPRequest:
 
 
 class Thread:
-    """A worker on the test's clock: the profile lasts until it is stopped, or its time is up."""
+    """An executor on the test's clock: the profile lasts until it is stopped, or its time is up."""
 
     async def run(self, function: Callable[..., Any], *args: Any) -> Any:
         sampler = function.__self__  # type: ignore[attr-defined]
@@ -63,7 +63,7 @@ async def test_a_disconnect_stops_the_profile(autojump_clock):
 
 
 async def test_stacks_are_folded_with_the_thread_first():
-    page = ProfilePage(ThreadWorker(1), Sampler)
+    page = ProfilePage(ThreadExecutor(1), Sampler)
     response = await page(asked("seconds=0.1"))
     lines = response.body.decode().splitlines()
     stack, count = lines[0].rsplit(" ", 1)

@@ -11,7 +11,7 @@ from tests.server.api.services.auth_table import KEY, LEASE, TABLE
 from tests.server.node.caller import Caller
 from tests.wire.hostile.peer import RawPeer, attacked, call, window_update
 from trioetcd import Node, open_node
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.api.pipeline.response_sizes import returns
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.wire.back_pressure import backlog
@@ -54,7 +54,7 @@ async def node(monkeypatch) -> AsyncIterator[Node]:
     """A member with much of everything."""
     monkeypatch.setattr(backlog, "SHORT_BYTES", LARGE)
     monkeypatch.setattr(backlog, "LONG_BYTES", LARGE)
-    async with open_node(NodeSettings(bcrypt_cost=4), password_worker=InlineWorker()) as node:
+    async with open_node(NodeSettings(bcrypt_cost=4), password_worker=InlineExecutor()) as node:
         caller = Caller(node)
 
         async def do(path: str, request: object) -> None:

@@ -31,7 +31,7 @@ from trioetcd import Node, open_node
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.jwt_tokens import CANNOT_SIGN
 from trioetcd.actors.auth.tokens import JWTSettings
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.server.api.services.auth import MAX_WAITING, Passwords
 from trioetcd.server.config.node_settings import NodeSettings
@@ -52,7 +52,7 @@ from trioetcd.wire.pb import authpb, etcdserverpb
 
 pb = etcdserverpb
 CHEAP = 4  # cost of passwords
-INLINE = InlineWorker()
+INLINE = InlineExecutor()
 ED_PUBLIC = b"""-----BEGIN PUBLIC KEY-----
 MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=
 -----END PUBLIC KEY-----
@@ -501,20 +501,20 @@ class Meddling:
 async def test_a_password_that_changes_during_a_login_is_checked_again(node: Node, autojump_clock):
     parts = node.parts
     new = etcdserverpb.AuthUserChangePasswordRequest(name="alice", hashedPassword="bmV3")
-    worker = Meddling(lambda: parts.auth.change_password(new))
-    node.services.auth.passwords = Passwords(worker, parts.rng, CHEAP)
+    executor = Meddling(lambda: parts.auth.change_password(new))
+    node.services.auth.passwords = Passwords(executor, parts.rng, CHEAP)
     answer = await auth(Caller(node), "Authenticate", name="alice", password=PASSWORDS["alice"])
     assert answer == AuthFailed.text
-    assert worker.checks == 2
+    assert executor.checks == 2
 
 
 async def test_a_login_that_waits_long_still_succeeds(node: Node, autojump_clock):
     """Also if others change meanwhile, which is no reason to hash his password again."""
     parts = node.parts
-    worker = Meddling(lambda: parts.auth.add_role("meanwhile"))
-    node.services.auth.passwords = Passwords(worker, parts.rng, CHEAP)
+    executor = Meddling(lambda: parts.auth.add_role("meanwhile"))
+    node.services.auth.passwords = Passwords(executor, parts.rng, CHEAP)
     alice = await log_in(node, "alice")
-    assert worker.checks == 1
+    assert executor.checks == 1
     assert isinstance(await alice.get(b"a"), etcdserverpb.RangeResponse)
 
 

@@ -13,7 +13,7 @@ from tests.server.api.services.auth_table import ALLOWED, CALLERS, KEY, LEASE, R
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
 from trioetcd import Node, open_node
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.api.pipeline.permissions import RULES
 from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettings
 from trioetcd.wire.errors import (
@@ -29,7 +29,7 @@ PATIENCE = 3.0  # seconds of Trio's clock until a stream that says nothing is ta
 @pytest.fixture
 async def node() -> AsyncIterator[Node]:
     settings = NodeSettings(bcrypt_cost=4, tokens=SimpleTokenSettings(TOKEN_SECONDS))
-    async with open_node(settings, password_worker=InlineWorker()) as node:
+    async with open_node(settings, password_worker=InlineExecutor()) as node:
         yield node
 
 

@@ -17,7 +17,7 @@ from tests.server.api.authentic import READ, READWRITE, WRITE, done, grant, log_
 from tests.server.api.services.permission_outcomes import ALLOWED, DENIED, LEASE, outcome
 from tests.server.node.caller import Caller
 from trioetcd import open_node
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.mvcc.step_limits import SLICE_OPERATIONS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.wire.pb import etcdserverpb as pb
@@ -169,7 +169,7 @@ LEASE_SHAPES = {
 async def callers():
     """Root and each of USERS, logged in to a new member."""
     settings = NodeSettings(bcrypt_cost=4, max_txn_ops=2 * SLICE_OPERATIONS)
-    async with open_node(settings, password_worker=InlineWorker()) as node:
+    async with open_node(settings, password_worker=InlineExecutor()) as node:
         admin = Caller(node)
         for name in ("root", *USERS):
             await done(admin, "UserAdd", name=name, password="secret")

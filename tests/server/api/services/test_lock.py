@@ -12,7 +12,7 @@ from tests.server.api.authentic import enable, log_in
 from tests.server.node.caller import Caller
 from trioetcd import Node, open_node
 from trioetcd.actors.auth.simple_tokens import DEFAULT_TTL
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.api.observe.interceptors import Ended, HandlingTimes, observe
 from trioetcd.server.api.pipeline.local_calls import Caller as LocalCaller
 from trioetcd.server.api.services.concurrency import (
@@ -260,7 +260,7 @@ async def test_a_waiter_whose_token_expires_blocks_no_other_session(
     autojump_clock, path: str, request_type, response
 ):
     settings = NodeSettings(bcrypt_cost=4)
-    async with open_node(settings, password_worker=InlineWorker()) as node:
+    async with open_node(settings, password_worker=InlineExecutor()) as node:
         for lease in (1, 2):
             await grant(node, lease, ttl=6000)
         await enable(Caller(node))

@@ -12,7 +12,7 @@ from tests.server.node.caller import Caller
 from trioetcd import Node, open_node
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.tokens import Principal
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.config.node_settings import JWTSettings, NodeSettings
 from trioetcd.wire.errors import AuthOldRevision, PermissionDenied, UserEmpty
 from trioetcd.wire.grpc.server.service import Context
@@ -28,7 +28,7 @@ RENEW = "LeaseKeepAlive", pb.LeaseKeepAliveRequest(ID=LEASE)
 async def node():
     """A member with the users of `enable`, and a lease with one key that alice may use."""
     settings = NodeSettings(bcrypt_cost=4, client_cert_auth=True)
-    async with open_node(settings, password_worker=InlineWorker()) as node:
+    async with open_node(settings, password_worker=InlineExecutor()) as node:
         admin = Caller(node)
         await outcome(admin, "LeaseGrant", pb.LeaseGrantRequest(ID=LEASE, TTL=60))
         await admin.put(b"a", lease=LEASE)
@@ -46,7 +46,7 @@ async def test_granting_and_revoking_the_root_role_take_effect_at_once(node: Nod
 
 
 async def test_a_signed_token_from_before_a_new_password_opens_no_snapshot():
-    async with open_node(SIGNED_TOKENS, password_worker=InlineWorker()) as node:
+    async with open_node(SIGNED_TOKENS, password_worker=InlineExecutor()) as node:
         await enable(Caller(node))
         root, snapshot = await log_in(node, "root"), "/etcdserverpb.Maintenance/Snapshot"
         assert (await root.stream(snapshot, pb.SnapshotRequest())).sent
@@ -56,7 +56,7 @@ async def test_a_signed_token_from_before_a_new_password_opens_no_snapshot():
 
 
 async def test_a_signed_token_of_a_deleted_user_grants_no_lease(autojump_clock):
-    async with open_node(SIGNED_TOKENS, password_worker=InlineWorker()) as node:
+    async with open_node(SIGNED_TOKENS, password_worker=InlineExecutor()) as node:
         await enable(Caller(node))
         root, bob = await log_in(node, "root"), await log_in(node, "bob")
         await done(root, "UserDelete", name="bob")

@@ -21,7 +21,7 @@ from trioetcd.actors.apply.v2_request import attributes_request, version_request
 from trioetcd.actors.bolt.snapshot_contents import buckets_for_etcd
 from trioetcd.actors.bolt.writer import BoltWriter
 from trioetcd.actors.cluster.membership import CLUSTER, DOWNGRADE_KEY, downgrade_target
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.raft.types import Entry, Message, MessageType
 from trioetcd.server.node.ports import PEER_KEEP_ALIVE, PEER_LIMITS, Answers, make_port
 from trioetcd.server.peer.rafthttp.client import Dialer
@@ -238,7 +238,7 @@ async def test_a_snapshot_from_etcd_keeps_the_downgrade(
 
         monkeypatch.setattr(parts.rows.engine, "keep", lambda engine, _: kept.append(engine))
         room = parts.disk_space.lack_of_room
-        files = SnapshotFiles(parts.disk, "/received", parts.rows, InlineWorker(), room)
+        files = SnapshotFiles(parts.disk, "/received", parts.rows, InlineExecutor(), room)
         await files.receive(body())
         assert downgrade_target(kept[0].get(CLUSTER, DOWNGRADE_KEY)) == "3.5.0"
 

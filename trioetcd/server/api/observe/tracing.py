@@ -21,7 +21,7 @@ from opentelemetry.sdk.trace.export import BatchSpanProcessor
 from opentelemetry.sdk.trace.sampling import ParentBasedTraceIdRatio
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from trioetcd.actors.kernel import Worker
+from trioetcd.actors.kernel import Executor
 from trioetcd.server.api.observe.interceptors import Ended
 from trioetcd.server.api.observe.request_times import RequestTimes
 from trioetcd.wire.errors import Status
@@ -69,7 +69,7 @@ class Tracing:
 
     async def run(
         self,
-        worker: Worker,
+        executor: Executor,
         log: Log,
         *,
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
@@ -87,7 +87,7 @@ class Tracing:
             await trio.sleep_forever()
         finally:
             with trio.CancelScope(shield=True):
-                await worker.run(self._provider.shutdown)
+                await executor.run(self._provider.shutdown)
             sdk_log.removeHandler(handler)
 
     def ended(self, call: Ended) -> None:

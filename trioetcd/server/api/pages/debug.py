@@ -23,7 +23,7 @@ from urllib.parse import parse_qs
 import trio
 
 from trioetcd.actors.backup.layout import History
-from trioetcd.actors.kernel import Worker
+from trioetcd.actors.kernel import Executor
 from trioetcd.actors.lease.ended import EndedLeases
 from trioetcd.actors.mvcc.revision_times import AmbiguousTime, RevisionTimes, UnknownTime
 from trioetcd.actors.raft.core.ready import Status
@@ -236,9 +236,9 @@ class Sampler(Protocol):
 class ProfilePage:
     """Invariant: at most one profile is taken at a time."""
 
-    def __init__(self, worker: Worker, sampler: Callable[[], Sampler]) -> None:
-        """`worker` is for profiles alone, because a profile blocks its thread throughout."""
-        self._worker = worker
+    def __init__(self, executor: Executor, sampler: Callable[[], Sampler]) -> None:
+        """`executor` is for profiles alone, because a profile blocks its thread throughout."""
+        self._executor = executor
         self._sampler = sampler
         self._is_sampling = False
 
@@ -268,7 +268,7 @@ class ProfilePage:
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(stop_when_cancelled)
-            await self._worker.run(sampler.run, seconds)
+            await self._executor.run(sampler.run, seconds)
             nursery.cancel_scope.cancel()
         return sampler.folded()
 

@@ -30,7 +30,7 @@ from trioetcd.actors.auth.simple_tokens import shift_index
 from trioetcd.actors.auth.store import AuthStore
 from trioetcd.actors.backend.buckets import MAX_KEY_BYTES, MAX_NAME_BYTES, is_long
 from trioetcd.actors.cluster.versions import LONG_NAMES, Formats, is_below
-from trioetcd.actors.kernel import Worker
+from trioetcd.actors.kernel import Executor
 from trioetcd.server.api.pipeline.clients import Client, FairLimiter
 from trioetcd.server.api.pipeline.dispatcher import Batch, ProposalsDispatcher
 from trioetcd.server.api.pipeline.proposals import Proposals
@@ -259,11 +259,11 @@ T = TypeVar("T")
 
 
 class Passwords:
-    """Hashes and checks passwords on worker threads, a few at a time; clients take turns."""
+    """Hashes and checks passwords on the executor, a few at a time; clients take turns."""
 
-    def __init__(self, worker: Worker, rng: random.Random, cost: int) -> None:
+    def __init__(self, executor: Executor, rng: random.Random, cost: int) -> None:
         """`rng` must be unpredictable."""
-        self._worker = worker
+        self._executor = executor
         self._rng = rng
         self._cost = effective_cost(cost)
         self._threads = FairLimiter(THREADS)
@@ -284,7 +284,7 @@ class Passwords:
         with self._queued(client):
             async with self._threads.slot(client):
                 began = trio.current_time()
-                result = await self._worker.run(function, *arguments)
+                result = await self._executor.run(function, *arguments)
                 client.used += trio.current_time() - began
                 return result
 

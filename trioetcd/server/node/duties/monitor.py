@@ -4,7 +4,7 @@ At each check it also reads the wall clock, and saves the identity file if that 
 
 Inbox     65,536 calls (a request did not fit the quota), more are answered at once; one notice
           (the disk policy has decided something else).
-Waits on  raft, to propose alarms; other members, for their reports; the file worker.  For the
+Waits on  raft, to propose alarms; other members, for their reports; the file executor.  For the
           disk policy it waits in further tasks, so that nothing delays stepping aside.
 Restarts  yes: the next check, or the next request that does not fit, raises the alarm.
 
@@ -26,7 +26,7 @@ from trioetcd.actors.apply.alarms import DISKS, NOSPACE, Alarms
 from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.versions import Formats
-from trioetcd.actors.kernel import ActorStopped, Call, Continuation, Inbox, Notice, Reply, Worker
+from trioetcd.actors.kernel import ActorStopped, Call, Continuation, Executor, Inbox, Notice, Reply
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.actors.raft.types import NodeID
@@ -97,7 +97,7 @@ class Parts(Protocol):
     formats: Formats
     identity_file: IdentityFile
     log_writer: LogWriter
-    file_worker: Worker
+    file_executor: Executor
     backend: BackendActor
     snapshotter: Snapshotter
     revision_times: RevisionTimes
@@ -264,7 +264,7 @@ class _Monitor:
     async def _free_log(self) -> None:
         """Remove obsolete segments now: a full disk may allow no snapshot, which would do so."""
         parts = self._parts
-        await parts.file_worker.run(parts.log_writer.release, parts.snapshotter.last_index, 1)
+        await parts.file_executor.run(parts.log_writer.release, parts.snapshotter.last_index, 1)
         self._space.check()
 
 

@@ -22,7 +22,7 @@ from trioetcd.actors.bolt.writer import BoltWriter
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import CLUSTER, DOWNGRADE_KEY, MEMBERS, REMOVED, VERSION_KEY
 from trioetcd.actors.cluster.v2_store import V2Store, read_v2_store, write_v2_store
-from trioetcd.actors.kernel import Worker
+from trioetcd.actors.kernel import Executor
 from trioetcd.actors.raft.types import Message, SnapshotMetadata
 from trioetcd.actors.snapshot.transfer import OutgoingSnapshot, SnapshotSource, batches, store_rows
 from trioetcd.actors.wal.disk import Disk, WritableFile
@@ -107,7 +107,7 @@ class SnapshotFiles:
         disk: Disk,
         directory: str,
         rows: Backend,
-        worker: Worker,
+        executor: Executor,
         lack_of_room: Callable[[str, int], str],
     ) -> None:
         """`lack_of_room` returns why so many more bytes do not fit on the disk, or nothing."""
@@ -115,7 +115,7 @@ class SnapshotFiles:
         self._disk = disk
         self._directory = directory
         self._rows = rows
-        self._worker = worker
+        self._executor = executor
 
     async def receive(self, body: AsyncIterator[bytes]) -> Message:
         """Store the database in a request's body, and return raft's message about it.
@@ -132,9 +132,9 @@ class SnapshotFiles:
         except ValueError as error:
             raise SnapshotUnusable(str(error)) from error
         self._require_room(WRITE_BYTES)
-        await self._worker.run(self._disk.mkdir, self._directory)
+        await self._executor.run(self._disk.mkdir, self._directory)
         path = f"{self._directory}/{metadata.index:016x}.snap.db.part"
-        file = await self._worker.run(self._disk.create, path, 0)
+        file = await self._executor.run(self._disk.create, path, 0)
         try:
             await self._write(file, rest, body)
             await self._convert(path, metadata, members)
@@ -142,7 +142,7 @@ class SnapshotFiles:
             raise SnapshotUnusable(str(error)) from error
         finally:
             with trio.CancelScope(shield=True):
-                await self._worker.run(self._disk.unlink, path)
+                await self._executor.run(self._disk.unlink, path)
         message.snapshot = message.snapshot._replace(data=b"")
         return message
 
@@ -158,28 +158,28 @@ class SnapshotFiles:
                 if len(waiting) >= WRITE_BYTES:
                     written += len(waiting)
                     self._require_room(len(waiting) + written)  # its rows will be copied
-                    await self._worker.run(file.write, bytes(waiting))
+                    await self._executor.run(file.write, bytes(waiting))
                     waiting.clear()
-            await self._worker.run(file.write, bytes(waiting))
-            await self._worker.run(file.datasync)  # reports write errors before the file is read
+            await self._executor.run(file.write, bytes(waiting))
+            await self._executor.run(file.datasync)  # reports write errors before the file is read
         finally:
             with trio.CancelScope(shield=True):
-                await self._worker.run(file.close)
+                await self._executor.run(file.close)
 
     async def _convert(self, path: str, metadata: SnapshotMetadata, members: V2Store) -> None:
         """Copy the rows in batches, so that the live database can commit in between."""
         engine = self._rows.engine
-        source = await self._worker.run(self._disk.open, path)
-        received = await self._worker.run(engine.receive, self._rows.durable_index)
+        source = await self._executor.run(self._disk.open, path)
+        received = await self._executor.run(engine.receive, self._rows.durable_index)
         try:
-            reader = await self._worker.run(BoltReader, source, source.size)
+            reader = await self._executor.run(BoltReader, source, source.size)
             steps = _copy_rows(received, reader, metadata, members)
-            while await self._worker.run(next, steps, False):
+            while await self._executor.run(next, steps, False):
                 self._require_room(WRITE_BYTES)
-            await self._worker.run(engine.keep, received, metadata.index)
+            await self._executor.run(engine.keep, received, metadata.index)
         except BaseException:
             with trio.CancelScope(shield=True):
-                await self._worker.run(engine.discard, received)
+                await self._executor.run(engine.discard, received)
             raise
         finally:
             source.close()

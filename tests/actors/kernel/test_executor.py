@@ -1,4 +1,4 @@
-"""The worker seam: the same contract from threads and from the simulator's stand-in."""
+"""Executors: the same contract from threads and from the simulator's stand-in."""
 
 from __future__ import annotations
 
@@ -8,35 +8,41 @@ from collections.abc import AsyncIterator
 import pytest
 import trio
 
-from trioetcd.actors.kernel import DedicatedThread, InlineWorker, StillRunning, ThreadWorker, Worker
+from trioetcd.actors.kernel import (
+    DedicatedThread,
+    Executor,
+    InlineExecutor,
+    StillRunning,
+    ThreadExecutor,
+)
 
 
 @pytest.fixture(params=["inline", "threads", "dedicated"])
-async def worker(request: pytest.FixtureRequest) -> AsyncIterator[Worker]:
+async def executor(request: pytest.FixtureRequest) -> AsyncIterator[Executor]:
     if request.param == "inline":
-        yield InlineWorker()
+        yield InlineExecutor()
     elif request.param == "threads":
-        yield ThreadWorker(2)
+        yield ThreadExecutor(2)
     else:
         async with DedicatedThread("test") as thread:
             yield thread
 
 
-async def test_work_returns_what_the_function_returns(worker: Worker):
-    assert await worker.run(divmod, 7, 2) == (3, 1)
+async def test_work_returns_what_the_function_returns(executor: Executor):
+    assert await executor.run(divmod, 7, 2) == (3, 1)
 
 
-async def test_work_raises_what_the_function_raises(worker: Worker):
+async def test_work_raises_what_the_function_raises(executor: Executor):
     with pytest.raises(ZeroDivisionError):
-        await worker.run(divmod, 7, 0)
-    assert await worker.run(abs, -1) == 1
+        await executor.run(divmod, 7, 0)
+    assert await executor.run(abs, -1) == 1
 
 
-async def test_cancelled_work_does_not_begin(worker: Worker):
+async def test_cancelled_work_does_not_begin(executor: Executor):
     ran = []
     with trio.CancelScope() as scope:
         scope.cancel()
-        await worker.run(ran.append, 1)
+        await executor.run(ran.append, 1)
     assert scope.cancelled_caught
     assert ran == []
 

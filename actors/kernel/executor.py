@@ -1,8 +1,8 @@
 """Interface for blocking work, and its implementations with threads.
 
 A seed cannot replay what threads do to the schedule. So blocking work (an fsync, a database commit,
-a password hash) goes through a `Worker` that is passed in: real threads in a server, `InlineWorker`
-in the simulator.
+a password hash) goes through an `Executor` that is passed in: real threads in a server,
+`InlineExecutor` in the simulator.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ import trio
 T = TypeVar("T")
 
 
-class Worker(Protocol):
+class Executor(Protocol):
     """Runs functions that block."""
 
     async def run(self, function: Callable[..., T], *args: object) -> T:
@@ -38,19 +38,19 @@ class StillRunning(Exception):
         self.finish = finish
 
 
-class TimedWorker(Worker, Protocol):
-    """A worker for which the event loop can also wait, which costs much less than `run`."""
+class TimedExecutor(Executor, Protocol):
+    """An executor for which the event loop can also wait, which costs much less than `run`."""
 
     def run_within(self, seconds: float, function: Callable[[], T]) -> T:
         """Return what `function()` returns, and block the event loop for at most `seconds`.
 
         Raises:
-            StillRunning: the function continues on the worker.
+            StillRunning: the function continues on the executor's thread.
         """
         ...
 
 
-class InlineWorker:
+class InlineExecutor:
     """Runs the function at once on the event loop, for the simulator, which has no threads."""
 
     async def run(self, function: Callable[..., T], *args: object) -> T:
@@ -61,7 +61,7 @@ class InlineWorker:
         return function()
 
 
-class ThreadWorker:
+class ThreadExecutor:
     """Trio's thread cache, with at most `threads` at once."""
 
     def __init__(self, threads: int) -> None:
@@ -71,10 +71,10 @@ class ThreadWorker:
         return await trio.to_thread.run_sync(function, *args, limiter=self._limiter)
 
 
-class AbandoningWorker:
-    """Like `ThreadWorker`, for calls that may never return, such as those to a dead file server.
+class AbandoningExecutor:
+    """Like `ThreadExecutor`, for calls that may never return, such as those to a dead file server.
 
-    Unlike with other workers, a cancelled caller does not wait.  Its thread continues, counts
+    Unlike with other executors, a cancelled caller does not wait.  Its thread continues, counts
     against `threads` until it has finished, and does not keep the process from exiting.
     """
 
@@ -93,7 +93,7 @@ LEAVE_SECONDS = 5.0
 class DedicatedThread:
     """One thread, fed by a queue; results come in the order of the calls.
 
-    A call takes about half as long as with `ThreadWorker`, because no thread has to be found. Use
+    A call takes about half as long as with `ThreadExecutor`, because no thread has to be found. Use
     it with `async with`. Its end waits for queued functions, but for LEAVE_SECONDS at most, as a
     disk may never answer.
     """
@@ -136,7 +136,7 @@ class DedicatedThread:
         return result.unwrap()
 
     def run_within(self, seconds: float, function: Callable[[], T]) -> T:
-        """See `TimedWorker`."""
+        """See `TimedExecutor`."""
         results: queue.SimpleQueue[outcome.Outcome[T]] = queue.SimpleQueue()
         self._jobs.put(lambda: results.put(outcome.capture(function)))
         try:
