@@ -66,7 +66,8 @@ PARTS = {  # public for the client's other classes alone
         *("log", "parts", "registry", "services", "transport", "tree", "web"),
     },
     "NodeSettings": {
-        *("bootstrap_cluster", "fast_path", "gates", "has_peers", "inline_steps", "joins_itself"),
+        *("bootstrap_cluster", "fast_path", "gates", "has_peers", "inline_steps"),
+        *("adds_itself", "joins_itself"),
     },
     "Client": {"keep_alive_response", "watch_responses"},
     "Cluster": {"answers", "call", "run_member"},

@@ -240,14 +240,16 @@ class NodeSettings:
         return 5.0 + 2 * self.election_timeout
 
     @property
-    def joins_itself(self) -> bool:
+    def adds_itself(self) -> bool:
         """Whether this member, without data, asks a running cluster to add it."""
         return bool(self.join or self.founders)
+
+    joins_itself = adds_itself  # its name in earlier releases
 
     @property
     def has_peers(self) -> bool:
         """Whether other members may call this one."""
-        is_open = self.joins_itself or self.joins or self.joinable
+        is_open = self.adds_itself or self.joins or self.joinable
         return is_open or len(self.initial_cluster) > 1
 
     @property
@@ -261,7 +263,7 @@ class NodeSettings:
 
         With `--initial-cluster-state=existing`, etcd takes them from `--initial-cluster` alone.
         """
-        is_listed = self.joins and not self.joins_itself
+        is_listed = self.joins and not self.adds_itself
         return self.initial_cluster.get(self.name, self.peer_urls) if is_listed else self.peer_urls
 
 

@@ -147,7 +147,7 @@ class Planner:
         """Whether a peer with a history says that it has no leader.  Raises Refused."""
         settings = self._settings
         is_empty = self._state.condition is Condition.EMPTY
-        could_bootstrap = is_empty and not (settings.joins or settings.joins_itself)
+        could_bootstrap = is_empty and not (settings.joins or settings.adds_itself)
         if not (could_bootstrap and view.has_history and view.responder):
             return False
         if not depends_on_leader(settings, view):

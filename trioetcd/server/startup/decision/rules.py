@@ -39,7 +39,7 @@ def decide(settings: NodeSettings, disk: DiskState, survey: Survey, *, is_embedd
             f"{settings.data_dir}"
         )
         return Plan(Action.REFUSE, "nothing-to-force", reason)
-    if disk.condition is Condition.EMPTY or (disk.is_blank and settings.joins_itself):
+    if disk.condition is Condition.EMPTY or (disk.is_blank and settings.adds_itself):
         return decide_without_data(settings, disk, survey)
     is_checked = checks_replica(settings, disk, is_embedded=is_embedded)
     if is_checked and (plan := decide_for_replica(settings, disk, survey)) is not None:
