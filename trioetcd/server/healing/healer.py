@@ -192,7 +192,7 @@ class Healer:
                 f"{abstainer.reason}; the cluster's leader runs etcd or an earlier release, which "
                 f"cannot heal this member: make a member of this release the leader, or {_REPLACE}"
             )
-        is_overdue = trio.current_time() > self._leader_seen_at + self._links.timeouts.join
+        is_overdue = trio.current_time() > self._leader_seen_at + self._links.timeouts.join_progress
         if self.has_unused_copy and is_overdue:
             raise StartAgain("no leader has sent a new log; starting again to compare the copies")
         return _awaited(responses, standings)

@@ -118,7 +118,7 @@ class Node:
             NoAnswer: the cluster did not respond.  It may still remove the member.
         """
         parts = self.parts
-        deadline = trio.current_time() + parts.links.timeouts.join
+        deadline = trio.current_time() + parts.links.timeouts.join_progress
         self._is_leaving = True
         try:
             async with move_on_when(parts.removed):

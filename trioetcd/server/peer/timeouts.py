@@ -42,7 +42,7 @@ class PeerTimeouts:
         return max(1.0, 2 * self.election - 1.0)
 
     @property
-    def join(self) -> float:
+    def join_progress(self) -> float:
         """For `--join` to make progress; covers elections and the strict check's five seconds."""
         return 3 * self.request
 

@@ -98,7 +98,7 @@ class Entrance:
 
     async def _require_contact(self, request: JoinRequest) -> None:
         """Wait until the leader connects to this new member, or else undo the addition."""
-        with trio.move_on_after(self._node.parts.links.timeouts.join):
+        with trio.move_on_after(self._node.parts.links.timeouts.join_progress):
             await self._node.publisher.wait_for_leader()
         if not self._status.term:
             await request.withdraw(self._node.member_id)

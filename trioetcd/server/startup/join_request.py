@@ -191,7 +191,7 @@ class JoinRequest:
             if lasting := _lasting_refusal(error, settings):
                 raise StartError(lasting) from error
             text = f"{','.join(self._access.urls)}: {_describe(error)}"
-            await self._pause(_Obstacle(text, self._timeouts.join))
+            await self._pause(_Obstacle(text, self._timeouts.join_progress))
         except _Obstacle as obstacle:
             await self._pause(obstacle)
         return None
@@ -281,7 +281,7 @@ class JoinRequest:
                 "check the firewall, the peer certificates and --peer-cert-allowed-cn; an "
                 "embedded node that has started alone listens there only if it was opened as "
                 "joinable",
-                self._timeouts.join,
+                self._timeouts.join_progress,
             )
 
     async def _require_down(
@@ -313,7 +313,7 @@ class JoinRequest:
             f"this member does not reach itself at {','.join(self._own.peer_urls)} ({failure}): "
             "check --initial-advertise-peer-urls and --listen-peer-urls; if only other machines "
             "can reach that URL, first remove the old member with `trioetcd ctl member remove`",
-            self._timeouts.join,
+            self._timeouts.join_progress,
         )
 
     async def _add_replica(self, *, check_only: bool = False) -> int:
@@ -339,7 +339,7 @@ class JoinRequest:
             return await self._add()
         except errors.UnhealthyCluster as error:
             failures = _failures(reports) or "members have been connected for under five seconds"
-            raise _Obstacle(f"{error} ({failures})", self._timeouts.join) from error
+            raise _Obstacle(f"{error} ({failures})", self._timeouts.join_progress) from error
         except errors.TooManyLearners as error:
             raise self._other_learners(reports) from error
 
@@ -351,7 +351,7 @@ class JoinRequest:
         return _Obstacle(
             f"too many learners: wait for {', '.join(map(_show, learners)) or 'the other one'}, "
             "promote or remove it, or raise --max-learners on all members",
-            self._timeouts.join,
+            self._timeouts.join_progress,
         )
 
     async def _add(self) -> int:

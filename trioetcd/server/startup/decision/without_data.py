@@ -219,7 +219,7 @@ def _as_added_member(settings: NodeSettings, survey: Survey) -> Plan:
         "cannot fetch cluster info from peer urls: could not retrieve cluster information from "
         "the given URLs"
     )
-    is_overdue = survey.seconds > PeerTimeouts(settings.election_timeout).join
+    is_overdue = survey.seconds > PeerTimeouts(settings.election_timeout).join_progress
     if refusal or is_overdue or not survey.responses:
         return Plan(Action.REFUSE, "cannot-join", refusal or unreachable)
     errors = ", ".join(f"{url} ({survey.error_at(url)})" for url in survey.responses)
@@ -241,7 +241,7 @@ def _by_client_urls(settings: NodeSettings, disk: DiskState, survey: Survey) -> 
     if not response.error:
         return _ASKING
     reason = f"{','.join(settings.join)}: {response.error}"
-    if survey.seconds > PeerTimeouts(settings.election_timeout).join:
+    if survey.seconds > PeerTimeouts(settings.election_timeout).join_progress:
         return Plan(Action.REFUSE, "cannot-join", f"cannot join the cluster: {reason}")
     return Plan(
         Action.WAIT, "missing-members", f"{reason}; start a member there, or correct --join"
