@@ -147,7 +147,7 @@ def measure_sizing(server: Server, options: argparse.Namespace) -> None:
     file.unlink()
     second = replace(server, name="second", home=server.home / "second", processes=[], _ports=[])
     second.home.mkdir()
-    second.joins = f"http://{server.addresses[0]}"
+    second.join_url = f"http://{server.addresses[0]}"
     try:
         timed("join", second.start, partial(of_member, second))
     finally:

@@ -36,7 +36,7 @@ class Server:
     members: int = 1
     security: Security = field(default_factory=Security)
     is_asked_at_follower: bool = False
-    joins: str = ""  # a client URL of the cluster that its only member joins
+    join_url: str = ""  # a client URL of the cluster that its only member joins
     port: int = 0  # for clients, of the member that is asked
     leader: int = 0  # its number
     processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
@@ -50,7 +50,7 @@ class Server:
         for port, _ in self._ports:
             self._wait(port, began)
         took = time.perf_counter() - began
-        self.leader = 0 if self.joins else self._find_leader()
+        self.leader = 0 if self.join_url else self._find_leader()
         self.port, _ = self._ports[(self.leader + self.is_asked_at_follower) % self.members]
         return took
 
@@ -63,7 +63,7 @@ class Server:
         return [
             f"--name={self.name}-{number}",
             f"--initial-advertise-peer-urls={urls[number]}",
-            f"--join={self.joins}" if self.joins else f"--initial-cluster={cluster}",
+            f"--join={self.join_url}" if self.join_url else f"--initial-cluster={cluster}",
         ]
 
     def _start(self, number: int) -> subprocess.Popen[bytes]:

@@ -49,7 +49,7 @@ def running(server: Server) -> Iterator[Server]:
 
 def replica_of(cluster: Server, name: str) -> Server:
     url = f"http://127.0.0.1:{cluster.port}"
-    return Server(name, [*SERVE, "--replica"], cluster.home / name, joins=url)
+    return Server(name, [*SERVE, "--replica"], cluster.home / name, join_url=url)
 
 
 @asynccontextmanager
