@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from trioetcd.server.api.pipeline.dispatcher import ProposalsDispatcher
     from trioetcd.server.api.pipeline.proposals import Proposals
     from trioetcd.server.api.pipeline.reads import Reads
-    from trioetcd.server.api.services.cluster import ClusterService
+    from trioetcd.server.api.services.cluster.promotion import Promotions
     from trioetcd.server.config.node_settings import NodeSettings
 
 
@@ -159,9 +159,9 @@ def request_times(times: RequestTimes) -> Iterator[Family]:
     yield from (requests, ranges)
 
 
-def promotions(cluster: ClusterService) -> Iterator[Family]:
+def promotions(counts: Promotions) -> Iterator[Family]:
     failures = counter("etcd_server_learner_promote_failures", "Learners not promoted.")
-    for reason, count in sorted(cluster.promotion_failures.items()):
+    for reason, count in sorted(counts.failures.items()):
         failures.add(count, Reason=reason)
     yield failures
-    yield counter("etcd_server_learner_promote_successes", "Learners promoted.", cluster.promotions)
+    yield counter("etcd_server_learner_promote_successes", "Learners promoted.", counts.successes)

@@ -76,7 +76,7 @@ class MetricsPage:
         yield from member.replicas(parts.core, status, parts.membership, parts.started_at)
         yield from member.applying(parts.mvcc, parts.applier.times, parts.slow.listings)
         yield from member.request_times(parts.proposals.times)
-        yield from member.promotions(self._services.cluster)
+        yield from member.promotions(self._services.promotions)
         yield from member.health_checks(self._health)
 
     def _storage(self) -> Iterator[Family]:

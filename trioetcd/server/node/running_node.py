@@ -162,9 +162,9 @@ class Node:
         is_founder = parts.settings.name in parts.settings.founders
         needed = other_founders(parts.settings, parts.membership, self.member_id)
         try:
-            self.services.cluster.check_removal(self.member_id)  # before it gives up leading
+            self.services.member_changes.check_removal(self.member_id)  # before it gives up leading
             await self.hand_over()
-            await self.services.cluster.remove(self.member_id, needed if is_founder else ())
+            await self.services.removals.remove(self.member_id, needed if is_founder else ())
         except EtcdError as error:
             if trio.current_time() >= deadline:
                 if missing := self.publisher.missing_voters:

@@ -12,7 +12,11 @@ from trioetcd.server.api.observe.interceptors import HandlingTimes, observe
 from trioetcd.server.api.pipeline.admission import GatedRegistry
 from trioetcd.server.api.pipeline.local_calls import Caller
 from trioetcd.server.api.services.auth import AuthService, Passwords
-from trioetcd.server.api.services.cluster import ClusterService
+from trioetcd.server.api.services.cluster.changes import MemberChanges
+from trioetcd.server.api.services.cluster.promotion import PromotionForwarder, Promotions
+from trioetcd.server.api.services.cluster.registration import Registrations, ReplicaAdditions
+from trioetcd.server.api.services.cluster.removal import Removals
+from trioetcd.server.api.services.cluster.service import ClusterService
 from trioetcd.server.api.services.concurrency import ElectionService, LockService
 from trioetcd.server.api.services.health import HealthService
 from trioetcd.server.api.services.kv import KVService
@@ -53,7 +57,10 @@ class Services:
     """The registries of a member's ports, and the services that other modules use directly."""
 
     def __init__(self, parts: Components, seams: Seams) -> None:
-        self.cluster = _make_cluster(parts)
+        self.member_changes = _make_member_changes(parts)
+        self.removals = _make_removals(parts, self.member_changes)
+        self.promotions = _make_promotions(parts, self.member_changes)
+        self.cluster = _make_cluster(parts, self.member_changes, self.removals, self.promotions)
         self.maintenance = _make_maintenance(parts)
         self.auth = _make_auth(parts, seams)
         self.corruption = _make_corruption_checks(parts, self.maintenance)
@@ -132,7 +139,7 @@ class Services:
             parts.membership,
             parts.store,
             parts.links,
-            self.cluster,
+            self.promotions,
             parts.leases_router,
             self.maintenance.hash_kv_of,
             self.corruption.verified_hash,
@@ -154,7 +161,7 @@ class Services:
         settings, membership, links = parts.settings, parts.membership, parts.links
         yield VersionDuty(parts.member_id, membership, links, parts.proposals, parts.log).run
         yield partial(
-            promote_learners, membership, parts.core.status, links, parts.formats, self.cluster
+            promote_learners, membership, parts.core.status, links, parts.formats, self.promotions
         )
         yield self.corruption.end_alarms
         if settings.auto_reclaim:
@@ -181,27 +188,54 @@ def _make_kv(parts: Components) -> KVService:
     )
 
 
-def _make_cluster(parts: Components) -> ClusterService:
+def _make_member_changes(parts: Components) -> MemberChanges:
     settings = parts.settings
-    return ClusterService(
-        parts.dispatcher,
+    return MemberChanges(
         parts.membership,
         parts.raft,
         parts.links,
-        parts.reads,
-        parts.headers,
-        parts.core.status,
-        parts.permissions,
         parts.log,
         next_id=parts.ids.next,
-        unix_seconds=parts.unix_seconds,
         timeout=settings.request_timeout,
         strict=settings.strict_reconfig_check,
-        max_learners=settings.max_learners,
         not_appending=parts.disk_space.policy.members_behind,
-        formats=parts.formats,
-        require_fit=partial(require_fit_to_vote, parts.links, parts.self_report.standing),
-        clone_check=parts.clone_check,
+    )
+
+
+def _make_removals(parts: Components, changes: MemberChanges) -> Removals:
+    return Removals(
+        changes, parts.membership, parts.raft, parts.links, parts.core.status, parts.log
+    )
+
+
+def _make_promotions(parts: Components, changes: MemberChanges) -> Promotions:
+    require_fit = partial(require_fit_to_vote, parts.links, parts.self_report.standing)
+    return Promotions(
+        changes, parts.membership, parts.raft, parts.core.status, require_fit=require_fit
+    )
+
+
+def _make_cluster(
+    parts: Components, changes: MemberChanges, removals: Removals, promotions: Promotions
+) -> ClusterService:
+    settings, membership, links, reads = parts.settings, parts.membership, parts.links, parts.reads
+    registrations = Registrations(
+        changes,
+        membership,
+        links,
+        reads,
+        parts.clone_check,
+        unix_seconds=parts.unix_seconds,
+        max_learners=settings.max_learners,
+    )
+    replicas = ReplicaAdditions(
+        parts.member_id, changes, membership, links, reads, parts.clone_check, parts.formats
+    )
+    forwarder = PromotionForwarder(
+        promotions, parts.raft, links, reads, parts.permissions, timeout=settings.request_timeout
+    )
+    return ClusterService(
+        parts.dispatcher, parts.headers, membership, registrations, replicas, removals, forwarder
     )
 
 

@@ -123,7 +123,7 @@ class Entrance:
                 if node.parts.disk_space.check().is_aside:
                     await trio.sleep(RETRY_SECONDS)  # the monitor has logged why
                 elif trio.current_time() - began < self._settings.election_timeout:
-                    await node.services.cluster.propose_promotion(node.member_id)
+                    await node.services.promotions.propose(node.member_id)
                     node.log.info("promoted this learner to a voting member")
             except EtcdError as refusal:
                 node.log.warning("failed to promote this learner", error=str(refusal))

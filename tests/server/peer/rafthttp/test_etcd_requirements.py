@@ -185,7 +185,7 @@ async def test_a_promotion_is_forwarded_with_the_token(
         etcd.answers["/members/promote/7"] = HTTPResponse(412, LearnerNotReady.text.encode())
         etcd.parts.links.link(etcd.id).active_since = 0.0
         follower = SimpleNamespace(status=SimpleNamespace(is_leader=False, leader=etcd.id))
-        monkeypatch.setattr(etcd.leader.node.services.cluster, "_raft", follower)
+        monkeypatch.setattr(etcd.leader.node.services.cluster._forwarder, "_raft", follower)
         refusal = await Caller(etcd.leader.node, {"token": [token]}).call(
             "/etcdserverpb.Cluster/MemberPromote",
             pb.MemberPromoteRequest(ID=7),

@@ -13,7 +13,7 @@ from functools import partial
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse
-from trioetcd.server.api.services.cluster import ClusterService
+from trioetcd.server.api.services.cluster.service import ClusterService
 from trioetcd.wire.errors import PermissionDenied
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.pb import etcdserverpb

@@ -13,7 +13,7 @@ from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.api.pipeline.leases_router import LeasesRouter
-from trioetcd.server.api.services.cluster import ClusterService
+from trioetcd.server.api.services.cluster.promotion import Promotions
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import (
     CONNECTED,
@@ -41,7 +41,7 @@ class PeerRPCs:
         membership: Membership,
         store: Store,
         links: Links,
-        cluster: ClusterService,
+        promotions: Promotions,
         leases_router: LeasesRouter,
         hash_kv: RPCHandler,
         verified_hash_kv: RPCHandler,
@@ -52,7 +52,7 @@ class PeerRPCs:
         self._membership = membership
         self._store = store
         self._links = links
-        self._cluster = cluster
+        self._promotions = promotions
         self.answers: Mapping[str, RPCHandler] = {
             LEASE_QUERIES: leases_router.serve_batch,
             LEASE_RENEW: leases_router.serve_renew,
@@ -97,5 +97,5 @@ class PeerRPCs:
             member = int(payload, 16)
         except ValueError:
             raise Refused(Status.INVALID_ARGUMENT, "not a member's id") from None
-        await self._cluster.promote(member)
+        await self._promotions.promote(member)
         return b""

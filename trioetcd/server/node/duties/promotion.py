@@ -15,7 +15,7 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.versions import Formats
 from trioetcd.actors.raft.core.ready import Status
-from trioetcd.server.api.services.cluster import ClusterService
+from trioetcd.server.api.services.cluster.promotion import Promotions
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import VERSION
 from trioetcd.wire.errors import EtcdError
@@ -30,7 +30,7 @@ async def promote_learners(
     raft_status: Callable[[], Status],
     links: Links,
     formats: Formats,
-    cluster: ClusterService,
+    promotions: Promotions,
     term: int,
 ) -> None:
     def learners() -> list[Member]:
@@ -47,4 +47,4 @@ async def promote_learners(
             with suppress(EtcdError):  # `promote` counts and logs refusals
                 # A connection outlasts its machine by seconds; a dead voter may cost the quorum.
                 await links.call_connected(member.id, VERSION, b"", links.timeouts.ping)
-                await cluster.promote(member.id)
+                await promotions.promote(member.id)
