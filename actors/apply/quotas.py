@@ -109,10 +109,11 @@ class PrefixQuotas:
     def apply_txn(self, run: TxnRun, txn: Txn) -> Slices[Answer]:
         """Like `run.apply`, unless that would exceed a quota; this refusal precedes all others."""
         path = yield from run.choose(txn)
+        _, operations = path
         work = run.apply(txn, path)
-        if run.is_long or self._may_count(path[1]):
+        if run.is_long or self._may_count(operations):
             effect = _Effect(self._store, self.prefixes)
-            work = self._write(effect.of(path[1]), work)
+            work = self._write(effect.of(operations), work)
         return (yield from work)
 
     def _may_count(self, operations: list[Operation]) -> bool:
@@ -120,7 +121,8 @@ class PrefixQuotas:
         start = stop = b""  # of a range without quotas; the keys of one transaction are often close
         for kind, key, _, _, request in operations:
             if kind == "request_txn":
-                if self._may_count(request[1]):
+                _, nested = request
+                if self._may_count(nested):
                     return True
             elif kind == "request_delete_range" and request is not None:
                 if self.prefixes.overlap(key, request.range_end):
@@ -372,7 +374,8 @@ class _Effect:
         for kind, key, value, _, request in operations:
             read_bytes = 0
             if kind == "request_txn":
-                yield from self._follow(request[1])
+                _, nested = request
+                yield from self._follow(nested)
             elif kind == "request_delete_range":
                 self._delete(key, b"" if request is None else request.range_end)
             elif kind == "request_put" and self._prefixes.of(key):

@@ -56,9 +56,10 @@ class AccessChecks:
 
         `leases`: the leases of puts are checked, too.
         """
-        for _, _, key, range_end, _ in txn[0]:
+        comparisons, success, failure = txn
+        for _, _, key, range_end, _ in comparisons:
             self.auth.require_read(principal, key, range_end)
-        for kind, key, _, lease, request in (*txn[1], *txn[2]):
+        for kind, key, _, lease, request in (*success, *failure):
             if request is not None:
                 self._operation(principal, kind, request, leases)
             elif kind == "request_range":

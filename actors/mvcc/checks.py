@@ -304,7 +304,8 @@ def has_put(txn: Txn, *, nested: bool = True) -> bool:
 
     `nested`: those of transactions inside it count.
     """
+    _, success, failure = txn
     return any(
         kind == "request_put" or (nested and kind == "request_txn" and has_put(request))
-        for kind, _, _, _, request in chain(txn[1], txn[2])
+        for kind, _, _, _, request in chain(success, failure)
     )

@@ -136,7 +136,8 @@ class TxnRun:
                     self.refusals.append(LeaseNotFound)
             elif kind == "request_txn":
                 nested = yield from self.choose(request)
-                self._charge(len(nested[1]))
+                _, nested_operations = nested
+                self._charge(len(nested_operations))
                 operation = kind, b"", b"", 0, nested
             elif refusal := self._check(kind, request):
                 self.refusals.append(refusal)
@@ -231,11 +232,11 @@ class TxnRun:
         for refusal in self.refusals:
             if refusal in (KeyNotFound, LeaseNotFound):
                 raise refusal
+        comparisons, *branches = txn
         success, failure = (
-            [operation for operation in branch if operation[0] != "request_range"]
-            for branch in txn[1:]
+            [operation for operation in branch if not _is_range(operation)] for branch in branches
         )
-        yield from run_txn(self._store, (txn[0], success, failure))
+        yield from run_txn(self._store, (comparisons, success, failure))
 
     def execute(self, path: Path) -> Slices[list[bytes]]:
         """Execute operations, and return the pieces of a TxnResponse without its header."""
@@ -330,9 +331,17 @@ class TxnRun:
             counts.transactions += (lookups > 1) + (done > 1)
 
 
+def _is_range(operation: Operation) -> bool:
+    kind, _, _, _, _ = operation
+    return kind == "request_range"
+
+
 def _only_reads(txn: Txn) -> bool:
     """Return whether both branches have ranges alone.  A nested transaction counts as a write."""
-    return all(operation[0] == "request_range" for branch in txn[1:] for operation in branch)
+    _, success, failure = txn
+    return all(
+        kind == "request_range" for branch in (success, failure) for kind, _, _, _, _ in branch
+    )
 
 
 def _framing(tag: bytes, length: int) -> bytes:

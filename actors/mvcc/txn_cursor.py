@@ -74,7 +74,10 @@ class TxnCursor:
 
     def __init__(self, store: Store, txn: Txn) -> None:
         self.current = store.revision
-        revisions = [request.revision for *_, request in (*txn[1], *txn[2]) if request is not None]
+        _, success, failure = txn
+        revisions = [
+            request.revision for *_, request in (*success, *failure) if request is not None
+        ]
         readable = [each for each in revisions if each > 0 and store.compact_revision <= each]
         self.revision = min([self.current, *readable])
         self.size = NO_LIMIT  # upper bound of the keys that it reads

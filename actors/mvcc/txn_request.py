@@ -66,7 +66,10 @@ from the request.  The request of a nested transaction is a Txn.
 Branch = list[Operation] | _Converted[Operation]
 
 Txn = tuple[list[Comparison] | _Converted[Comparison], Branch, Branch]
-"""The fields of a TxnRequest: compare, success, failure."""
+"""The fields of a TxnRequest: compare, success, failure.
+
+Readers unpack it into names.  A NamedTuple would cost a Python call for each transaction.
+"""
 
 
 def txn_of(request: etcdserverpb.TxnRequest) -> Txn:
