@@ -158,9 +158,9 @@ def install_received(root: Path) -> None:
         assert engine.adopt(7)
 
 
-def set_aside(root: Path) -> None:
+def quarantine(root: Path) -> None:
     with opened(root) as engine:
-        engine.set_aside()
+        engine.quarantine()
         engine.sync_swap()
 
 
@@ -360,7 +360,7 @@ OPERATIONS = {
     "database: install a leader's": Operation(
         create_database, install_received, database_rows, "fdmfRfRRf"
     ),
-    "database: set aside": Operation(create_database, set_aside, damage_or_rows, "fRf"),
+    "database: quarantine": Operation(create_database, quarantine, damage_or_rows, "fRf"),
     "database: copy a slow snapshot": Operation(
         create_database, copy_slow_snapshot, database_rows, "fd"
     ),

@@ -1,6 +1,6 @@
 """Backend actor: commits applied changes to the database in the background, and scrubs it.
 
-Inbox     16 calls (flush, defragment, install, read ahead, verify, set aside); two notices (there
+Inbox     16 calls (flush, defragment, install, read ahead, verify, quarantine); two notices (there
           are changes; damage is suspected).
 Waits on  its executor.
 Restarts  no: after a failed commit the disk cannot be trusted.  A commit that has met a full
@@ -99,7 +99,7 @@ class Verify(Call[None]):
 
 
 @dataclass(frozen=True, slots=True)
-class SetAside(Call[None]):
+class Quarantine(Call[None]):
     """Replace the database by an empty one until the next `Install`, if it is still damaged."""
 
 
@@ -280,9 +280,9 @@ class BackendActor:
         self.damage, self.is_suspect = damage, False
         self._on_health_change()
 
-    async def set_aside(self) -> None:
-        """Give up the damaged database, durably; see `SetAside`."""
-        await self.inbox.call(SetAside())
+    async def quarantine(self) -> None:
+        """Give up the damaged database, durably; see `Quarantine`."""
+        await self.inbox.call(Quarantine())
 
     def close_unused_files(self) -> None:
         """Have the executor close files that a defragmentation or a snapshot has left, if any."""
@@ -461,8 +461,8 @@ class _Committer:
                     await self._install(call)
                 case Verify():
                     call.reply.answer(None)
-                case SetAside():
-                    await self._set_aside(call)
+                case Quarantine():
+                    await self._quarantine(call)
         await self._copy_for_snapshot(written)
         self._handle.close_unused_files()
 
@@ -594,9 +594,9 @@ class _Committer:
         log_defragmented(engine, self._directory, before, seconds, self._log)
         call.reply.answer(None)
 
-    async def _set_aside(self, call: SetAside) -> None:
+    async def _quarantine(self, call: Quarantine) -> None:
         if self._handle.damage:
-            self._engine.set_aside()
+            self._engine.quarantine()
             self._backend.reload()
             # This syncs the rename, and closes the file: deleting it must free its space.
             await self._executor.run(self._engine.begin)

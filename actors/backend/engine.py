@@ -177,7 +177,7 @@ class Engine(Protocol):
         """Verify the whole database at once.  May block.  Raises DatabaseDamaged."""
         ...
 
-    def set_aside(self) -> None:
+    def quarantine(self) -> None:
         """Give up the database for good, and let an empty one stand in for it until `adopt`.
 
         Renames files, and does not sync: call `sync_swap`.
@@ -387,9 +387,9 @@ class MemoryEngine:
         with naming(self.name):
             compare(found, self._checksums.sums)
 
-    def set_aside(self) -> None:
+    def quarantine(self) -> None:
         self._become(MemoryEngine())
-        self.damage = f"{self.name} is damaged and was set aside"
+        self.damage = f"{self.name} is damaged and was quarantined"
 
     def receive(self, durable_index: int, *, is_rebuilt: bool = False) -> Engine:
         for index in [index for index in self._kept if index <= durable_index]:

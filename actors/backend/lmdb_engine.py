@@ -56,7 +56,7 @@ REBUILT_NAME = "rebuilt.lmdb"  # a database while it is being rebuilt from the l
 INCOMING_SYNC_BYTES = 1 << 20  # of either, written to the disk at once: a millisecond or two
 COPY_SUFFIX = ".copy"  # copy of a slow snapshot; the file is unlinked as soon as it is open
 KEPT_SUFFIX = ".snap.lmdb"  # a received database, after its log index; etcd's is `.snap.db`
-DAMAGED_SUFFIX = ".damaged"  # the last database that was set aside
+DAMAGED_SUFFIX = ".damaged"  # the last database that was quarantined
 STAND_IN_SUFFIX = ".empty"  # stands in for a damaged database; unlinked as soon as it is open
 STAND_IN_MAP_BYTES = 1 << 20
 READ_BYTES = 4 << 20  # read ahead in one call, which releases the GIL
@@ -114,7 +114,7 @@ class LMDBEngine:
         self._path = directory / name
         self.name = str(self._path)
         self.damage = ""
-        self._set_aside = directory / (name + DAMAGED_SUFFIX)
+        self._quarantine_path = directory / (name + DAMAGED_SUFFIX)
         self._defragmented = directory / (name + ".defrag")
         self._copy = directory / (name + COPY_SUFFIX)
         self._next: OpenDatabase | None = None  # the database that will replace this one
@@ -146,8 +146,10 @@ class LMDBEngine:
         sums = None
         if self._path.exists() and self._path.stat().st_size:
             sums = check_file(self._path)
-        elif self._set_aside.exists():
-            raise DatabaseDamaged(f"{self._path} is damaged: it was moved to {self._set_aside}")
+        elif self._quarantine_path.exists():
+            raise DatabaseDamaged(
+                f"{self._path} is damaged: it was moved to {self._quarantine_path}"
+            )
         return open_environment(self._path, self._map_bytes, sums, fsync=self._fsync)
 
     def _open_stand_in(self) -> OpenDatabase:
@@ -415,11 +417,11 @@ class LMDBEngine:
         with naming(self._path):
             checksums.compare(_check_open_file(self._opened.file), self._checksums.sums)
 
-    def set_aside(self) -> None:
+    def quarantine(self) -> None:
         if self._path.exists():
-            replace_file(self._path, self._set_aside)
+            replace_file(self._path, self._quarantine_path)
         self._switch_to(self._open_stand_in())
-        self.damage = f"{self._path} is damaged: it was moved to {self._set_aside}"
+        self.damage = f"{self._path} is damaged: it was moved to {self._quarantine_path}"
 
     # -- Snapshots
 
@@ -560,7 +562,7 @@ def _store_sums(opened: OpenDatabase, transaction: lmdb.Transaction[bytes], sums
 
 
 def has_database(directory: Path) -> bool:
-    """Whether a directory holds a database, also one that was received or set aside."""
+    """Whether a directory holds a database, also one that was received or quarantined."""
     files = (*directory.glob("*.lmdb"), *directory.glob("*" + DAMAGED_SUFFIX))
     return any(path.stat().st_size for path in files)
 

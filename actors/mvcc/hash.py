@@ -89,7 +89,7 @@ class KVHash:
 
         Raises:
             Compacted: the store was replaced by one that has compacted this revision.
-            MemberDamaged: the database was set aside.
+            MemberDamaged: the database was quarantined.
         """
         store = self._store
         if store.backend.engine.damage:  # its rows are gone

@@ -57,7 +57,7 @@ def recover(disk: Disk, wal: str, snap: str, *, applied: int = 0) -> Recovered:
 
 
 def tidy_snapshots(disk: Disk, snap: str, recovered: Recovered) -> None:
-    """Set damaged snapshot files aside, and write the one that the log needs if it is gone."""
+    """Quarantine damaged snapshot files, and write the one that the log needs if it is gone."""
     intact = files.tidy(disk, snap)
     if recovered.snapshot is not None and recovered.position not in intact:
         files.save(disk, snap, recovered.snapshot)

@@ -199,9 +199,9 @@ class MountedLMDB(LMDBEngine):
         self._mount.touch()
         super().swap()
 
-    def set_aside(self) -> None:
+    def quarantine(self) -> None:
         self._mount.touch()
-        super().set_aside()
+        super().quarantine()
 
     def receive(self, durable_index: int, *, is_rebuilt: bool = False) -> LMDBEngine:
         self._mount.touch()

@@ -2,7 +2,7 @@
 
 `signals.py` cannot wrap the handler of `asyncio.run`, which removes that handler at its end only if
 it is still installed itself.  The handler cancels a task, and raises KeyboardInterrupt at a second
-Ctrl-C.  So the asyncio client sets it aside while it works on Trio's state.
+Ctrl-C.  So the asyncio client replaces it while it works on Trio's state.
 """
 
 from __future__ import annotations

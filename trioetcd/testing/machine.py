@@ -217,9 +217,9 @@ class SimulatedEngine(MemoryEngine):
 
     size_in_use = size
 
-    def set_aside(self) -> None:
+    def quarantine(self) -> None:
         self._mount.touch()
-        super().set_aside()
+        super().quarantine()
 
     def commit(self) -> None:
         self._mount.commit_database()

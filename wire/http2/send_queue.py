@@ -1,8 +1,8 @@
 """Send queue of a connection: streams take turns, a frame each, as far as their windows allow.
 
 Pure.  Streams that have no more than a frame to send go first.
-A stream with bytes to send is a `QueuedStream`.  While its own window is closed it is set
-aside, so that it costs nothing.  Pieces are not copied, so that many streams can share one
+A stream with bytes to send is a `QueuedStream`.  While its own window is closed it is
+parked, so that it costs nothing.  Pieces are not copied, so that many streams can share one
 encoding.
 Source: RFC 9113 §5.2, §6.9.
 """

@@ -373,7 +373,7 @@ class _StoredInput:
 class EpollPoller:
     """The poller for sockets on Linux: Trio waits for one epoll that holds them all.
 
-    Sockets that their peers have closed are set aside, and read a few in each batch.  Otherwise a
+    Sockets that their peers have closed are deferred, and read a few in each batch.  Otherwise a
     request would wait until all that were closed before it are cleaned up.
     """
 
@@ -381,7 +381,7 @@ class EpollPoller:
 
     def __init__(self) -> None:
         self._readers: dict[int, Reader] = {}  # by file descriptor
-        self._closed: dict[int, Reader] = {}  # those that are set aside; not in the epoll
+        self._closed: dict[int, Reader] = {}  # the deferred sockets; not in the epoll
 
     def open(self) -> None:
         self._epoll = portability.open_epoll()

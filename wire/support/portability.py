@@ -293,7 +293,7 @@ def _owns_reserve(path: str, file_system_id: int, user: int) -> bool:
 
 
 def speculative_bytes(directory: str) -> int:
-    """The space that XFS has set aside behind the ends of the growing files in a directory.
+    """The space that XFS has preallocated behind the ends of the growing files in a directory.
 
     It may be as large as the files, and counts as used.  But the files grow into it, and XFS takes
     it back when the disk is full.

@@ -231,7 +231,7 @@ def test_a_database_gains_checksums_again_after_an_earlier_release(tmp_path, use
 
 
 @pytest.mark.slow
-def test_a_database_that_was_set_aside_stays_damaged_until_another_is_adopted(tmp_path):
+def test_a_database_that_was_quarantined_stays_damaged_until_another_is_adopted(tmp_path):
     filled(tmp_path).close()
     flip(tmp_path, PLACES["value"])
     damaged = (tmp_path / FILE_NAME).read_bytes()
@@ -239,7 +239,7 @@ def test_a_database_that_was_set_aside_stays_damaged_until_another_is_adopted(tm
         with closing(LMDBEngine(tmp_path, tolerate_damage=True)) as engine:
             assert engine.damage.startswith(f"{tmp_path / FILE_NAME} is damaged")
             assert not any(all_rows(engine).values())
-            engine.set_aside()
+            engine.quarantine()
     with closing(LMDBEngine(tmp_path, tolerate_damage=True)) as engine:
         received = engine.receive(0)
         commit(received, KEY, [(row(1), bytes(2 << 20))], append=True)

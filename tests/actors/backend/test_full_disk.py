@@ -95,11 +95,11 @@ async def test_a_received_database_is_installed_when_there_is_space(engine, auto
         nursery.cancel_scope.cancel()
 
 
-async def test_a_database_that_is_set_aside_is_closed_so_that_deleting_it_frees_space(engine):
+async def test_a_database_that_is_quarantined_is_closed_so_that_deleting_it_frees_space(engine):
     async with trio.open_nursery() as nursery:
         handle = await start(nursery, engine)
         handle.set_damage("a wrong checksum")
-        await handle.set_aside()
+        await handle.quarantine()
         assert not engine.has_unused_files()
         nursery.cancel_scope.cancel()
 

@@ -45,7 +45,7 @@ def test_snapshots_are_listed_newest_first(disk: SimulatedDisk):
     assert [one.metadata.index for one in newest_first(disk, "snap")] == [255, 16, 10, 5]
 
 
-def test_a_broken_file_is_set_aside_and_an_older_one_used(disk: SimulatedDisk):
+def test_a_broken_file_is_quarantined_and_an_older_one_used(disk: SimulatedDisk):
     save(disk, "snap", snapshot(5))
     save(disk, "snap", snapshot(10))
     path = f"snap/{name_of(snapshot(10).metadata)}"

@@ -95,7 +95,7 @@ def flip(data_dir: Path) -> None:
     replace_in(data_dir / DATABASE, b"amount=0042", b"amount=8042")
 
 
-def set_aside(data_dir: Path) -> None:
+def quarantine(data_dir: Path) -> None:
     (data_dir / DATABASE).rename(data_dir / f"{DATABASE}.damaged")
 
 
@@ -106,7 +106,7 @@ def set_aside(data_dir: Path) -> None:
         ("whole", flip),
         ("whole", lambda home: shutil.rmtree(home / "member/snap")),
         ("whole", lambda home: overwrite(home / LOG, PAGE, bytes(512))),
-        ("restored", set_aside),
+        ("restored", quarantine),
         ("restored", lambda home: overwrite(home / DATABASE, 0, bytes(PAGE))),
         ("restored", lambda home: overwrite(home / DATABASE, PAGE, bytes(PAGE))),
         ("restored", lambda home: overwrite(home / DATABASE, 0, bytes(2 * PAGE))),

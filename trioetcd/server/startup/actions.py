@@ -90,7 +90,7 @@ def recover_data(plan: Plan, situation: Situation) -> Storage:
     if not situation.state.peers:
         _rebuild_database(situation, recovered)
         return _continue_log(situation, recovered)
-    _set_aside(situation.directory.open_backend(), situation.state.database_problem)
+    _quarantine(situation.directory.open_backend(), situation.state.database_problem)
     earlier = reach_back(situation.directory.disk, paths.wal, paths.snap, recovered)
     return _continue_log(situation, earlier)
 
@@ -214,7 +214,7 @@ def _without_log(situation: Situation, plan: Plan) -> Storage:
     disk, paths = directory.disk, directory.paths
     backend = directory.open_backend()
     if backend.engine.damage:
-        _set_aside(backend, backend.engine.damage)
+        _quarantine(backend, backend.engine.damage)
     disk.mkdir(paths.wal)
     reached = read_end(disk, paths.log_end, identity.metadata)
     position = applied_position(backend)
@@ -244,7 +244,7 @@ def _rebuild_database(situation: Situation, recovered: Recovered) -> None:
         raise StartError(why) from error
 
 
-def _set_aside(backend: Backend, damage: str) -> None:
-    backend.engine.set_aside()
+def _quarantine(backend: Backend, damage: str) -> None:
+    backend.engine.quarantine()
     backend.engine.damage = damage
     backend.reload()

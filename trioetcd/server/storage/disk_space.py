@@ -207,7 +207,7 @@ class DiskSpace:
             self._failed(error)
         else:
             if data is not None and wal is not None and data.device == wal.device:
-                wal = data  # which includes what XFS has set aside for the database
+                wal = data  # which includes what XFS has preallocated for the database
             self._spaces = None if data is None or wal is None else (data, wal)
             self.error = ""
         return self._spaces

@@ -79,7 +79,7 @@ class Rebuilder:
             with _explained():  # an intact, older database of this member needs less of the log
                 deque(self._apply(engine, index, term), 0)
         else:
-            engine.set_aside()
+            engine.quarantine()
             engine.adopt(index)
         backend.reload()
 

@@ -1,7 +1,8 @@
 """Repair of a damaged database: the member replaces it by another's, or rebuilds it from its log.
 
 Inbox     none: the backend calls `health_changed`.
-Waits on  backend, to set the database aside; other members, for their copy; the backend's executor.
+Waits on  backend, to quarantine the database; other members, for their copy; the backend's
+          executor.
 Restarts  no: it fails only when the member cannot repair itself, and has to stop.
 
 1. The member refuses clients, applies nothing and gives up its leadership.  It still votes and
@@ -153,7 +154,7 @@ class Repair:
                 rebuilt = await self._rebuild()
             except CannotRebuild as error:
                 raise DatabaseDamaged(without_peers(self.damage, error)) from error
-        await self._backend.set_aside()
+        await self._backend.quarantine()
         pause, ask_at = FIRST_PAUSE, trio.current_time()
         while self._backend.damage:
             if self._core.needs_state and trio.current_time() >= ask_at:

@@ -105,7 +105,7 @@ class Gate:
             self.damage, self.refusal = damage, error
             self._announce_change()
 
-    def set_aside(self, is_aside: bool) -> None:
+    def update_aside(self, is_aside: bool) -> None:
         self.is_aside = is_aside
         self._announce_change()
         if is_aside:

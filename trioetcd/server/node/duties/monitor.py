@@ -161,7 +161,7 @@ class _Monitor:
             parts.revision_times.read_clock()
             parts.backend.check_size()
             self._save_identity()
-        self._set_aside(decision)
+        self._update_aside(decision)
         if decision.alarm is not None and not parts.is_replica:
             self._start(self._update_disk_alarm)
         if decision.asks_peers:
@@ -198,14 +198,14 @@ class _Monitor:
             self._running.add(task)
             self._nursery.start_soon(run)
 
-    def _set_aside(self, decision: Decision) -> None:
+    def _update_aside(self, decision: Decision) -> None:
         """Step aside or resume, if that is due."""
         parts, is_aside = self._parts, decision.is_aside
         if is_aside or parts.gate.is_aside:
             parts.raft.set_room(not is_aside, decision.snapshot_room)
         if is_aside == parts.gate.is_aside:
             return
-        parts.gate.set_aside(is_aside)
+        parts.gate.update_aside(is_aside)
         if is_aside:
             parts.monitor.steps_aside += 1
             parts.dispatcher.pending.give_up()
