@@ -1,7 +1,7 @@
 """The times of an archive: the excerpts of successive leaders, and whose clock to believe.
 
-Pure.  Excerpts join into an *era* as long as their steady clocks can be related: they are of one
-process, or two leaders have noted the same entry.  A restart usually begins a new era.
+Pure.  Excerpts join into a *clock span* as long as their steady clocks can be related: they are of
+one process, or two leaders have noted the same entry.  A restart usually begins a new span.
 
 Three kinds of clock tell the time of day: each leader's, the destination's, which stamps the files,
 and the reader's.  A leader's clock that the stamps confirm is right.  Where there is none, each
@@ -29,7 +29,7 @@ from trioetcd.actors.mvcc.revision_times import (
 
 # In seconds.
 LINK_SECONDS, LAG_SECONDS = 0.1, 1.0  # by which a follower applies an entry earlier, or later
-SETTLED_SECONDS = 10.0  # a clock that was set so shortly before the end of an era is in doubt
+SETTLED_SECONDS = 10.0  # a clock that was set so shortly before the end of a span is in doubt
 UPLOAD_SECONDS, SLOW_UPLOAD_SECONDS = 3.0, 10.0  # from taking an excerpt until it is stored
 STAMP_SECONDS = 1.25  # by which the delays of two stamps differ; a bucket's are whole seconds
 
@@ -44,15 +44,15 @@ class ArchivedTimes:
 
     def __init__(self, excerpts: Iterable[Stamped], unix_now: float) -> None:
         """`excerpts` are in log order; `unix_now` is the reader's clock."""
-        eras: list[_Era] = []
+        spans: list[_ClockSpan] = []
         for excerpt, stored in excerpts:
-            if not eras or not eras[-1].join(excerpt, stored):
-                eras.append(_Era(excerpt, stored))
-        self._eras = [era for era in eras if era.has_marks]
-        confirmed = [at for at, era in enumerate(self._eras) if era.confirmed_offsets()]
-        for at, era in enumerate(self._eras):
+            if not spans or not spans[-1].join(excerpt, stored):
+                spans.append(_ClockSpan(excerpt, stored))
+        self._spans = [span for span in spans if span.has_marks]
+        confirmed = [at for at, span in enumerate(self._spans) if span.confirmed_offsets()]
+        for at, span in enumerate(self._spans):
             is_original = bool(confirmed) and confirmed[0] < at  # a copy has new stamps throughout
-            era.choose_clocks(unix_now, is_original=is_original, trusts_stamps=bool(confirmed))
+            span.choose_clocks(unix_now, is_original=is_original, trusts_stamps=bool(confirmed))
 
     def readings(
         self, unix_seconds: float, *, is_relative: bool = False
@@ -61,37 +61,37 @@ class ArchivedTimes:
         readings: list[Bounds] = []
         certain: list[Bounds] = []
         spread, earlier, is_after = 0.0, None, True
-        for era in self._eras:
-            moments = era.moments(unix_seconds, is_relative=is_relative)
-            found = list(map(era.bounds, moments))
+        for span in self._spans:
+            moments = span.moments(unix_seconds, is_relative=is_relative)
+            found = list(map(span.bounds, moments))
             if is_after and found[0].before is None:
-                readings.append(_between(earlier, era))
+                readings.append(_between(earlier, span))
             inside = [one for one in found if one.before and one.after]
             readings += inside
-            certain += inside if era.is_certain and inside == found else []
+            certain += inside if span.is_certain and inside == found else []
             if found[0].after and found[-1].before:
                 spread = max(spread, moments[-1] - moments[0])
-            earlier, is_after = era, found[-1].after is None
+            earlier, is_after = span, found[-1].after is None
         if is_after:
             readings.append(_between(earlier, None))
         if certain:
             return certain, spread
-        overlaps = (one.last.unix_seconds - two.known_since for one, two in pairwise(self._eras))
+        overlaps = (one.last.unix_seconds - two.known_since for one, two in pairwise(self._spans))
         return readings, max([spread, *overlaps]) if len(readings) > 1 else 0.0
 
     def time_of_change(self, revision: int) -> float | None:
         """The Unix time of a revision; None if no leader noted it, or the clocks disagree."""
-        times = (era.time_of_change(revision) for era in self._eras if era.has_one_clock)
+        times = (span.time_of_change(revision) for span in self._spans if span.has_one_clock)
         return next(filter(None, times), None)
 
 
-def _between(earlier: _Era | None, later: _Era | None) -> Bounds:
-    """The time between two eras.  A clock that is ahead or behind looks like a long one."""
-    is_certain = all(era.is_certain for era in (earlier, later) if era)
+def _between(earlier: _ClockSpan | None, later: _ClockSpan | None) -> Bounds:
+    """The time between two spans.  A clock that is ahead or behind looks like a long one."""
+    is_certain = all(span.is_certain for span in (earlier, later) if span)
     return Bounds(earlier.last if earlier else None, later.first if later else None, is_certain)
 
 
-class _Era(Timeline):
+class _ClockSpan(Timeline):
     """Excerpts on the steady clock of the first.  `choose_clocks` follows the last `join`."""
 
     def __init__(self, excerpt: Excerpt, stored: float | None) -> None:
@@ -112,7 +112,7 @@ class _Era(Timeline):
 
     @property
     def is_certain(self) -> bool:
-        """Whether two clocks have agreed about the era's times."""
+        """Whether two clocks have agreed about the span's times."""
         return bool(self._trusted)
 
     @property
@@ -131,7 +131,7 @@ class _Era(Timeline):
     # -- Joining
 
     def join(self, excerpt: Excerpt, stored: float | None) -> bool:
-        """Append an excerpt, if its steady clock can be related to the era's."""
+        """Append an excerpt, if its steady clock can be related to the span's."""
         previous = self._tenures[-1][1]
         shift = self._shift if excerpt.run == previous.run else _link(previous, excerpt)
         if shift is not None:
@@ -140,7 +140,7 @@ class _Era(Timeline):
         return shift is not None
 
     def _add(self, excerpt: Excerpt, shift: float, stored: float | None) -> None:
-        self._shift = shift  # from the latest leader's steady clock to the era's
+        self._shift = shift  # from the latest leader's steady clock to the span's
         excerpt, first = _shifted(excerpt, shift), len(self._times)
         self._add_marks(excerpt)
         start = self._times[first] if first < len(self._times) else excerpt.taken
@@ -185,7 +185,7 @@ class _Era(Timeline):
     def choose_clocks(self, unix_now: float, *, is_original: bool, trusts_stamps: bool) -> None:
         """Decide which clocks count.
 
-        `is_original`: the era's files are no copies.  `trusts_stamps`: in some era, a leader's
+        `is_original`: the span's files are no copies.  `trusts_stamps`: in some span, a leader's
         clock has agreed with the destination's.
         """
         ends = [*(start for start, _ in self._tenures[1:]), math.inf]
