@@ -2,7 +2,7 @@
 
 The high half is a serial number, and the low half a check value that other ids have only by a
 chance of one in 2**32.  Raft, clients, snapshots, etcd and earlier releases all keep ids as they
-are, so the mark needs no field, entry or row of its own.
+are, so no further field, entry or row has to say that a member is a replica.
 """
 
 from __future__ import annotations
@@ -18,6 +18,6 @@ def serial_of(member_id: int) -> int:
     return member_id >> 32
 
 
-def has_replica_mark(member_id: int) -> bool:
+def is_replica_id(member_id: int) -> bool:
     """Whether a member was added as a replica.  It keeps its id when it is promoted."""
     return member_id == replica_id(serial_of(member_id))

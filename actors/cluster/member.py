@@ -13,7 +13,7 @@ from typing import Any
 
 from trioetcd.actors.raft.types import ConfState
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.replica_ids import has_replica_mark
+from trioetcd.wire.replica_ids import is_replica_id
 from trioetcd.wire.support.json_values import expecting, string, strings, uint64
 
 # URLs at which nothing listens.  A voter without client URLs publishes them, because etcd and all
@@ -48,7 +48,7 @@ class Member:
     @property
     def is_replica(self) -> bool:
         """Whether it is a learner that serves clients, and on which no other member depends."""
-        return self.is_learner and has_replica_mark(self.id)
+        return self.is_learner and is_replica_id(self.id)
 
     @property
     def serves_clients(self) -> bool:
@@ -171,10 +171,11 @@ def member_id(peer_urls: Iterable[str], token: str, unix_seconds: int | None = N
 
 
 def auto_promoted_id(plain: int) -> int:
-    """Mark an id as that of an automatically promoted learner: its low half hashes its high half.
+    """The id for a learner that is promoted automatically: its low half hashes its high half.
 
     The id is the one attribute that etcd and earlier releases keep in their rows and pass on in
-    their snapshots, so the mark needs no new entry or row.  One other id in 2**32 has it by chance.
+    their snapshots, so no new entry or row is needed.  One other id in 2**32 has this form by
+    chance.
     """
     high = plain >> 32
     return high << 32 | _first_eight(b"auto-promote %x" % high) >> 32

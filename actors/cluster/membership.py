@@ -23,7 +23,7 @@ from trioetcd.wire.errors import (
     PeerURLExists,
     TooManyLearners,
 )
-from trioetcd.wire.replica_ids import has_replica_mark, serial_of
+from trioetcd.wire.replica_ids import is_replica_id, serial_of
 from trioetcd.wire.version import ETCD_VERSION
 
 MEMBERS, REMOVED, CLUSTER = "members", "members_removed", "cluster"
@@ -81,16 +81,16 @@ class Membership:
         self.downgrade_target = downgrade_target(downgrade)
 
     def is_removed(self, member_id: int) -> bool:
-        if member_id in self.members or not has_replica_mark(member_id):
+        if member_id in self.members or not is_replica_id(member_id):
             return member_id in self.removed
-        return any(member_id <= one for one in self.removed if has_replica_mark(one))
+        return any(member_id <= one for one in self.removed if is_replica_id(one))
 
     def has_heard_of(self, member_id: int) -> bool:
         return member_id in self.members or self.is_removed(member_id)
 
     def last_serial(self, default: int) -> int:
         """The highest serial number that a replica has had."""
-        used = filter(has_replica_mark, (*self.members, *self.removed))
+        used = filter(is_replica_id, (*self.members, *self.removed))
         return max(map(serial_of, used), default=default)
 
     @property
@@ -196,7 +196,7 @@ class Membership:
             self.removed.add(change.node_id)
             self._rows.delete(MEMBERS, _key(change.node_id))
             self._rows.put(REMOVED, _key(change.node_id), b"removed")
-            for implied in sorted(filter(has_replica_mark, self.removed))[:-1]:
+            for implied in sorted(filter(is_replica_id, self.removed))[:-1]:
                 self.removed.remove(implied)
                 self._rows.delete(REMOVED, _key(implied))
             self._notify()

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from trioetcd.client.transport.calls import Calls
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.replica_ids import has_replica_mark
+from trioetcd.wire.replica_ids import is_replica_id
 
 _CLUSTER = "/etcdserverpb.Cluster"
 ADD_AUTO_PROMOTED = "/learnerpb.Learners/Add"
@@ -29,7 +29,7 @@ class Member:
     @property
     def is_replica(self) -> bool:
         """Whether the member is a read replica, which is a learner that serves clients."""
-        return self.is_learner and has_replica_mark(self.id)
+        return self.is_learner and is_replica_id(self.id)
 
 
 class Cluster(Calls):

@@ -23,7 +23,7 @@ from trioetcd.actors.raft.types import (
     ConfState,
     NodeID,
 )
-from trioetcd.wire.replica_ids import has_replica_mark
+from trioetcd.wire.replica_ids import is_replica_id
 
 NO_MEMBERS: frozenset[NodeID] = frozenset()
 
@@ -72,7 +72,7 @@ class Configuration:
         return sorted(self.voters | self.outgoing | self.learners)
 
     def is_replica(self, node: NodeID) -> bool:
-        return node in self.learners and has_replica_mark(node)
+        return node in self.learners and is_replica_id(node)
 
     def is_voter(self, node: NodeID) -> bool:
         return node in self.voters or node in self.outgoing

@@ -25,7 +25,7 @@ from trioetcd.actors.raft.types import (
     SnapshotMetadata,
     conf_change_of,
 )
-from trioetcd.wire.replica_ids import has_replica_mark
+from trioetcd.wire.replica_ids import is_replica_id
 
 
 class Replication:
@@ -332,7 +332,7 @@ class Replication:
 def _adds_replica(entry: Entry) -> bool:
     changes = conf_change_of(entry).as_v2().changes if entry.type and entry.data else ()
     return any(
-        one.type is ConfChangeType.ADD_LEARNER and has_replica_mark(one.node_id) for one in changes
+        one.type is ConfChangeType.ADD_LEARNER and is_replica_id(one.node_id) for one in changes
     )
 
 

@@ -13,7 +13,7 @@ from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.decision.facts import Own
 from trioetcd.server.healing.standing import Confirmation, Standing
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.replica_ids import has_replica_mark
+from trioetcd.wire.replica_ids import is_replica_id
 
 if TYPE_CHECKING:
     from trioetcd.actors.cluster.membership import Membership
@@ -61,7 +61,7 @@ class SelfReport:
             core.leader,
             core.abstainer.token if core.abstainer else 0,
             self._identity.healed_at,
-            is_replica=has_replica_mark(core.id) and not core.configuration.is_voter(core.id),
+            is_replica=is_replica_id(core.id) and not core.configuration.is_voter(core.id),
             is_in_memory=self._is_in_memory,
             last_request=self._digests.last(),
             last_entry=(core.log.last_term, core.log.last_index),

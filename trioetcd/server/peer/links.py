@@ -30,7 +30,7 @@ from trioetcd.server.peer.protocol import MemberRPCs
 from trioetcd.server.peer.traffic import Traffic, TrafficBook
 from trioetcd.wire.errors import BadURL, Refused, Status
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.replica_ids import has_replica_mark
+from trioetcd.wire.replica_ids import is_replica_id
 from trioetcd.wire.support.json_values import expecting, string
 from trioetcd.wire.support.tasks import background_tasks
 
@@ -326,7 +326,7 @@ class Links:
         self._settings.log.info("stopped remote peer", remote_peer_id=f"{link.peer:x}")
         if self._links.get(link.peer) is link:
             del self._links[link.peer]
-            if has_replica_mark(link.peer) and link.peer not in self._wanted:  # they come and go
+            if is_replica_id(link.peer) and link.peer not in self._wanted:  # they come and go
                 self.traffic.members.pop(link.peer, None)
                 self._settings.formats.forget(link.peer)
 

@@ -36,7 +36,7 @@ from trioetcd.actors.raft.types import (
     conf_change_of,
 )
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.replica_ids import has_replica_mark
+from trioetcd.wire.replica_ids import is_replica_id
 
 
 @dataclass(frozen=True)
@@ -64,7 +64,7 @@ def go_on_alone(
     """
     future = _Future(backend, conf_state)
     kept = [_applicable(entry, future, backend.applied_index) for entry in entries]
-    is_replica = has_replica_mark(own) and not future.configuration.is_voter(own)
+    is_replica = is_replica_id(own) and not future.configuration.is_voter(own)
     own = _permitted_id(own, peer_urls, future.membership)
     changes = list(_changes(own, peer_urls, future))
     if not changes and kept == entries and future.membership.has_force_marker:

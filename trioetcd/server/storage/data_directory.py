@@ -24,7 +24,7 @@ from trioetcd.actors.cluster.member import auto_promoted_id
 from trioetcd.actors.wal.disk import Disk, Lock, write_file
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error
-from trioetcd.wire.replica_ids import has_replica_mark
+from trioetcd.wire.replica_ids import is_replica_id
 
 MOVING = ".moving"  # suffix of a directory that will replace another; see `util migrate`
 _NO_ACCESS = "cannot access data directory: "
@@ -150,10 +150,10 @@ class DataDirectory:
     def record_join(self, member_id: int) -> None:
         """Record that this learner is to promote itself, unless its id says what it is.
 
-        etcd and earlier releases do not mark the id of a member that `--join` adds, and a restart
+        etcd and earlier releases give an ordinary id to a member that `--join` adds, and a restart
         has to tell it from other learners.
         """
-        if member_id != auto_promoted_id(member_id) and not has_replica_mark(member_id):
+        if member_id != auto_promoted_id(member_id) and not is_replica_id(member_id):
             path = self._joined(member_id)
             write_file(self.disk, path, f"{path}.tmp", [])
 

@@ -12,7 +12,7 @@ from trioetcd.server.startup.decision.without_data import has_heard_most
 from trioetcd.server.startup.disk_state import DiskState
 from trioetcd.server.startup.plan import Action, Plan
 from trioetcd.server.startup.survey import JOIN_URLS, Response, Survey
-from trioetcd.wire.replica_ids import has_replica_mark
+from trioetcd.wire.replica_ids import is_replica_id
 
 
 def checks_replica(settings: NodeSettings, disk: DiskState, *, is_embedded: bool) -> bool:
@@ -63,7 +63,7 @@ def _as_listed_by_accepting_voters(disk: DiskState, survey: Survey) -> Iterator[
 
 def objection_to_force(settings: NodeSettings, disk: DiskState, survey: Survey) -> Plan | None:
     """A member that has joined as a replica may lack writes that running voters have."""
-    if disk.is_alone or not has_replica_mark(disk.member_id):
+    if disk.is_alone or not is_replica_id(disk.member_id):
         return None
     if not survey.is_complete:
         return Plan(Action.WAIT, "asking", "it checks that the former voters are down")

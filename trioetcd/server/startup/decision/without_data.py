@@ -31,7 +31,7 @@ from trioetcd.server.startup.disk_state import DiskState
 from trioetcd.server.startup.plan import Action, Plan
 from trioetcd.server.startup.survey import JOIN_URLS, Response, Survey
 from trioetcd.wire.errors import BadURL
-from trioetcd.wire.replica_ids import has_replica_mark
+from trioetcd.wire.replica_ids import is_replica_id
 
 _ASKING = Plan(Action.WAIT, "asking", "it has no data, and asks the other members for its cluster")
 
@@ -272,7 +272,7 @@ def _joining_itself(settings: NodeSettings, disk: DiskState, views: list[Cluster
     for view in views:
         own = started_member(view, settings) if may_keep_id else None
         # A replica must not become a voter, unless it was promoted.
-        if own and not own.is_learner and (not settings.replica or has_replica_mark(own.id)):
+        if own and not own.is_learner and (not settings.replica or is_replica_id(own.id)):
             return _recover(settings, view, own)
     awaited = None if settings.replica else awaited_voter(views[0].members, settings.peer_urls)
     if awaited is not None:
