@@ -106,7 +106,7 @@ class Reopened(Proxy):
 
     def _own(self) -> tuple[Portal, Any]:
         # The same as `is_foreign`, whose call would add a tenth to a read of a cache.
-        if not self._opened[0].loop.mark[0] and self._reopen is not None:
+        if not self._opened[0].loop.process_flag[0] and self._reopen is not None:
             self._opened = self._reopen()._opened
         return self._opened
 
@@ -424,7 +424,7 @@ class Opened(Proxy):
     def _portal(self) -> Portal:  # type: ignore[override]
         begun = self._begun
         if begun is None or begun.loop.is_foreign or self._is_closed:
-            forks.own_mark()  # which replaces the parent's lock
+            forks.process_flag()  # which replaces the parent's lock
             with _start_lock:
                 if self._is_closed:
                     raise RuntimeError(ENDED)

@@ -1,6 +1,6 @@
 """Notices that the process is a forked child, also if Python's fork handlers have not run.
 
-Servers such as uWSGI fork from C.  So whatever belongs to one process keeps that process's `Mark`,
+Servers such as uWSGI fork from C.  So whatever belongs to one process keeps its `ProcessFlag`,
 and looks at it before each use.  State without such an owner is reset by a handler, which runs at
 the fork if Python knows of it, and otherwise when the child first uses the library.
 """
@@ -22,8 +22,8 @@ MAX_IDLE_THREADS = 100  # that the parent may have left in Trio's cache
 THREAD_START_SECONDS = 0.02  # after which such a thread counts as the parent's
 
 
-class Mark(Protocol):
-    """`mark[0]` is 1 in the process that made the mark, and 0 in its children.
+class ProcessFlag(Protocol):
+    """`flag[0]` is 1 in the process that made the flag, and 0 in its children.
 
     On Linux it is a byte of memory, since `os.getpid` can cost ten times as much as a cached read.
     """
@@ -33,7 +33,7 @@ class Mark(Protocol):
 
 
 class _ProcessID:
-    """The mark on other systems."""
+    """The flag on other systems."""
 
     def __getitem__(self, _: int) -> int:
         return self._pid == os.getpid()
@@ -42,36 +42,36 @@ class _ProcessID:
         self._pid = os.getpid() if value else None
 
 
-def _new_mark() -> Mark:
-    mark: Mark = _ProcessID()
+def _new_flag() -> ProcessFlag:
+    flag: ProcessFlag = _ProcessID()
     with suppress(OSError):
-        mark = portability.memory_wiped_on_fork()
-    mark[0] = 1
-    return mark
+        flag = portability.memory_wiped_on_fork()
+    flag[0] = 1
+    return flag
 
 
 def after_fork(handler: Callable[[], object]) -> None:
-    """Call `handler` in each child, before `own_mark` returns there."""
+    """Call `handler` in each child, before `process_flag` returns there."""
     _handlers.append(handler)
 
 
-def own_mark() -> Mark:
-    """The mark of this process.  Call it before you use or add to state that a handler resets."""
-    if not _mark[0]:
+def process_flag() -> ProcessFlag:
+    """The flag of this process.  Call it before you use or add to state that a handler resets."""
+    if not _flag[0]:
         _become_child(_use_up_idle_threads)
-    return _mark
+    return _flag
 
 
 def _become_child(*further_handlers: Callable[[], object]) -> None:
-    global _mark
+    global _flag
     # No lock of the parent will do, because one of its threads may have held it at the fork.
     unused = native("RLock")(), deque([*further_handlers, *_handlers])
     lock, pending = _first_uses.setdefault(os.getpid(), unused)
     with lock:  # a handler may get here again, through the program's code
         while pending:
             pending.popleft()()
-        if not _mark[0]:
-            _mark = _new_mark()
+        if not _flag[0]:
+            _flag = _new_flag()
 
 
 def _use_up_idle_threads() -> None:
@@ -88,12 +88,12 @@ def _use_up_idle_threads() -> None:
 
 
 def _after_pythons_fork() -> None:
-    _mark[0] = 0
+    _flag[0] = 0
     _first_uses.clear()
     _become_child()
 
 
-_mark = _new_mark()
+_flag = _new_flag()
 _handlers: list[Callable[[], object]] = []
 # By process id: a lock, and the handlers that have not run yet.
 _first_uses: dict[int, tuple[AbstractContextManager[object], deque[Callable[[], object]]]] = {}

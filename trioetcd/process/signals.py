@@ -72,7 +72,7 @@ class SignalReceiver:
 
     def __init__(self, interrupt: Callable[[], None]) -> None:
         self._interrupt = interrupt
-        self._mark = forks.own_mark()
+        self._process_flag = forks.process_flag()
         self._token = trio.lowlevel.current_trio_token()
         self._call_in_host = call_in_host.get()
         self._encloses_callers = encloses_callers.get()
@@ -106,7 +106,7 @@ class SignalReceiver:
             self._interrupt()
 
         now = portability.steady_seconds()
-        if now > self._pending_since + STUCK_SECONDS or not self._mark[0]:
+        if now > self._pending_since + STUCK_SECONDS or not self._process_flag[0]:
             return False
         # asyncio lets only these two kinds escape from a callback.
         ends_host = self._call_in_host is not None and isinstance(error, EXITS)

@@ -91,8 +91,8 @@ BUGS = {
     ),
     "child-keeps-locks": Bug(
         "client/transport/lifetime.py",
-        "self.mark = forks.own_mark()",
-        "self.mark = [1]",
+        "self.process_flag = forks.process_flag()",
+        "self.process_flag = [1]",
         lock("asyncio", "holds", "fork"),
         "the child holds the lock",
     ),

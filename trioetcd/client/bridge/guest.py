@@ -57,7 +57,7 @@ def has_trio() -> bool:
     """
     if not trio.lowlevel.in_trio_run():
         return False
-    if (guest := _guest.get()) is None or guest.mark[0]:
+    if (guest := _guest.get()) is None or guest.process_flag[0]:
         return True
     forget_run()
     return False
@@ -206,7 +206,7 @@ class Guest:
 
     def __init__(self) -> None:
         self._answers = set[Answer[Any]]()  # of running tasks
-        self.mark = forks.own_mark()
+        self.process_flag = forks.process_flag()
         self._is_unneeded = False
         self._context = Context()  # of the steps, which would otherwise pass on a caller's
         self._has_answered = False  # in the latest step
@@ -309,7 +309,7 @@ class Guest:
                     call_soon(self._run_step, loop, context=self._context)
 
     def _run_step(self, loop: asyncio.AbstractEventLoop) -> None:
-        if not self.mark[0]:  # a forked child runs its parent's loop
+        if not self.process_flag[0]:  # a forked child runs its parent's loop
             return
         signals.update_handlers()
         with Undisturbed():

@@ -58,7 +58,7 @@ class Loop(Generic[T]):
         self.blocks = set[Callable[[bool], None]]()
         self.statement = Statement()  # whose end stops the loop
         self.is_ending = False  # all calls and blocks have been cancelled
-        self.mark = forks.own_mark()
+        self.process_flag = forks.process_flag()
         self.has_member = False  # the manager runs a server, which other loops may need
         self.ended = ended  # the message for calls after the end
         self._manager = manager
@@ -76,7 +76,7 @@ class Loop(Generic[T]):
     @property
     def is_foreign(self) -> bool:
         """Whether this is a forked child, and the thread is its parent's."""
-        return not self.mark[0]
+        return not self.process_flag[0]
 
     @property
     def has_ended(self) -> bool:
@@ -231,7 +231,7 @@ class Portal:
             RuntimeError: the loop has ended, it is another process's, or the caller is Trio's code.
         """
         if self.loop.is_foreign:
-            forks.own_mark()  # reports what has stayed with the parent
+            forks.process_flag()  # reports what has stayed with the parent
             raise RuntimeError(FORKED)
         if is_in_trio():
             raise RuntimeError("this client blocks; for Trio there is trioetcd.open_client")

@@ -100,7 +100,7 @@ class Cache:
 
     def _check(self) -> None:
         """Raise if the contents may be outdated for ever."""
-        if not self._lifetime.mark[0]:  # a call would add a tenth to each read
+        if not self._lifetime.process_flag[0]:  # a call would add a tenth to each read
             self._lifetime.require_own_process()
         if self._lifetime.is_closed:
             raise RuntimeError("the client is closed, and its cache is not kept up to date")

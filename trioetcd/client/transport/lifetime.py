@@ -12,18 +12,18 @@ class Lifetime:
 
     def __init__(self) -> None:
         self.is_closed = False
-        self.mark = forks.own_mark()
+        self.process_flag = forks.process_flag()
 
     @property
     def is_foreign(self) -> bool:
         """Whether this is a forked child, and the connections are its parent's."""
-        return not self.mark[0]
+        return not self.process_flag[0]
 
     @property
     def has_ended(self) -> bool:
-        return self.is_closed or not self.mark[0]
+        return self.is_closed or not self.process_flag[0]
 
     def require_own_process(self) -> None:
         """Raises RuntimeError in a forked child."""
-        if not self.mark[0]:
+        if not self.process_flag[0]:
             raise RuntimeError(FORKED)

@@ -83,7 +83,7 @@ class ResponseQueue:
         return _unwrapped(item)
 
     def _next(self, timeout: float | None) -> WatchResponse | Exception | None:
-        forks.own_mark()  # which ends the watch in a forked child
+        forks.process_flag()  # which ends the watch in a forked child
         return self._items.get(timeout=timeout)
 
     def end(self) -> None:
