@@ -603,7 +603,7 @@ class ProposalTiming:
         """
         if self.queued is None:
             return {"forward": answered - self.received}
-        marks = (
+        stages = (
             ("queue", self.queued),
             ("propose", self.proposed),
             ("fsync", self.written),
@@ -613,10 +613,10 @@ class ProposalTiming:
         )
         found: dict[str, float] = {}
         before = self.received
-        for name, mark in marks:
-            if mark is not None:
-                found[name] = max(mark - before, 0.0)
-                before = max(mark, before)
+        for name, ended in stages:
+            if ended is not None:
+                found[name] = max(ended - before, 0.0)
+                before = max(ended, before)
         return found
 
 

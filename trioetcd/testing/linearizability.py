@@ -124,7 +124,7 @@ class CallHistory:
 History = CallHistory  # its name up to release 0.4
 
 
-class _Mark:
+class _Event:
     """A call or a return, in a list ordered by time from which placed operations are taken."""
 
     __slots__ = ("match", "next", "number", "operation", "previous")
@@ -132,43 +132,43 @@ class _Mark:
     def __init__(self, operation: Any, number: int) -> None:
         self.operation = operation  # None: a return
         self.number = number
-        self.match: _Mark | None = None  # a call's return, if there is one
-        self.previous: _Mark
-        self.next: _Mark | None = None
+        self.match: _Event | None = None  # a call's return, if there is one
+        self.previous: _Event
+        self.next: _Event | None = None
 
 
-def _timeline(operations: Sequence[Operation]) -> _Mark:
+def _timeline(operations: Sequence[Operation]) -> _Event:
     """The list's head.  Calls precede returns of the same time, so that they are concurrent."""
-    head = _Mark(None, -1)
-    marks: list[tuple[float, int, _Mark]] = []
+    head = _Event(None, -1)
+    events: list[tuple[float, int, _Event]] = []
     for number, operation in enumerate(operations):
-        call = _Mark(operation, number)
-        marks.append((operation.called, 0, call))
+        call = _Event(operation, number)
+        events.append((operation.called, 0, call))
         if operation.is_known and operation.returned != NEVER:
-            call.match = _Mark(None, number)
-            marks.append((operation.returned, 1, call.match))
+            call.match = _Event(None, number)
+            events.append((operation.returned, 1, call.match))
     last = head
-    for _, _, mark in sorted(marks, key=lambda entry: entry[:2]):
-        last.next, mark.previous = mark, last
-        last = mark
+    for _, _, event in sorted(events, key=lambda entry: entry[:2]):
+        last.next, event.previous = event, last
+        last = event
     return head
 
 
-def _remove(call: _Mark) -> None:
-    for mark in (call, call.match):
-        if mark is not None:
-            mark.previous.next = mark.next
-            if mark.next is not None:
-                mark.next.previous = mark.previous
+def _remove(call: _Event) -> None:
+    for event in (call, call.match):
+        if event is not None:
+            event.previous.next = event.next
+            if event.next is not None:
+                event.next.previous = event.previous
 
 
-def _restore(call: _Mark) -> None:
+def _restore(call: _Event) -> None:
     """The reverse of `_remove`, in reverse order."""
-    for mark in (call.match, call):
-        if mark is not None:
-            mark.previous.next = mark
-            if mark.next is not None:
-                mark.next.previous = mark
+    for event in (call.match, call):
+        if event is not None:
+            event.previous.next = event
+            if event.next is not None:
+                event.next.previous = event
 
 
 def is_linearizable(
@@ -187,29 +187,29 @@ def is_linearizable(
     open_returns = sum(one.is_known for one in operations)  # known, and not placed
     placed = 0  # a bit for each operation
     seen: set[tuple[int, State]] = set()
-    choices: list[tuple[_Mark, State]] = []
-    mark = head.next
+    choices: list[tuple[_Event, State]] = []
+    event = head.next
     for _ in range(MAX_STEPS):
         if not open_returns:
             return True
-        if mark is not None and mark.operation is not None:
-            after = step(state, mark.operation)
-            if after is None or (placed | 1 << mark.number, after) in seen:
-                mark = mark.next
+        if event is not None and event.operation is not None:
+            after = step(state, event.operation)
+            if after is None or (placed | 1 << event.number, after) in seen:
+                event = event.next
                 continue
-            placed |= 1 << mark.number
+            placed |= 1 << event.number
             seen.add((placed, after))
-            choices.append((mark, state))
+            choices.append((event, state))
             state = after
-            open_returns -= operations[mark.number].is_known
-            _remove(mark)
-            mark = head.next
+            open_returns -= operations[event.number].is_known
+            _remove(event)
+            event = head.next
         elif choices:  # a call has returned that could not be placed
-            mark, state = choices.pop()
-            placed ^= 1 << mark.number
-            open_returns += operations[mark.number].is_known
-            _restore(mark)
-            mark = mark.next
+            event, state = choices.pop()
+            placed ^= 1 << event.number
+            open_returns += operations[event.number].is_known
+            _restore(event)
+            event = event.next
         else:
             return False
     raise SearchLimitExceeded(f"{len(operations)} operations, {len(seen)} states")

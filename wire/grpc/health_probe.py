@@ -11,10 +11,10 @@ LOCAL_PROBE = PROBE + b"\x38\x01"  # serializable (field 7)
 MEMBERS_PATH = "/etcdserverpb.Cluster/MemberList"
 MEMBERS_PROBE = b"\x08\x01"  # MemberListRequest: linearizable (field 1)
 _CALLS = (PROBE_PATH, PROBE), (PROBE_PATH, LOCAL_PROBE), (MEMBERS_PATH, MEMBERS_PROBE)
-_MARK = "trioetcd-probe"  # the header field that tells it from a caller's read
-PROBE_FIELDS = (*HAS_LEADER, (_MARK.encode(), b"true"))
+_FIELD_NAME = "trioetcd-probe"  # the header field that tells it from a caller's read
+PROBE_FIELDS = (*HAS_LEADER, (_FIELD_NAME.encode(), b"true"))
 
 
 def is_probe(path: str, request: bytes, metadata: Container[str]) -> bool:
     """Whether a call that a server has received is a probe, and nothing more."""
-    return _MARK in metadata and (path, request) in _CALLS
+    return _FIELD_NAME in metadata and (path, request) in _CALLS

@@ -10,7 +10,7 @@ import trio
 from tests.cli.ctl.terminal import Terminal, open_terminal
 from trioetcd.cli.ctl.commands import export_import
 from trioetcd.cli.ctl.commands.export_format import FileHeader, Item, tail
-from trioetcd.cli.ctl.commands.export_import import MARK, RECORD
+from trioetcd.cli.ctl.commands.export_import import IMPORTED, RECORD
 
 
 @pytest.fixture
@@ -101,7 +101,7 @@ async def test_keys_that_were_not_imported_need_force(terminal, export):
 async def test_what_was_broken_off_is_begun_again_and_not_followed(terminal, export):
     first = export("a=1 b=1", 10)
     await imported(terminal, first)
-    await terminal.run("put", MARK.decode(), "0")  # as it is in the middle
+    await terminal.run("put", IMPORTED.decode(), "0")  # as it is in the middle
     assert "last imported revision is 0: import" in await imported(terminal, export("a=2", 20, 10))
     later = export("a=3 b=3", 30)
     assert "2 changed" in await imported(terminal, later)

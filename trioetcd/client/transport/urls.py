@@ -57,11 +57,11 @@ def without_password(url: str) -> str:
 def _parts(url: str) -> tuple[str, str, str]:
     """The scheme with its `://`, the user with the password, and the rest."""
     url = url.strip()
-    scheme, mark, place = url.partition("://") if "://" in url else ("", "", url)
+    scheme, separator, place = url.partition("://") if "://" in url else ("", "", url)
     if (scheme or url.partition(":")[0]) in ("unix", "unixs"):
-        return f"{scheme}{mark}", "", place
+        return f"{scheme}{separator}", "", place
     user, _, place = place.rpartition("@")
-    return f"{scheme}{mark}", user, place
+    return f"{scheme}{separator}", user, place
 
 
 def addresses_and_user(

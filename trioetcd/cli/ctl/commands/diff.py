@@ -50,11 +50,11 @@ def _decoded_text(old: KeyValue | None, new: KeyValue | None) -> str:
         return (
             difference_text(old, new) if is_hidden else difference_text(before or old, after or new)
         )
-    mark, kv = ("+", after) if old is None else ("-", before)
+    sign, kv = ("+", after) if old is None else ("-", before)
     if kv is None:
         return difference_text(old, new)
     lines = printable(kv.value).splitlines()
-    return f"{mark} {one_line(kv.key)}\n" + "".join(f"  {mark} {line}\n" for line in lines)
+    return f"{sign} {one_line(kv.key)}\n" + "".join(f"  {sign} {line}\n" for line in lines)
 
 
 def _as_yaml(kv: KeyValue) -> KeyValue | None:
@@ -92,8 +92,8 @@ def _changed(old: bytes, new: bytes) -> str:
     return "".join(f"  {printable(line.encode())}\n" for line in lines)
 
 
-def _prefixed(mark: str, value: bytes) -> str:
-    return "".join(f"{mark}{line}\n" for line in shortened(value).splitlines())
+def _prefixed(sign: str, value: bytes) -> str:
+    return "".join(f"{sign}{line}\n" for line in shortened(value).splitlines())
 
 
 def _pair_json(old: KeyValue | None, new: KeyValue | None) -> str:

@@ -1,6 +1,6 @@
 """export, import: write keys to a file of JSON lines, and read them back.
 
-The revision of an imported file is noted at the target, under `MARK`.  So files are imported in
+The revision of an imported file is noted at the target, under `IMPORTED`.  So files are imported in
 order, an older file does not undo a newer one, and an interrupted import can be repeated from the
 beginning.  Keys that no import wrote belong to other programs: they are overwritten or deleted only
 if a flag says so.  `ImportRecord` tells them apart.
@@ -81,7 +81,7 @@ async def _keys(session: Session, prefix: bytes, revision: int) -> AsyncIterator
     left = _TTLs(session, client)
     async for page in session.each(client.pages(prefix, revision=revision)):
         for kv in page.items:
-            if not kv.key.startswith(MARK):
+            if not kv.key.startswith(IMPORTED):
                 yield await _exported(kv, left)
 
 
@@ -108,7 +108,7 @@ async def _changes(
                         batch = await anext(batches)
                     seen = batch.revision
                     for event in batch.events:
-                        if not event.key.startswith(prefix) or event.key.startswith(MARK):
+                        if not event.key.startswith(prefix) or event.key.startswith(IMPORTED):
                             continue
                         if event.revision > revision:
                             break
@@ -165,8 +165,8 @@ _EXPORT = [
 
 # import
 
-MARK = b"\0trioetcd/import/"  # followed by the prefix; the value is the revision, in decimal
-RECORD = MARK + b"\0written/"  # followed by the prefix; the value is an `ImportRecord`
+IMPORTED = b"\0trioetcd/import/"  # followed by the prefix; the value is the revision, in decimal
+RECORD = IMPORTED + b"\0written/"  # followed by the prefix; the value is an `ImportRecord`
 UNFINISHED = 0  # noted while a file is imported, in place of its revision
 PARALLEL_TRANSACTIONS = 8  # a file has each key once, so their order is free
 PROBE_BYTES = 1024  # no server's limit is lower, so files of smaller keys are not probed
@@ -256,15 +256,15 @@ async def _check_size(session: Session, item: Item) -> None:
     compare = etcdserverpb.Compare
     probe = etcdserverpb.TxnRequest(
         compare=[
-            compare(key=MARK, target=compare.VERSION, result=compare.LESS, version=0),
-            compare(key=MARK, target=compare.VALUE, value=bytes(size)),
+            compare(key=IMPORTED, target=compare.VERSION, result=compare.LESS, version=0),
+            compare(key=IMPORTED, target=compare.VALUE, value=bytes(size)),
         ],
-        success=[_operation(Item(MARK, None, 0))],
+        success=[_operation(Item(IMPORTED, None, 0))],
     )
     probe.compare[1].value = bytes(2 * size - probe.ByteSize())
     try:
         await session.call(f"{_KV}/Txn", probe, etcdserverpb.TxnResponse)
-    except PermissionDenied:  # for MARK; the size is validated first
+    except PermissionDenied:  # for IMPORTED; the size is validated first
         pass
     except EtcdError as error:
         if not exceeds_limit(error):
@@ -277,12 +277,12 @@ async def _check_size(session: Session, item: Item) -> None:
 
 async def _revision_here(client: Client, prefix: bytes) -> int | None:
     """The revision of the last import; None if there was none, or reading it is forbidden."""
-    mark = None
+    imported = None
     with suppress(PermissionDenied):
-        mark = await client.get(MARK + prefix)
-    if mark is None:
+        imported = await client.get(IMPORTED + prefix)
+    if imported is None:
         return None
-    return int(mark.value) if mark.value.isdigit() else UNFINISHED
+    return int(imported.value) if imported.value.isdigit() else UNFINISHED
 
 
 async def _note(session: Session, prefix: bytes, revision: int) -> None:
@@ -292,7 +292,7 @@ async def _note(session: Session, prefix: bytes, revision: int) -> None:
     """
     client = await session.client()
     with suppress(PermissionDenied), session.limit():
-        await client.put(MARK + prefix, str(revision))
+        await client.put(IMPORTED + prefix, str(revision))
 
 
 def _check_order(path: str, head: FileHeader, here: int | None) -> None:
@@ -317,8 +317,10 @@ async def _read_record(client: Client, prefix: bytes) -> ImportRecord:
     with suppress(PermissionDenied):
         if found := await client.get(RECORD + prefix):
             return ImportRecord.decode(prefix, found.value)
-        if mark := await client.get(MARK + prefix):  # releases before 0.8 have written only this
-            return ImportRecord(prefix, [(1, mark.mod_revision)])
+        if imported := await client.get(
+            IMPORTED + prefix
+        ):  # releases before 0.8 have written only this
+            return ImportRecord(prefix, [(1, imported.mod_revision)])
     return ImportRecord(prefix)
 
 
@@ -333,7 +335,7 @@ async def _recording(session: Session, record: ImportRecord) -> AsyncIterator[No
             return True
         return False
 
-    may_save = await save()  # a mark without a record would be taken for an earlier release's
+    may_save = await save()  # without a record, IMPORTED would look like an earlier release's
     try:
         yield
         if may_save and record.needs_review:
@@ -349,7 +351,7 @@ async def _unrecorded(session: Session, record: ImportRecord) -> Counter[int]:
     """The numbers of keys under the prefix that the record lacks, by their last revision."""
     found = Counter[int]()
     async for kv in keys_at(session, *prefix_range(record.prefix), 0):
-        if not (kv.key.startswith(MARK) or record.has(kv.key, kv.mod_revision)):
+        if not (kv.key.startswith(IMPORTED) or record.has(kv.key, kv.mod_revision)):
             found[kv.mod_revision] += 1
     return found
 
@@ -497,7 +499,9 @@ async def _prune(session: Session, prefix: bytes, lines: _Lines) -> int:
     client = await session.client()
     count = 0
     async for page in session.each(client.pages(prefix)):
-        keys = [kv.key for kv in page.items if kv.key not in kept and not kv.key.startswith(MARK)]
+        keys = [
+            kv.key for kv in page.items if kv.key not in kept and not kv.key.startswith(IMPORTED)
+        ]
         for batch in batches((Item(key, None, 0) for key in keys), _size):
             await send_batch(batch, partial(_write, session), _describe, _ABOUT_ONE_KEY)
         count += len(keys)
@@ -508,8 +512,8 @@ async def _count(session: Session, prefix: bytes) -> int:
     """The number of keys, without the notes of imports."""
     client = await session.client()
     with session.limit():
-        marks = await client.count(MARK) if MARK.startswith(prefix) else 0
-        return await client.count(prefix) - marks
+        own_keys = await client.count(IMPORTED) if IMPORTED.startswith(prefix) else 0
+        return await client.count(prefix) - own_keys
 
 
 # The summary

@@ -276,8 +276,8 @@ def _without_websocket(request: HTTPRequest) -> HTTPRequest:
     """
     headers = [field for field in request.headers if field[0] in _KEPT_BY_WEBSOCKETS]
     protocols = request.header(b"sec-websocket-protocol") or b""
-    _, mark, token = protocols.partition(b"Bearer,")
-    if mark:
+    _, separator, token = protocols.partition(b"Bearer,")
+    if separator:
         headers.append((b"authorization", b"Bearer " + token.strip()))
     return replace(request, headers=tuple(headers))
 
