@@ -15,8 +15,8 @@ from trioetcd import Node, open_node
 from trioetcd.server.healing import identity
 from trioetcd.server.peer.protocol import (
     HEAL,
+    IDENTIFY,
     MESSAGES,
-    PROBE,
     SEND_DATABASE,
     STANDING,
     ForeignReplica,
@@ -204,7 +204,7 @@ async def test_calls_for_another_cluster_or_member_are_refused(nodes, autojump_c
     leader, sender, _ = nodes
     channel, right = sender.parts.links.channel(leader.member_id), introduction(sender, leader)
     assert await channel.unary(STANDING, b"", metadata=right.headers())
-    for path in (STANDING, HEAL, SEND_DATABASE, PROBE, MESSAGES):
+    for path in (STANDING, HEAL, SEND_DATABASE, IDENTIFY, MESSAGES):
         for wrong in (right._replace(cluster_id=7), right._replace(to=7)):
             with pytest.raises(EtcdError) as refusal:
                 await channel.unary(path, b"", metadata=wrong.headers())

@@ -14,7 +14,7 @@ from tests.wire.ca_files import Authority
 from trioetcd.actors.raft.types import HEALING
 from trioetcd.server.peer.dialing.connector import failure_of_call
 from trioetcd.server.peer.dialing.tunnels import TunnelEnd, TunnelListeners
-from trioetcd.server.peer.protocol import PROBE, greeting
+from trioetcd.server.peer.protocol import IDENTIFY, greeting
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.errors import NotGRPC, TimedOut, UnansweredNotGRPC, Unavailable
 from trioetcd.wire.grpc.client.failures import from_status
@@ -75,7 +75,7 @@ async def test_tunnels_carry_everything_until_the_peer_url_works(fault: str, aut
         link = one.links.link(2)
         assert trio.current_time() < 4
         one.links.send([append(1, bytes(3 << 20)), snapshot()])
-        assert await one.links.call(2, PROBE, b"", 1) == greeting(two.filter.process)
+        assert await one.links.call(2, IDENTIFY, b"", 1) == greeting(two.filter.process)
         await trio.sleep(10)
         assert indexes(each for each in two.raft.messages if each.entries) == [1]
         assert one.raft.snapshots == [(2, True)]
@@ -116,7 +116,7 @@ async def test_healing_uses_no_tunnel(autojump_clock):
     async with scene(FaultyNetwork("refused")) as play:
         one, two = await linked(play)
         with pytest.raises(EtcdError, match="connection refused"):
-            await one.links.call(2, PROBE, b"", may_tunnel=False)
+            await one.links.call(2, IDENTIFY, b"", may_tunnel=False)
         assert not await one.links.link(2).transfer(replace(snapshot(), context=HEALING))
         assert two.raft.messages == []
 

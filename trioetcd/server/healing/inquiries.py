@@ -41,7 +41,7 @@ class Inquiries:
         self._raft = raft
         self._core = core
         self._links = links
-        self._calls = replace(calls, seconds=links.timeouts.probe)
+        self._calls = replace(calls, seconds=links.timeouts.identify)
         self._cluster_id = cluster_id
         self._digests = digests
         self._catch_up = catch_up

@@ -81,7 +81,7 @@ class SelfReport:
     async def _confirm(self, confirmation: Confirmation) -> Standing:
         has_write, leader = await self._digests.has_committed(*confirmation.write), 0
         if self._core.leader:
-            with suppress(EtcdError), trio.move_on_after(self._links.timeouts.probe):
+            with suppress(EtcdError), trio.move_on_after(self._links.timeouts.identify):
                 await self._catch_up()
                 leader = self._core.leader
         return self.standing()._replace(leader=leader, has_write=has_write)

@@ -1,8 +1,8 @@
 """The warning about a process that takes part from an unlisted peer URL.
 
-Many cluster managers leave the advertised URL out, so only a probe shows where a member runs.  A
-member that is starting, or short of CPU, can miss one probe.  So the warning waits until its listed
-URLs have been silent for a while.
+Many cluster managers leave the advertised URL out, so only `IDENTIFY` shows where a member runs.  A
+member that is starting, or short of CPU, can miss one such call.  So the warning waits until its
+listed URLs have been silent for a while.
 """
 
 from __future__ import annotations

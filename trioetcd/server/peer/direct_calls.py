@@ -19,8 +19,8 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.server.peer.protocol import (
     CONNECTED,
+    IDENTIFY,
     MEMBERS,
-    PROBE,
     STANDING,
     Introduction,
     is_removal,
@@ -135,9 +135,9 @@ class DirectCalls:
         """The process that responds at a peer URL as the addressee; None if none does in time."""
         with suppress(BadURL, *_FAILURES), trio.move_on_after(self.seconds):
             try:
-                return process_in(await self._call(url, PROBE, caller.headers()))
+                return process_in(await self._call(url, IDENTIFY, caller.headers()))
             except EtcdError as error:
-                return 0 if lacks_method(error) else None  # release 0.4 has no probe
+                return 0 if lacks_method(error) else None  # release 0.4 lacks this RPC
         return None
 
     async def passes_only_http1(self, url: str) -> bool:

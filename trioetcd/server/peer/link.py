@@ -28,8 +28,8 @@ from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.dialing.reachability import DialFailure, Reachability
 from trioetcd.server.peer.protocol import (
     ENTRIES,
+    IDENTIFY,
     MESSAGES,
-    PROBE,
     VERSION,
     Objection,
     TooOld,
@@ -498,7 +498,7 @@ class PeerLink(MemberLink):
                 while not was_sent:
                     was_sent = queue.is_flushed
                     # The response shows that all earlier bytes of this connection have arrived.
-                    await channel.unary(PROBE, b"", metadata=self._headers)
+                    await channel.unary(IDENTIFY, b"", metadata=self._headers)
         self.reconnect()
 
     # -- Snapshots

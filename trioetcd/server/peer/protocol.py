@@ -48,7 +48,7 @@ DISK_SPACE = f"{_SERVICE}/DiskSpace"  # exchanges reports; this and the next two
 DATABASE_SIZE = f"{_SERVICE}/DatabaseSize"
 DEFRAGMENT = f"{_SERVICE}/Defragment"
 TUNNEL = f"{_SERVICE}/Tunnel"  # 0.4.0 lacks this call and the next
-PROBE = f"{_SERVICE}/Probe"  # succeeds at the member that the caller means; see `process_in`
+IDENTIFY = f"{_SERVICE}/Probe"  # succeeds at the member that the caller means; see `process_in`
 
 CHUNK, END = b"\0", b"\1"  # first byte of the messages in a snapshot's stream
 BATCH_BYTES = 1 << 20  # of raft messages in one batch; a larger one is sent alone
@@ -226,7 +226,7 @@ class Objection(Enum):
 
 
 def greeting(process: int) -> bytes:
-    """The response to a probe, and the message with which a member accepts a stream."""
+    """The response to `IDENTIFY`, and the message with which a member accepts a stream."""
     return process.to_bytes(8)
 
 

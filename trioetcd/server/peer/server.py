@@ -21,8 +21,8 @@ from trioetcd.server.peer.dialing.tunnels import TunnelEnd
 from trioetcd.server.peer.link import log_stream
 from trioetcd.server.peer.protocol import (
     ENTRIES,
+    IDENTIFY,
     MESSAGES,
-    PROBE,
     SNAPSHOT,
     TUNNEL,
     ClusterMismatch,
@@ -131,7 +131,7 @@ class PeerService:
         registry.stream(MESSAGES, self.messages, "client_stream")
         registry.stream(SNAPSHOT, self.snapshot, "client_stream")
         registry.stream(TUNNEL, self.tunnel, "bidi_stream")
-        registry.unary(PROBE, self.probe)
+        registry.unary(IDENTIFY, self.identify)
         for path, handler in rpcs.items():
             registry.unary(path, self._checked(handler))
 
@@ -185,7 +185,7 @@ class PeerService:
 
         return handle
 
-    async def probe(self, call: UnaryCall) -> bytes:
+    async def identify(self, call: UnaryCall) -> bytes:
         """Confirm that this is the member that the caller means."""
         caller = Introduction.of(call.context.metadata)
         if (caller.cluster_id, caller.to) != (self._cluster_id, self._own):

@@ -27,7 +27,7 @@ class PeerTimeouts:
         return self.ping / 2
 
     @property
-    def probe(self) -> float:
+    def identify(self) -> float:
         """For a look at a peer URL, for which a caller waits within its own `connect`."""
         return self.connect / 2
 

@@ -18,9 +18,9 @@ from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.dialing.reachability import DialFailure
 from trioetcd.server.peer.dialing.tunnels import TunnelNetwork
 from trioetcd.server.peer.protocol import (
+    IDENTIFY,
     MAX_MESSAGE_BYTES,
     MESSAGES,
-    PROBE,
     TUNNEL,
     UnlistedURL,
     process_in,
@@ -170,7 +170,7 @@ class PeerConnector:
         if self.has_tunnel:  # a stale address may belong to another member by now
             headers = self._settings.introduction(self._peer)
             try:
-                await channel.unary(PROBE, b"", metadata=headers, timeout=seconds)
+                await channel.unary(IDENTIFY, b"", metadata=headers, timeout=seconds)
             except EtcdError as error:
                 return failure_of_call(error)
         return None
