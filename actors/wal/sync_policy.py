@@ -22,8 +22,8 @@ SMALL_GROUP_ENTRIES = 16
 LARGE_GROUP_BYTES = 1 << 20  # takes milliseconds on every disk, so it never runs inline
 
 STEP = 1.25  # factor by which one fdatasync moves the typical duration
-PROBE_EVERY = 32  # while the disk counts as slow, one fdatasync in so many is measured inline
-FIRST_PROBE = 2  # the second fdatasync of all is measured inline, and counts as typical
+SAMPLE_EVERY = 32  # while the disk counts as slow, one fdatasync in so many is measured inline
+FIRST_SAMPLE = 2  # the second fdatasync of all is measured inline, and counts as typical
 
 STALL_SECONDS = 0.02  # a longer fdatasync is a stall; the interpreter lock never takes that long
 # Stalls come in groups, so after one no sync runs inline for so many times its duration. More would
@@ -46,8 +46,8 @@ class SyncPolicy:
         self._typical = STALL_SECONDS / 2
         self._latest = 0.0
         self._synced_at = -math.inf
-        self._since_probe = 0
-        self._probe_every = FIRST_PROBE
+        self._since_sample = 0
+        self._sample_every = FIRST_SAMPLE
         self._large_writers = 0
         self._calm_at = -math.inf  # no stall is expected after this time
 
@@ -62,7 +62,7 @@ class SyncPolicy:
         if size >= LARGE_GROUP_BYTES or self._may_stall(now):
             return False
         limit = SMALL_GROUP_SECONDS if entries <= SMALL_GROUP_ENTRIES else INLINE_SECONDS
-        return self._typical < limit or self._is_probe_due()
+        return self._typical < limit or self._is_sample_due()
 
     def _may_stall(self, now: float) -> bool:
         """An fdatasync waits for all earlier writes to its disk, those of other processes too."""
@@ -70,9 +70,9 @@ class SyncPolicy:
             return True
         return now > self._synced_at + LOAD_CHECK_SECONDS and self._is_disk_busy()
 
-    def _is_probe_due(self) -> bool:
-        self._since_probe = (self._since_probe + 1) % self._probe_every
-        return self._since_probe == 0
+    def _is_sample_due(self) -> bool:
+        self._since_sample = (self._since_sample + 1) % self._sample_every
+        return self._since_sample == 0
 
     def synced(self, seconds: float, now: float, *, inline: bool) -> None:
         """Record the duration of an fdatasync, and whether it ran on the event loop."""
@@ -81,8 +81,8 @@ class SyncPolicy:
             self._calm_at = max(self._calm_at, now + AFTER_STALL_FACTOR * seconds)
         if not inline and seconds > INLINE_SECONDS:
             return  # it may have waited for the interpreter lock
-        if inline and self._probe_every == FIRST_PROBE:
-            self._probe_every = PROBE_EVERY
+        if inline and self._sample_every == FIRST_SAMPLE:
+            self._sample_every = SAMPLE_EVERY
             self._typical = min(seconds, STALL_SECONDS)
         elif seconds < self._typical:
             self._typical /= STEP

@@ -270,8 +270,8 @@ async def _resolve(address: Address) -> tuple[socket.AddressFamily, str]:
 def _has_ipv6() -> bool:
     """Whether IPv6 works; a machine may support the protocol and have no such address."""
     try:
-        with socket.socket(socket.AF_INET6, socket.SOCK_STREAM) as probe:
-            probe.bind(("::", 0))
+        with socket.socket(socket.AF_INET6, socket.SOCK_STREAM) as trial:
+            trial.bind(("::", 0))
     except OSError:
         return False
     return True

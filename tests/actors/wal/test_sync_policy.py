@@ -10,7 +10,7 @@ from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.types import Entry
 from trioetcd.actors.wal.sync_policy import (
     LARGE_GROUP_BYTES,
-    PROBE_EVERY,
+    SAMPLE_EVERY,
     SMALL_GROUP_ENTRIES,
     SyncPolicy,
 )
@@ -65,7 +65,7 @@ def test_a_fast_disk_is_known_after_a_few_syncs_under_load():
 
 def test_a_fast_disk_is_known_under_load_too():
     policy = new_policy()
-    run(policy, 20 * PROBE_EVERY, 0.00013, lock_seconds=SWITCH_INTERVAL)
+    run(policy, 20 * SAMPLE_EVERY, 0.00013, lock_seconds=SWITCH_INTERVAL)
     assert run(policy, 1000, 0.00013, lock_seconds=SWITCH_INTERVAL) == 1.0
 
 
@@ -74,7 +74,7 @@ def test_a_slow_disk_blocks_the_event_loop_only_to_be_measured(disk_seconds: flo
     policy = new_policy()
     run(policy, 1000, 0.0001)
     run(policy, 30, disk_seconds)  # it was fast, and has become slow
-    assert run(policy, 100 * PROBE_EVERY, disk_seconds) == 1 / PROBE_EVERY
+    assert run(policy, 100 * SAMPLE_EVERY, disk_seconds) == 1 / SAMPLE_EVERY
 
 
 def test_a_very_slow_disk_never_blocks_the_event_loop():
@@ -102,17 +102,17 @@ def test_a_disk_that_hiccups_is_still_fast():
 def test_a_disk_that_has_become_fast_is_found_out():
     policy = new_policy()
     run(policy, 500, 0.015)
-    run(policy, 20 * PROBE_EVERY, 0.0002)
+    run(policy, 20 * SAMPLE_EVERY, 0.0002)
     assert run(policy, 100, 0.0002) == 1.0
 
 
 def test_small_groups_are_synced_on_the_event_loop_of_a_medium_disk_too():
     policy = new_policy()
-    run(policy, 20 * PROBE_EVERY, 0.002)
-    assert run(policy, 10 * PROBE_EVERY, 0.002) == 1 / PROBE_EVERY
+    run(policy, 20 * SAMPLE_EVERY, 0.002)
+    assert run(policy, 10 * SAMPLE_EVERY, 0.002) == 1 / SAMPLE_EVERY
     assert run(policy, 1000, 0.002, entries=SMALL_GROUP_ENTRIES) == 1.0
     run(policy, 100, 0.015, entries=1)
-    assert run(policy, 10 * PROBE_EVERY, 0.015, entries=1) == 1 / PROBE_EVERY
+    assert run(policy, 10 * SAMPLE_EVERY, 0.015, entries=1) == 1 / SAMPLE_EVERY
 
 
 def test_large_groups_never_block_the_event_loop():

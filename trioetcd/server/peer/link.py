@@ -51,7 +51,7 @@ if TYPE_CHECKING:  # a member without others needs no client: imported where it 
 BULK = frozenset({MessageType.APPEND, MessageType.PROPOSE})
 WAITING_PROPOSALS = 1024  # messages that wait for a connection
 STABLE_SECONDS = 2.0  # a stream that has lasted so long resets the pause
-PROBE_SECONDS = 30.0  # between measurements of the round trip; etcd's value
+ROUND_TRIP_INTERVAL = 30.0  # seconds between measurements of the round trip; etcd's value
 REDIAL_SECONDS = 1.0  # between attempts at the peer URL of a member that is connected otherwise
 _CANCELLED = "context canceled"  # the link has closed, or its control stream
 
@@ -293,7 +293,7 @@ class PeerLink(MemberLink):
                     nursery.start_soon(self._keep_stream_open, self.control)
                     nursery.start_soon(self._keep_stream_open, self.bulk)
                     nursery.start_soon(self._send_snapshots)
-                    nursery.start_soon(self._probe)
+                    nursery.start_soon(self._measure_round_trips)
                     nursery.start_soon(self._retry_peer_url)
                     nursery.start_soon(self.connector.offer_tunnels)
         except BaseException:
@@ -445,7 +445,7 @@ class PeerLink(MemberLink):
             self._close_data_channels()
             self._became_inactive(error=reason)
 
-    async def _probe(self) -> None:
+    async def _measure_round_trips(self) -> None:
         """Measure the round trip at intervals."""
         while True:
             await self.until_active()
@@ -454,7 +454,7 @@ class PeerLink(MemberLink):
                 with suppress(EtcdError), trio.move_on_after(self._settings.timeouts.request):
                     await self._rpc_channel.unary(VERSION, b"", metadata=self._headers)
                     self.traffic.round_trips.note(trio.current_time() - began)
-            await trio.sleep(PROBE_SECONDS)
+            await trio.sleep(ROUND_TRIP_INTERVAL)
 
     async def call(
         self, path: str, request: bytes, seconds: float | None, *, may_tunnel: bool = True

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 MAX_CALLERS = 64  # members that have called, but are not in the local membership yet
 FAREWELL_TIMEOUTS = 3  # election timeouts for which the link to a removed member stays open
-PROBE_SECONDS = 1.0  # between probes for the kind of a member that is not connected
+KIND_CHECK_SECONDS = 1.0  # between checks of the kind of a member that is not connected
 PROXY_CHECK_SECONDS, PROXY_WARNING_SECONDS = 5.0, 60.0  # between checks, and after a warning
 
 AnyLink: TypeAlias = "PeerLink | EtcdLink"
@@ -232,7 +232,7 @@ class Links:
         """Call the others first if this member is new: they may be unable to dial it."""
         view, urls = None, self._settings.initial_urls
         while urls and not (view and view.members):
-            await trio.sleep(PROBE_SECONDS)
+            await trio.sleep(KIND_CHECK_SECONDS)
             if self._wanted:
                 return
             view = await self.ask_members(urls)
@@ -290,12 +290,12 @@ class Links:
             return self._kinds.link(peer, urls, traffic)
         return PeerLink(peer, urls, self._settings, traffic, self._catch_up)
 
-    async def _probe_kind(self, link: AnyLink) -> None:
-        """While the member is not connected, probe whether it runs the other program."""
+    async def _check_kind(self, link: AnyLink) -> None:
+        """While the member is not connected, check whether it runs the other program."""
         while True:
-            await trio.sleep(PROBE_SECONDS)
+            await trio.sleep(KIND_CHECK_SECONDS)
             if link.active_since is None and not self._settings.is_replica(link.peer):
-                release = await self._kinds.probe(link.urls)
+                release = await self._kinds.detect(link.urls)
                 if release is not None and self._links.get(link.peer) is link:
                     self.note_kind(link.peer, etcd_release=release)
 
@@ -319,7 +319,7 @@ class Links:
         task_status.started()
         self._settings.log.info("started remote peer", remote_peer_id=f"{link.peer:x}")
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._probe_kind, link)
+            nursery.start_soon(self._check_kind, link)
             nursery.start_soon(self._look_for_proxy, link)
             await link.run()
             nursery.cancel_scope.cancel()
@@ -359,7 +359,7 @@ async def run_links(
 class MemberKinds:
     """Records which members run etcd, and which release.
 
-    A member's requests show its kind.  One that sends none is probed with `GET /raft/probing`,
+    A member's requests show its kind.  One that sends none is asked with `GET /raft/probing`,
     to which trioetcd responds with a header of its own, or with 404 in its first release.
     `rafthttp` is imported on demand, since most clusters have no etcd members.
     """
@@ -380,7 +380,7 @@ class MemberKinds:
             self._releases[peer] = etcd_release
         return etcd_release != before
 
-    async def probe(self, urls: Sequence[str]) -> str | None:
+    async def detect(self, urls: Sequence[str]) -> str | None:
         """Return the `etcd_release` of the member at these URLs; None if there is no response."""
         from trioetcd.server.peer.rafthttp.client import BROKEN, FORMAT_HEADER
 

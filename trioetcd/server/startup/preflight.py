@@ -21,7 +21,7 @@ from trioetcd.server.storage.data_directory import DataDirectory
 from trioetcd.server.storage.disk_policy import lack_of_room_to_join
 from trioetcd.wire.go import show_size
 
-PROBE = "probe.tmp"  # a file that is written and removed again
+TRIAL_FILE = "probe.tmp"  # a file that is written and removed again
 SPARE_FILES = 8  # that each disk must have inodes for; a startup creates fewer
 
 
@@ -60,10 +60,12 @@ def _try_files(disk: Disk, directory: str) -> None:
     """Write small files that exist together, and remove them."""
     try:
         for number in range(SPARE_FILES):
-            write_file(disk, f"{directory}/{PROBE}{number}", f"{directory}/{PROBE}", [b"\0"])
+            write_file(
+                disk, f"{directory}/{TRIAL_FILE}{number}", f"{directory}/{TRIAL_FILE}", [b"\0"]
+            )
     finally:
         for name in disk.list(directory):
-            if name.startswith(PROBE):
+            if name.startswith(TRIAL_FILE):
                 disk.unlink(f"{directory}/{name}")
 
 
@@ -78,11 +80,11 @@ def _try_log_directory(disk: Disk, wal: str) -> None:
     disk.mkdir(scratch)
     _try_files(disk, scratch)
     try:
-        with closing(disk.create(f"{scratch}/{PROBE}", SEGMENT_BYTES)) as file:
+        with closing(disk.create(f"{scratch}/{TRIAL_FILE}", SEGMENT_BYTES)) as file:
             file.datasync()
     finally:
-        if PROBE in disk.list(scratch):
-            disk.unlink(f"{scratch}/{PROBE}")
+        if TRIAL_FILE in disk.list(scratch):
+            disk.unlink(f"{scratch}/{TRIAL_FILE}")
     disk.sync_directory(scratch)
     try:
         disk.rename(scratch, wal)

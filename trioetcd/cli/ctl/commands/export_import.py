@@ -169,7 +169,7 @@ IMPORTED = b"\0trioetcd/import/"  # followed by the prefix; the value is the rev
 RECORD = IMPORTED + b"\0written/"  # followed by the prefix; the value is an `ImportRecord`
 UNFINISHED = 0  # noted while a file is imported, in place of its revision
 PARALLEL_TRANSACTIONS = 8  # a file has each key once, so their order is free
-PROBE_BYTES = 1024  # no server's limit is lower, so files of smaller keys are not probed
+ALWAYS_FITS_BYTES = 1024  # no server's limit is lower, so files of smaller keys need no trial
 SPOOL_BYTES = 16 << 20  # of standard input stay in memory; more goes to a temporary file
 _KV = "/etcdserverpb.KV"
 # Errors for which a batch is split, to find the key that causes them.
@@ -247,23 +247,23 @@ def _validate(path: str, lines: _Lines) -> tuple[FileHeader, int, Item | None]:
 async def _check_size(session: Session, item: Item) -> None:
     """Raise CommandFailed if the server's size limit excludes an item; change no key.
 
-    Servers apply the limit to writes only.  So the probe is a transaction of the item's size that
+    Servers apply the limit to writes only.  So the trial is a transaction of the item's size that
     would delete a key, under a condition that never holds.
     """
     size = _request([item]).ByteSize()
-    if size < PROBE_BYTES:
+    if size < ALWAYS_FITS_BYTES:
         return
     compare = etcdserverpb.Compare
-    probe = etcdserverpb.TxnRequest(
+    trial = etcdserverpb.TxnRequest(
         compare=[
             compare(key=IMPORTED, target=compare.VERSION, result=compare.LESS, version=0),
             compare(key=IMPORTED, target=compare.VALUE, value=bytes(size)),
         ],
         success=[_operation(Item(IMPORTED, None, 0))],
     )
-    probe.compare[1].value = bytes(2 * size - probe.ByteSize())
+    trial.compare[1].value = bytes(2 * size - trial.ByteSize())
     try:
-        await session.call(f"{_KV}/Txn", probe, etcdserverpb.TxnResponse)
+        await session.call(f"{_KV}/Txn", trial, etcdserverpb.TxnResponse)
     except PermissionDenied:  # for IMPORTED; the size is validated first
         pass
     except EtcdError as error:

@@ -69,8 +69,8 @@ async def _archived(invocation: Invocation, key: bytes) -> list[Change]:
     from trioetcd.cli.util.archive_versions import archived_versions
 
     parsed, session = invocation.parsed, invocation.session
-    probe = etcdserverpb.RangeRequest(key=key, count_only=True)
-    here = await session.call("/etcdserverpb.KV/Range", probe, etcdserverpb.RangeResponse)
+    count_request = etcdserverpb.RangeRequest(key=key, count_only=True)
+    here = await session.call("/etcdserverpb.KV/Range", count_request, etcdserverpb.RangeResponse)
     chosen = parsed.text("history") or RunningCluster(
         here.header.cluster_id, await own_histories(session)
     )

@@ -110,7 +110,7 @@ class Monitor:
         if before is not None:
             facts.compare_with(before)
         found, shell = await examine(self._invocation, facts)
-        await self._probe_actors(facts)
+        await self._check_actors(facts)
         by_name = {one.name or one.endpoint: one for one in facts.members}
         self._samples.append(_sample(rows, trio.current_time()))
         self._event_json = {
@@ -134,7 +134,7 @@ class Monitor:
             }
         return payload
 
-    async def _probe_actors(self, facts: ClusterFacts) -> None:
+    async def _check_actors(self, facts: ClusterFacts) -> None:
         """Ask each member for actors, once after it appears or returns."""
         answering = {one.endpoint for one, _ in answering_members(facts)}
         for endpoint in self._has_actors.keys() - answering:

@@ -120,8 +120,8 @@ async def _find(invocation: Invocation, selection: Selection) -> tuple[int, Past
     from trioetcd.cli.util.archive_histories import RunningCluster  # imports the server
     from trioetcd.cli.util.archive_points import PointRequest, keys_at
 
-    probe = etcdserverpb.RangeRequest(key=selection.range[0], count_only=True)
-    here = await session.call("/etcdserverpb.KV/Range", probe, etcdserverpb.RangeResponse)
+    count_request = etcdserverpb.RangeRequest(key=selection.range[0], count_only=True)
+    here = await session.call("/etcdserverpb.KV/Range", count_request, etcdserverpb.RangeResponse)
     key_file, history = parsed.text("backup-key-file"), parsed.text("history")
     cluster = (
         None if history else RunningCluster(here.header.cluster_id, await own_histories(session))
