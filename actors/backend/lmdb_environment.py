@@ -168,7 +168,7 @@ def allocate(path: Path, size: int) -> None:
 
 MIN_GROWTH_BYTES = 8 << 20  # growth of the database before a snapshot is copied
 GROWTH_PART = 16  # the growth must also be this part of the database: 1/16
-ROOM_PART = 4  # but at most this part of what the quota has left; it grows on during the copy
+QUOTA_LEFT_PART = 4  # but at most this part of what the quota has left; it grows on during the copy
 READ_BYTES = 1 << 20  # copied at a time where the kernel has no copy_file_range
 NO_KERNEL_COPY = (errno.EXDEV, errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL)
 
@@ -248,7 +248,7 @@ class LMDBSnapshot:
         """Return whether the snapshot keeps the database growing, and should be copied."""
         allowed = max(MIN_GROWTH_BYTES, self.size // GROWTH_PART)
         if quota >= 0:
-            allowed = min(allowed, max(quota - self.size, 0) // ROOM_PART)
+            allowed = min(allowed, max(quota - self.size, 0) // QUOTA_LEFT_PART)
         return self.opened.size() - self.size > allowed
 
     def begin_copy(self, path: Path, *, must: bool) -> None:

@@ -32,7 +32,7 @@ class DatabaseSize(NamedTuple):
         return self.size - self.in_use > max(least, FREE_SHARE * self.size)
 
     def is_freed_by_compaction(self, history_share: float) -> bool:
-        """Whether it has room without its old revisions, which are this share of `in_use`."""
+        """Whether it fits without its old revisions, which are this share of `in_use`."""
         full = FULL_SHARE * self.quota
         if self.quota and (1 - history_share) * self.in_use > full:
             return False
@@ -44,5 +44,5 @@ class DatabaseSize(NamedTuple):
         Unlike `is_freed_by_compaction` it holds before writes stop, for as long as there is much
         history: no operator is there to decide.
         """
-        has_room_for_keys = (1 - history_share) * self.in_use <= NEARLY_FULL_SHARE * self.quota
-        return history_share >= HISTORY_SHARE * (1 if has_room_for_keys else 2)
+        keys_fit = (1 - history_share) * self.in_use <= NEARLY_FULL_SHARE * self.quota
+        return history_share >= HISTORY_SHARE * (1 if keys_fit else 2)

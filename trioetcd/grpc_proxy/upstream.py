@@ -295,7 +295,7 @@ def _seconds_left() -> float:
 
 async def send(stream: ClientStreamingCall, message: bytes) -> None:
     """Like `send_nowait`, once the stream has capacity."""
-    await stream.wait_for_room()
+    await stream.wait_for_capacity()
     send_nowait(stream, message)
 
 

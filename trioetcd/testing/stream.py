@@ -126,7 +126,7 @@ class SimulatedStream(CheckedStream):
         self._check_sending()
         return len(piece)
 
-    async def _room(self) -> None:
+    async def _wait_for_capacity(self) -> None:
         while self._outgoing.unacknowledged >= WINDOW_BYTES:
             await self._outgoing.changed.park()
             self._check_sending()

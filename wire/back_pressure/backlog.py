@@ -149,7 +149,7 @@ class Backlog:
         self._read_at = 0.0  # when it last took any
 
     @property
-    def has_room(self) -> bool:
+    def has_capacity(self) -> bool:
         """Whether a stream that has nothing unsent may add any message."""
         return self.streams.unsent - self.stalled < self.streams.limit
 
@@ -157,7 +157,7 @@ class Backlog:
         """Whether a stream that has `unsent` bytes may add a message of `size` bytes."""
         if not self.streams.is_full or unsent + size <= LITTLE_BYTES:
             return True
-        return not unsent and self.has_room
+        return not unsent and self.has_capacity
 
     def share(self, pieces: Iterable[bytes]) -> None:
         """A stream has added bytes that other connections may hold, too, without a copy."""
@@ -296,14 +296,15 @@ class Backlogs:
         for backlog in self._holders:
             if backlog.lag(now) > RATE_SECONDS:
                 lagging[backlog.reader(now)].append(backlog)
-        room = self.limit
+        free_bytes = self.limit
         for backlogs in lagging.values():
-            room -= self._close_worst(backlogs, room, now)
+            free_bytes -= self._close_worst(backlogs, free_bytes, now)
 
-    def _close_worst(self, backlogs: list[Backlog], room: int, now: float) -> int:
+    def _close_worst(self, backlogs: list[Backlog], free_bytes: int, now: float) -> int:
         """Close connections of one kind until the rest fit, and return the bytes that these hold.
 
-        With any room, the long responses of the worst one fit, so a list of any size can be read.
+        With any bytes free, the long responses of the worst one fit, so a list of any size can be
+        read.
         """
 
         def badness(backlog: Backlog) -> float:
@@ -312,7 +313,9 @@ class Backlogs:
 
         total = sum(backlog.held for backlog in backlogs)
         for worst in sorted(backlogs, key=badness, reverse=True):
-            if total <= self.limit // OWN_PART or (room > 0 and total <= room + worst.long.unsent):
+            if total <= self.limit // OWN_PART or (
+                free_bytes > 0 and total <= free_bytes + worst.long.unsent
+            ):
                 break
             held = worst.held
             total -= held

@@ -65,13 +65,13 @@ class MemoryListener(trio.abc.Listener[trio.abc.Stream]):
         self._open_ports = open_ports
         self._waiting: deque[MemoryStream] = deque()
         self._arrived = trio.lowlevel.ParkingLot()
-        self._room = trio.lowlevel.ParkingLot()
+        self._capacity_waiters = trio.lowlevel.ParkingLot()
         self._closed = False
 
     async def connect(self, name: str) -> MemoryStream:
         """Queue one end of a new connection for `accept`, and return the other."""
         while len(self._waiting) >= BACKLOG and not self._closed:
-            await self._room.park()
+            await self._capacity_waiters.park()
         if self._closed:
             raise _refused(self.address)
         near, far = memory_stream_pair()
@@ -87,7 +87,7 @@ class MemoryListener(trio.abc.Listener[trio.abc.Stream]):
             if self._closed:
                 raise trio.ClosedResourceError
             await self._arrived.park()
-        self._room.unpark()
+        self._capacity_waiters.unpark()
         return self._waiting.popleft()
 
     async def aclose(self) -> None:
@@ -98,7 +98,7 @@ class MemoryListener(trio.abc.Listener[trio.abc.Stream]):
                 stream.reset()
             self._waiting.clear()
             self._arrived.unpark_all()
-            self._room.unpark_all()
+            self._capacity_waiters.unpark_all()
         await trio.lowlevel.checkpoint()
 
 
@@ -143,7 +143,7 @@ class MemoryStream(CheckedStream):
         pipe.changed.unpark_all()
         return len(piece)
 
-    async def _room(self) -> None:
+    async def _wait_for_capacity(self) -> None:
         while self._outgoing.is_full:
             await self._outgoing.changed.park()
             self._check_sending()

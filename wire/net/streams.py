@@ -298,7 +298,7 @@ class CheckedStream(trio.abc.HalfCloseableStream):
             self._check_sending()
             rest = memoryview(data)
             while rest:
-                await self._room()
+                await self._wait_for_capacity()
                 count = self._send(rest)
                 self.sent_bytes += count
                 rest = rest[count:]
@@ -319,7 +319,7 @@ class CheckedStream(trio.abc.HalfCloseableStream):
         with self._one_sender():
             await trio.lowlevel.checkpoint()
             self._check_sending()
-            await self._room()
+            await self._wait_for_capacity()
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         if max_bytes is not None and operator.index(max_bytes) < 1:
@@ -348,7 +348,7 @@ class CheckedStream(trio.abc.HalfCloseableStream):
         """Raise ClosedResourceError or BrokenResourceError if sending is impossible."""
 
     @abstractmethod
-    async def _room(self) -> None:
+    async def _wait_for_capacity(self) -> None:
         """Wait until at least one byte fits; raises what `_check_sending` raises."""
 
     @abstractmethod

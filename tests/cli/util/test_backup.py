@@ -115,7 +115,7 @@ def test_verify_notices_a_replay_that_differs(run, world, monkeypatch):
 
 def test_verify_notices_a_snapshot_that_the_entries_do_not_lead_to(run, world, monkeypatch):
     monkeypatch.setattr(archive_replay.Replay, "_check", lambda *_: None)
-    monkeypatch.setattr(archive_replay.Replay, "_room", lambda *_: 0)
+    monkeypatch.setattr(archive_replay.Replay, "_entries_left", lambda *_: 0)
     assert "results in different keys" in run("backup", "verify", world.directory).err
 
 

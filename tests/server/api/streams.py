@@ -65,7 +65,7 @@ class FakeStream:
     def accepts(self, size: int) -> bool:
         return True
 
-    async def wait_for_room(self) -> None:
+    async def wait_for_capacity(self) -> None:
         pass
 
     # -- The client's side

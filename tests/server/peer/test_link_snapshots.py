@@ -311,7 +311,7 @@ class SlowStream:
     def unsent(self) -> int:
         return self._unsent - int(self._rate * (trio.current_time() - self._began))
 
-    async def wait_for_room(self) -> None:
+    async def wait_for_capacity(self) -> None:
         await trio.sleep_until(self._began + self._unsent / (self._rate or 1e-9))
 
 

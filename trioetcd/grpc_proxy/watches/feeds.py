@@ -55,7 +55,7 @@ class Feeds:
         with scope:
             while True:
                 if feed.owner:
-                    await feed.owner.sink.wait_for_room()
+                    await feed.owner.sink.wait_for_capacity()
                 await trio.lowlevel.checkpoint_if_cancelled()  # the feed may have been dropped
                 await self._watch(feed)
                 await trio.sleep(RETRY_SECONDS)

@@ -131,7 +131,7 @@ class Link:
         if (message := await stream.receive()) is None:
             raise Stopped
         if self._owner:
-            await self._owner.sink.wait_for_room()
+            await self._owner.sink.wait_for_capacity()
         messages, size = [message], len(message)
         while size < STEP_BYTES and (message := stream.receive_nowait()) is not None:
             messages.append(message)
@@ -157,8 +157,8 @@ class Link:
             with trio.move_on_after(CATCH_UP_POLL_SECONDS if self._owner else SHARED_POLL_SECONDS):
                 await self._progress_wanted.wait()
             if self._owner:
-                await self._owner.sink.wait_for_room()
-            await stream.wait_for_room()
+                await self._owner.sink.wait_for_capacity()
+            await stream.wait_for_capacity()
             if member.orders_progress or self._progress_wanted.is_set():
                 self._progress_wanted, self._has_asked_progress = trio.Event(), True
                 self._send(pb.WatchRequest(progress_request=pb.WatchProgressRequest()))

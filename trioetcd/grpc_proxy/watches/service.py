@@ -142,6 +142,6 @@ class WatchStream:
         self.error = error
         self._nursery.cancel_scope.cancel()
 
-    async def wait_for_room(self) -> None:
+    async def wait_for_capacity(self) -> None:
         await self._stream.drained(RESUME_BYTES)
-        await self._stream.wait_for_room()
+        await self._stream.wait_for_capacity()

@@ -181,12 +181,12 @@ class Replay:
     ) -> None:
         offline, store = self.offline, self.offline.state.store
         total = target.index - start.index
-        if not self._room(target):
+        if not self._entries_left(target):
             return
         earlier = self._beyond_keys() if start.index == target.same_from else None
         for file, header, entries in self._archive.entries(self._chain, start, target.index):
             offline.state.leases.min_ttl = header.min_ttl
-            while entries and (count := self._room(target)):
+            while entries and (count := self._entries_left(target)):
                 self._apply_some(file, entries[:count])
                 entries = entries[count:]
                 if offline.rows.applied_index == target.same_from:
@@ -194,7 +194,7 @@ class Replay:
             observe()
             if offline.rows.applied_index == header.end.index:
                 self._check(file, header)
-            if not self._room(target):
+            if not self._entries_left(target):
                 break
             if store.is_compaction_due:
                 offline.compact()
@@ -207,14 +207,14 @@ class Replay:
                 "instead"
             )
 
-    def _room(self, target: Target) -> int:
+    def _entries_left(self, target: Target) -> int:
         """The number of entries that cannot pass the target: each makes one revision at most."""
         applied = self.offline.rows.applied_index
         same_from = target.same_from or 0
-        room = (same_from if applied < same_from else target.index) - applied
+        left = (same_from if applied < same_from else target.index) - applied
         if target.revision is None:
-            return room
-        return min(room, target.revision - self.offline.state.store.revision)
+            return left
+        return min(left, target.revision - self.offline.state.store.revision)
 
     def _apply_some(self, file: File, entries: list[Entry]) -> None:
         try:

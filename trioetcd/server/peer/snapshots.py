@@ -115,7 +115,7 @@ async def makes_progress(stream: ClientStreamingCall, seconds: float) -> bool:
     while True:
         unsent = stream.unsent
         with trio.move_on_after(seconds):
-            await stream.wait_for_room()
+            await stream.wait_for_capacity()
             return True
         if stream.unsent >= unsent:
             return False

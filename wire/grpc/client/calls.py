@@ -254,11 +254,11 @@ class ClientStreamingCall(ClientCall):
             EtcdError: the server has ended the call with this.
             trio.BrokenResourceError: it has ended it with OK.
         """
-        await self.wait_for_room()
+        await self.wait_for_capacity()
         self.send_nowait(message)
         await trio.lowlevel.checkpoint()
 
-    async def wait_for_room(self) -> None:
+    async def wait_for_capacity(self) -> None:
         """Wait until `send` would not wait, or the call is over.  Cancelling loses nothing."""
         while self.unsent >= SEND_BUFFER_BYTES and not self._is_over:
             await self._progress.park()

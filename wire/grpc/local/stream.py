@@ -121,7 +121,7 @@ class LocalStream(ABC):
     def accepts(self, size: int) -> bool:
         return True
 
-    async def wait_for_room(self) -> None:
+    async def wait_for_capacity(self) -> None:
         return  # it shares no connection
 
 

@@ -302,8 +302,8 @@ class Connection:
         """Tell the backlog that the socket has accepted `sent` bytes, and set the timer."""
         backlog = self.backlog
         backlog.short.unsent -= sent
-        if backlog.streams.unsent or backlog.stalled or self._streams.room:
-            self._streams.check_room()
+        if backlog.streams.unsent or backlog.stalled or self._streams.capacity_waiters:
+            self._streams.check_capacity()
         backlog.report(sent, self._now)
         if self._reports_at == math.inf and (backlog.held or self._has_requests):
             self._reports_at = self._now() + REPORT_SECONDS

@@ -197,10 +197,10 @@ class ServerStream(Protocol):
         ...
 
     def accepts(self, size: int) -> bool:
-        """Whether the connection has room for a message of this stream; see `Backlog.accepts`."""
+        """Whether the connection can take a message of this stream; see `Backlog.accepts`."""
         ...
 
-    async def wait_for_room(self) -> None:
+    async def wait_for_capacity(self) -> None:
         """Wait until it is worth asking `accepts` again."""
         ...
 

@@ -94,7 +94,9 @@ class Streams:
         self.send_queue = SendQueue(h2, bypass=registry.fast_path)
         self.is_idle = False  # no flush is due: call `flush_soon` after adding output
         self.answers = 0  # responses and DATA frames, until the connection has counted them
-        self.room = trio.lowlevel.ParkingLot()  # streams that wait for `Backlog.has_room`
+        self.capacity_waiters = (
+            trio.lowlevel.ParkingLot()
+        )  # streams that wait for `Backlog.has_capacity`
         self.is_acknowledged = False  # the peer has acknowledged our first SETTINGS
         self._progress_due = math.inf  # see `note_upload`
 
@@ -135,15 +137,15 @@ class Streams:
         self.output.clear()
         return data
 
-    def check_room(self) -> None:
-        """Update `Backlog.stalled`, and let the first waiting stream go on if there is room."""
+    def check_capacity(self) -> None:
+        """Update `Backlog.stalled`, and wake the first waiting stream if there is capacity."""
         backlog = self.backlog
         backlog.stalled = 0
         if backlog.streams.is_full:
             blocked = (self.by_id.get(stream_id) for stream_id in self.send_queue.blocked)
             backlog.stalled = sum(stream.streamed for stream in blocked if stream is not None)
-        if backlog.has_room:
-            self.room.unpark()
+        if backlog.has_capacity:
+            self.capacity_waiters.unpark()
 
     def deadline_after(self, now: float, timeout: float | None) -> float | None:
         if timeout is None:
@@ -277,17 +279,17 @@ class Stream:
         """See `ServerStream.accepts`."""
         return self._streams.backlog.accepts(size, self.size + self._held)
 
-    async def wait_for_room(self) -> None:
-        """Streams go on one by one, so that few prepare a message for which there is no room."""
-        backlog, room = self._streams.backlog, self._streams.room
+    async def wait_for_capacity(self) -> None:
+        """Streams continue one by one, so that few prepare a message that does not fit."""
+        backlog, capacity_waiters = self._streams.backlog, self._streams.capacity_waiters
         while backlog.streams.is_full and self.streamed:
             await self._progress()
-        if room or not backlog.has_room:
+        if capacity_waiters or not backlog.has_capacity:
             try:
-                await room.park()
+                await capacity_waiters.park()
             finally:
-                if backlog.has_room:  # this stream may send nothing, and so cause no flush
-                    room.unpark()
+                if backlog.has_capacity:  # this stream may send nothing, and so cause no flush
+                    capacity_waiters.unpark()
 
     def _finish(self, trailers: Headers) -> None:
         """End the response, after the bytes that are not sent yet."""

@@ -28,7 +28,7 @@ async def test_waiting_for_the_client_can_be_cancelled_and_repeated(
             unsent = stream.unsent
             assert unsent >= SEND_BUFFER_BYTES
             with trio.move_on_after(5) as waiting:
-                await stream.wait_for_room()
+                await stream.wait_for_capacity()
             assert waiting.cancelled_caught
             assert stream.unsent == unsent
 
@@ -38,5 +38,5 @@ async def test_waiting_for_the_client_can_be_cancelled_and_repeated(
             await conversation.flush()
             told.set()
             with trio.fail_after(RAPID_RESET_SECONDS):
-                await stream.wait_for_room()
+                await stream.wait_for_capacity()
             assert stream.unsent < SEND_BUFFER_BYTES

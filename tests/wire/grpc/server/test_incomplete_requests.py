@@ -29,8 +29,8 @@ from trioetcd.wire.grpc.server.streams import PIECE_BYTES
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.http2.limits import Limits
 
-ROOM = 1_000_000
-LIMITS = Limits(unread_bytes=ROOM, stream_window=100_000, message_bytes=300_000)
+CAPACITY = 1_000_000
+LIMITS = Limits(unread_bytes=CAPACITY, stream_window=100_000, message_bytes=300_000)
 LARGE = message(bytes(250_000))
 FRAME = 16_384
 INITIAL_WINDOW = 4  # of SETTINGS
@@ -225,7 +225,9 @@ async def test_requests_that_never_end_are_kept_up_to_a_bound(fields, autojump_c
         await client.send(to_the_end=False)
 
         # Those that are admitted, a small window of each other, and what came before it was small.
-        assert client.most < ROOM + 400 * SMALL_WINDOW + ROOM // 4 + LIMITS.connection_window
+        assert (
+            client.most < CAPACITY + 400 * SMALL_WINDOW + CAPACITY // 4 + LIMITS.connection_window
+        )
         assert not client.peer.responses
 
 
@@ -257,7 +259,7 @@ async def test_a_client_that_never_acknowledges_settings_is_refused_at_a_limit(
 
         refused = [response.status for response in client.peer.responses.values()]
         assert set(refused) == {8}
-        assert (200 - len(refused)) * LIMITS.stream_window < ROOM * OVERDRAFT * 1.1
+        assert (200 - len(refused)) * LIMITS.stream_window < CAPACITY * OVERDRAFT * 1.1
 
 
 @pytest.mark.parametrize("first", [1, 4, 5, 6, PIECE_BYTES])

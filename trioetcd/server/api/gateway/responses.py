@@ -81,9 +81,9 @@ class GatewayStream(BufferedStream):
     def accepts(self, size: int) -> bool:
         return self._holder is None or self._holder.accepts(size)
 
-    async def wait_for_room(self) -> None:
+    async def wait_for_capacity(self) -> None:
         if self._holder is not None:
-            await self._holder.wait_for_room()
+            await self._holder.wait_for_capacity()
 
     def _put(self, data: bytes, rest: Sequence[bytes]) -> None:
         super()._put(data, rest)

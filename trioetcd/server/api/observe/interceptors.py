@@ -156,8 +156,8 @@ class _Stream:
     def accepts(self, size: int) -> bool:
         return self._stream.accepts(size)
 
-    async def wait_for_room(self) -> None:
-        await self._stream.wait_for_room()
+    async def wait_for_capacity(self) -> None:
+        await self._stream.wait_for_capacity()
 
     @property
     def unread(self) -> int:

@@ -157,7 +157,7 @@ class StreamSink:
 
     async def _unblock_when_drained(self) -> None:
         await self._stream.drained(RESUME_BYTES)
-        await self._stream.wait_for_room()
+        await self._stream.wait_for_capacity()
         self._is_waiting = False
         self._unblock()
 
