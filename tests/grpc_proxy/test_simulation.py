@@ -19,8 +19,8 @@ from tests.grpc_proxy.simulation import (
 from trioetcd.client.transport import namespace
 from trioetcd.grpc_proxy.upstream import Upstream
 from trioetcd.grpc_proxy.watches import batches, permission
+from trioetcd.grpc_proxy.watches.feed_stream import FeedStream
 from trioetcd.grpc_proxy.watches.feeds import Feeds
-from trioetcd.grpc_proxy.watches.link import Link
 from trioetcd.grpc_proxy.watches.sharing import Sharing
 
 MAX_SEEDS = 30  # within which each bug must be noticed
@@ -41,7 +41,7 @@ BUGS = {
     "hides-compaction": ("compaction", Sharing.start, " or may_be_compacted", ""),
     "never-merges": ("sharing", Sharing._advance, "if feed.owner and", "if False and"),
     "buffers-events": ("bounded memory", Sharing._publish, "if accepting[client]", "if True"),
-    "buffers-history": ("bounded memory", Link._receive, "if self._owner", "if False"),
+    "buffers-history": ("bounded memory", FeedStream._receive, "if self._owner", "if False"),
     "checks-one-key": ("credentials", permission._by_transaction, "range_.end", "b''"),
     "resumes-unchecked": ("credentials", Feeds._keep_open, "len(distinct) > 1", "False"),
     "open-range-escapes": ("namespace", namespace._range, "prefix_end(prefix)", "ALL"),

@@ -11,7 +11,7 @@ from functools import partial
 import trio
 
 from trioetcd.grpc_proxy.upstream import RETRY_SECONDS, Upstream
-from trioetcd.grpc_proxy.watches.link import Link, Watch
+from trioetcd.grpc_proxy.watches.feed_stream import FeedStream, Watch
 from trioetcd.grpc_proxy.watches.permission import check
 from trioetcd.grpc_proxy.watches.sharing import Client, Feed, Sharing
 from trioetcd.wire.errors import EtcdError, Refused, Status
@@ -21,11 +21,11 @@ from trioetcd.wire.support.fan_out import ask_all
 
 MAX_CHECKS = 128  # of credentials at one time, after a failover
 
-_LinkKey = tuple[Headers, Client | None]  # the credentials, and the owner
+_StreamKey = tuple[Headers, Client | None]  # the credentials, and the owner
 
 
 class Feeds:
-    """The `Cluster` of `sharing`, with a task for each feed and each link."""
+    """The `Cluster` of `sharing`, with a task for each feed and each feed stream."""
 
     def __init__(self, upstream: Upstream, namespace: bytes, nursery: trio.Nursery) -> None:
         self.sharing = Sharing(self)
@@ -34,7 +34,7 @@ class Feeds:
         self._namespace = namespace
         self._nursery = nursery
         self._scopes: dict[Feed, trio.CancelScope] = {}
-        self._links: dict[_LinkKey, Link] = {}  # the newest for each key
+        self._streams: dict[_StreamKey, FeedStream] = {}  # the newest for each key
         self._checks = trio.Semaphore(MAX_CHECKS)
 
     def follow(self, feed: Feed) -> None:
@@ -44,12 +44,12 @@ class Feeds:
     def drop(self, feed: Feed) -> None:
         self._scopes.pop(feed).cancel()
         if watch := self.watches.pop(feed, None):
-            watch.link.remove(watch)
+            watch.stream.remove(watch)
 
     def request_progress(self, client: Client) -> None:
         for watcher in client.watchers.values():
             if watcher.source in self.watches:
-                self.watches[watcher.source].link.request_progress()
+                self.watches[watcher.source].stream.request_progress()
 
     async def _keep_open(self, feed: Feed, scope: trio.CancelScope) -> None:
         with scope:
@@ -67,20 +67,20 @@ class Feeds:
         """Create a watch for the feed, and wait until that watch ends."""
         credentials, request = feed.clients[-1].credentials, self.sharing.request(feed)
         key = credentials, feed.owner
-        if key not in self._links or not self._links[key].accepts(request):
-            self._links[key] = Link(self._upstream, self.sharing, self._namespace, *key)
-            self._nursery.start_soon(self._run_link, key, self._links[key])
-        watch = self.watches[feed] = self._links[key].add(feed, request)
+        if key not in self._streams or not self._streams[key].accepts(request):
+            self._streams[key] = FeedStream(self._upstream, self.sharing, self._namespace, *key)
+            self._nursery.start_soon(self._run_stream, key, self._streams[key])
+        watch = self.watches[feed] = self._streams[key].add(feed, request)
         await watch.ended.wait()
         if watch.refusal:
             self._expel(feed, credentials, _not_resumed(watch.refusal))
-        elif (error := watch.link.error) and not classify(error).blames_endpoint:
+        elif (error := watch.stream.error) and not classify(error).blames_endpoint:
             self._expel(feed, credentials, error)
 
-    async def _run_link(self, key: _LinkKey, link: Link) -> None:
-        await link.run()
-        if self._links.get(key) is link:
-            del self._links[key]
+    async def _run_stream(self, key: _StreamKey, stream: FeedStream) -> None:
+        await stream.run()
+        if self._streams.get(key) is stream:
+            del self._streams[key]
 
     async def _check_again(self, feed: Feed, credentials: Headers) -> None:
         try:

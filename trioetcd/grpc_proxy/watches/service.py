@@ -119,7 +119,7 @@ class WatchStream:
             self._nursery.start_soon(self._poll_progress, self._polling)
 
     async def _poll_progress(self, scope: trio.CancelScope) -> None:
-        """Repeat the request, which a member ignores while any watch on the link is behind."""
+        """Repeat the request, which a member ignores while any watch on the stream is behind."""
         with scope:
             while True:
                 await trio.sleep(RETRY_SECONDS)

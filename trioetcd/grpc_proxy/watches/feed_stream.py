@@ -1,4 +1,4 @@
-"""A link: one watch stream to the cluster, which carries feeds with the same credentials."""
+"""A feed stream: one watch stream to the cluster, which carries feeds with the same credentials."""
 
 from __future__ import annotations
 
@@ -31,17 +31,17 @@ _SLICING = SliceFormat(0x5A, more=b"\x38\x01")  # after field 11, events; with f
 
 @dataclass(eq=False, slots=True)
 class Watch:
-    """A feed's watch on one link."""
+    """A feed's watch on one stream."""
 
-    link: Link
+    stream: FeedStream
     watch_id: int
     feed: Feed
     ended: trio.Event = field(default_factory=trio.Event)
     refusal: str = ""  # the member's reason for not creating it
 
 
-class Link:
-    """`run` must be running.  The link closes when its stream fails, or it has no watch left."""
+class FeedStream:
+    """`run` must be running.  The stream closes when it fails, or has no watch left."""
 
     def __init__(
         self,
@@ -51,7 +51,7 @@ class Link:
         credentials: Headers,
         owner: Client | None,
     ) -> None:
-        """With an `owner`, the link carries catch-ups, and is read as fast as that client reads."""
+        """With an `owner`, it carries catch-ups, and is read as fast as that client reads."""
         self.error: EtcdError | None = None  # why it has closed
         self._upstream = upstream
         self._sharing = sharing
