@@ -217,14 +217,14 @@ class TimeSearch:
     def __init__(self, archive: Archive, chain: Chain) -> None:
         self._archive = archive
         self._chain = chain
-        self._links = chain.links
-        self._read: dict[int, list[Stamped]] = {}  # by place in `_links`
+        self._files = chain.logs_and_gaps
+        self._read: dict[int, list[Stamped]] = {}  # by place in `_files`
         self.bad_files: list[BadFile] = []  # what cannot be read counts as a gap
         self.is_outdated = False  # a file was removed since the listing
 
     def at(self, unix_seconds: float, unix_now: float, *, is_relative: bool) -> Answer:
         """The revision at a time.  Raises UnknownTime, AmbiguousTime, BackupError."""
-        wanted = _near(self._links, unix_seconds)
+        wanted = _near(self._files, unix_seconds)
         while True:
             self._read_around(wanted)
             readings, spread = self._times(unix_now).readings(unix_seconds, is_relative=is_relative)
@@ -235,9 +235,9 @@ class TimeSearch:
 
     def times_of(self, revisions: list[int], unix_now: float) -> list[float | None]:
         """The Unix time of each revision; None where it is unknown.  Raises BackupError."""
-        ends = [link.end.revision for link in self._links]
+        ends = [file.end.revision for file in self._files]
         places = {bisect_left(ends, revision) for revision in revisions}
-        self._read_around(places | _near(self._links, unix_now))
+        self._read_around(places | _near(self._files, unix_now))
         return list(map(self._times(unix_now).time_of_change, revisions))
 
     def _times(self, unix_now: float) -> ArchivedTimes:
@@ -248,23 +248,23 @@ class TimeSearch:
         last = bounds.after.index if bounds.after else self._chain.head.index
         return [
             at
-            for at, link in enumerate(self._links)
-            if first < link.end.index and link.start.index < last and at not in self._read
+            for at, file in enumerate(self._files)
+            if first < file.end.index and file.start.index < last and at not in self._read
         ]
 
     def _read_around(self, places: set[int]) -> None:
         around = {at + step for at in places for step in range(-NEIGHBOURS, NEIGHBOURS + 1)}
         for at in sorted(around - self._read.keys()):
-            if 0 <= at < len(self._links):
-                self._read[at] = list(self._excerpts(self._links[at]))
+            if 0 <= at < len(self._files):
+                self._read[at] = list(self._excerpts(self._files[at]))
 
-    def _excerpts(self, link: File) -> Iterator[Stamped]:
+    def _excerpts(self, file: File) -> Iterator[Stamped]:
         archive, chain = self._archive, self._chain
         coverage = {file.end: file for file in chain.coverage}
         try:
-            for header in archive.headers(chain.history, link):
-                is_merged = (header.start, header.end) != (link.start, link.end)
-                yield Stamped(header.times, None if is_merged else chain.stored[link.name].modified)
+            for header in archive.headers(chain.history, file):
+                is_merged = (header.start, header.end) != (file.start, file.end)
+                yield Stamped(header.times, None if is_merged else chain.stored[file.name].modified)
                 if header.end in coverage:
                     yield from self._covered(coverage[header.end])
         except BadFile as error:
@@ -285,11 +285,11 @@ def _began(chain: Chain) -> tuple[int, float]:
     return chain.stretches[0].start.time, chain.stored[chain.files[0].name].modified
 
 
-def _near(links: list[File], time: float) -> set[int]:
+def _near(files: list[File], time: float) -> set[int]:
     """The places of the files at a time, and of those that relate the leaders' clocks."""
-    important = {0, len(links) - 1}
-    for at, (before, link) in enumerate(pairwise(links), 1):
-        times = before.end.time, link.end.time
-        if link.end.term != before.end.term or min(times) - 1 <= time <= max(times):
+    important = {0, len(files) - 1}
+    for at, (before, file) in enumerate(pairwise(files), 1):
+        times = before.end.time, file.end.time
+        if file.end.term != before.end.term or min(times) - 1 <= time <= max(times):
             important.add(at)
     return important

@@ -28,7 +28,7 @@ from trioetcd.actors.mvcc.revision_times import (
 )
 
 # In seconds.
-LINK_SECONDS, LAG_SECONDS = 0.1, 1.0  # by which a follower applies an entry earlier, or later
+LEAD_SECONDS, LAG_SECONDS = 0.1, 1.0  # by which a follower applies an entry earlier, or later
 SETTLED_SECONDS = 10.0  # a clock that was set so shortly before the end of a span is in doubt
 UPLOAD_SECONDS, SLOW_UPLOAD_SECONDS = 3.0, 10.0  # from taking an excerpt until it is stored
 STAMP_SECONDS = 1.25  # by which the delays of two stamps differ; a bucket's are whole seconds
@@ -133,7 +133,7 @@ class _ClockSpan(Timeline):
     def join(self, excerpt: Excerpt, stored: float | None) -> bool:
         """Append an excerpt, if its steady clock can be related to the span's."""
         previous = self._tenures[-1][1]
-        shift = self._shift if excerpt.run == previous.run else _link(previous, excerpt)
+        shift = self._shift if excerpt.run == previous.run else _shift_between(previous, excerpt)
         if shift is not None:
             self._is_interrupted |= excerpt.after > previous.through
             self._add(excerpt, shift, stored)
@@ -253,13 +253,13 @@ class _ClockSpan(Timeline):
         return sorted([*trusted, *near, *unrefuted])
 
 
-def _link(previous: Excerpt, excerpt: Excerpt) -> float | None:
+def _shift_between(previous: Excerpt, excerpt: Excerpt) -> float | None:
     """The shift of a new leader's clock, if it has noted the same entry as the previous one."""
     if excerpt.after != previous.through or excerpt.began is None or previous.ended is None:
         return None
     by_wall = excerpt.settings[-1].offset - previous.settings[-1].offset
     by_entry = previous.ended - excerpt.began
-    if -LINK_SECONDS <= by_wall - by_entry <= LAG_SECONDS:
+    if -LEAD_SECONDS <= by_wall - by_entry <= LAG_SECONDS:
         return by_wall
     return None if excerpt.gaps is None else by_entry  # 0.3.0 may have replayed the entry
 

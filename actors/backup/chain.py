@@ -72,7 +72,7 @@ class Chain:
         return restored_from(self.stored) or self.history.cluster_id
 
     @property
-    def links(self) -> list[File]:
+    def logs_and_gaps(self) -> list[File]:
         """The gaps and logs of the chain, in order."""
         return [file for one in self.stretches for file in (one.gap, *one.logs) if file]
 
@@ -104,25 +104,25 @@ class Chain:
 
     def _walk_back(self) -> list[Stretch]:
         """Follow the files from the head to the start; everything is in reverse order."""
-        links = [file for file in self.files if file.kind != SNAPSHOT]
-        links.sort(key=lambda file: -file.start.index)  # so that merged files replace their parts
-        by_end = {file.end: file for file in links}
+        files = [file for file in self.files if file.kind != SNAPSHOT]
+        files.sort(key=lambda file: -file.start.index)  # so that merged files replace their parts
+        by_end = {file.end: file for file in files}
         stretches = [Stretch(self.head)] if self.files else []
         while stretches:
             stretch = stretches[-1]
-            link = by_end.get(stretch.start) or _covering(links, stretch.start)
-            if link is not None and link.kind == LOG:
-                stretch.logs.append(link)
-                stretch.start = link.start
+            before = by_end.get(stretch.start) or _covering(files, stretch.start)
+            if before is not None and before.kind == LOG:
+                stretch.logs.append(before)
+                stretch.start = before.start
                 continue
             earlier = self._latest_before(stretch.start)
-            if link is not None and link.kind == GAP:
-                stretch.gap = link
+            if before is not None and before.kind == GAP:
+                stretch.gap = before
             elif earlier is not None:
-                stretch.missing = link = File(LOG, earlier, stretch.start)
-            if link is None or earlier is None or link.start == ORIGIN:
+                stretch.missing = before = File(LOG, earlier, stretch.start)
+            if before is None or earlier is None or before.start == ORIGIN:
                 break
-            stretches.append(Stretch(link.start))
+            stretches.append(Stretch(before.start))
         return stretches
 
     def _latest_before(self, position: Position) -> Position | None:
@@ -130,9 +130,9 @@ class Chain:
         return max(ends, key=lambda end: end.order, default=None)
 
 
-def _covering(links: Iterable[File], position: Position) -> File | None:
+def _covering(files: Iterable[File], position: Position) -> File | None:
     """A log file that spans a position: two leaders may have merged overlapping runs of files."""
-    for file in links:
+    for file in files:
         if file.kind == LOG and file.start.index < position.index < file.end.index:
             return file
     return None

@@ -243,7 +243,7 @@ class ArchiveWriter:
         header = self._header(head, end)
         batches = entries_after(source.disk, source.wal_directory, head, end)
         if end.index > head.index:
-            await self._store_link(chain.history, LOG, header, batches)
+            await self._extend_chain(chain.history, LOG, header, batches)
         elif (end.term, header.end.request) != (head.term, head.request):
             raise OtherLog
         else:
@@ -273,7 +273,7 @@ class ArchiveWriter:
             if end.index != index or index <= head.index:  # the backlog has overflowed meanwhile
                 self._backlog.stop()
                 return
-            await self._store_link(history, GAP, self._header(head, end, is_gap=True), [])
+            await self._extend_chain(history, GAP, self._header(head, end, is_gap=True), [])
             self._shipment.snapshot = None
             self._start_upload(snapshot, opened)
         log = self._access.log.bind(history=history.id, revision=end.revision)
@@ -294,7 +294,7 @@ class ArchiveWriter:
         if taken is not None:
             end, entries = taken
             header = self._header(self._shipment.tip, end)
-            await self._store_link(self._shipment.history, LOG, header, [entries])
+            await self._extend_chain(self._shipment.history, LOG, header, [entries])
 
     def _header(self, start: Position, end: Point, *, is_gap: bool = False) -> Header:
         source, applier = self._source, self._source.applier
@@ -306,7 +306,7 @@ class ArchiveWriter:
         hashed = state_hash(applier) if is_latest else None
         return Header(start, position, hashed, applier.leases.min_ttl, times)
 
-    async def _store_link(
+    async def _extend_chain(
         self, history: History, kind: str, header: Header, batches: Iterable[list[Entry]]
     ) -> None:
         began = trio.current_time()

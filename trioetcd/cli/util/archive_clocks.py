@@ -77,9 +77,9 @@ def _is_prompt(delay: float) -> bool:
 
 def _stamps(chain: Chain) -> list[_Stamp]:
     """Those of the files that no merge has written again, and of the last log."""
-    links, borders = chain.links, {chain.head, *(file.end for file in chain.snapshots)}
-    firsts = {link for before, link in pairwise(links) if before.end.term != link.end.term}
-    kept = [link for link in links if link.kind == GAP or link in firsts or link.end in borders]
+    files, borders = chain.logs_and_gaps, {chain.head, *(file.end for file in chain.snapshots)}
+    firsts = {file for before, file in pairwise(files) if before.end.term != file.end.term}
+    kept = [file for file in files if file.kind == GAP or file in firsts or file.end in borders]
     stored = chain.stored
     return [
         *(_Stamp(one.end, False, one.end.time, stored[one.name].modified) for one in kept),
