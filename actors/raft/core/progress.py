@@ -22,7 +22,7 @@ class ProgressState(IntEnum):
 
 PROBE, REPLICATE, SNAPSHOT = ProgressState  # members of an enum are slow to look up
 # Unlike in etcd, a larger probe is repeated without its entries: a megabyte with every heartbeat
-# would fill a narrow link for minutes.
+# would fill a slow network for minutes.
 REPEATED_PROBE_BYTES = 4096
 
 

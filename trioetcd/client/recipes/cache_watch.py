@@ -92,7 +92,7 @@ class CacheWatch(Watch):
         # requests until the store has changed.
         waits = repeat(SILENCE_SECONDS[0]) if self._heard_at is None else SILENCE_SECONDS
         while True:
-            was_congested = False  # on a slow link, messages wait behind other transfers
+            was_congested = False  # on a slow network, messages wait behind other transfers
             for seconds in waits:
                 with trio.move_on_after(seconds):
                     return await stream.receive()

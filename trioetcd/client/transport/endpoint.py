@@ -85,12 +85,17 @@ class Endpoint(Generic[C]):
 
     @trio.lowlevel.enable_ki_protection  # see `ChannelConnection.call`
     async def call(
-        self, link: Connection, path: str, request: bytes, metadata: Headers, is_progress: bool
+        self,
+        connection: Connection,
+        path: str,
+        request: bytes,
+        metadata: Headers,
+        is_progress: bool,
     ) -> bytes:
         """Make a unary call.  `is_progress`: the member needs a majority to respond to it."""
         self.asked()
         try:
-            response = await link.call(path, request, metadata)
+            response = await connection.call(path, request, metadata)
         except BaseException as error:
             self.health.failed(self._now(), error if isinstance(error, EtcdError) else None)
             self._schedule()
@@ -242,11 +247,11 @@ async def _read(channel: Channel, probe: Probe) -> EtcdError | None:
     return None
 
 
-async def _serves(link: ChannelConnection) -> bool:
-    if not link.protocol.has_capacity():
+async def _serves(connection: ChannelConnection) -> bool:
+    if not connection.protocol.has_capacity():
         return False
     try:
-        await link.call(PLAIN.path, PLAIN.request, PLAIN.metadata)
+        await connection.call(PLAIN.path, PLAIN.request, PLAIN.metadata)
     except EtcdError as error:
         return condition_after(error) is Condition.SERVING
     return True

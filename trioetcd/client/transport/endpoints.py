@@ -292,9 +292,11 @@ class Endpoints:
                         endpoint = self._ready_endpoint() or await self._first_reached()
                         channel = endpoint.channel
                         fields = HAS_LEADER + metadata if may_refuse > 0 else metadata
-                        link = channel.free_connection() or await channel.usable_connection()
+                        connection = channel.free_connection() or await channel.usable_connection()
                         is_sent = True
-                        answer = endpoint.call(link, path, request, fields, call_kind is not LOCAL)
+                        answer = endpoint.call(
+                            connection, path, request, fields, call_kind is not LOCAL
+                        )
                         return self.decode(kind, await answer)
                     except EtcdError as error:
                         await checkpoint_if_late()  # see `Channel._unary`

@@ -140,7 +140,7 @@ class PeerSendQueue:
 def _is_resent(message: Message, previous: Message) -> bool:
     """Whether an APPEND has the same entries as the message before it.
 
-    Raft resends a probe after every heartbeat.  On a narrow link the copies would be queued faster
+    Raft resends a probe after every heartbeat.  On a slow network the copies would be queued faster
     than they are sent, and delay all later entries.
     """
     return (

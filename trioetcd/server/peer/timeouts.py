@@ -1,7 +1,7 @@
 """Timeouts between members, derived from the election timeout.
 
 An operator sets the election timeout well above the round-trip time.  So a timeout that covers
-round trips must grow with it, or work on a slow link is abandoned and restarted forever.
+round trips must grow with it, or work on a slow network is abandoned and restarted forever.
 Source: etcd server/config/config.go (PeerDialTimeout, ReqTimeout, BootstrapTimeoutEffective).
 """
 

@@ -3,8 +3,8 @@
 Servers close a connection that pings too often, but do not count a ping after they have sent data.
 Such a ping is called free here; others are kept rare.
 
-On a slow link a ping waits behind uploads, and its answer behind downloads.  So its timeout begins
-anew for as long as a transfer advances in either direction.
+On a slow network a ping waits behind uploads, and its answer behind downloads.  So its timeout
+begins anew for as long as a transfer advances in either direction.
 Source: grpc-go internal/transport/http2_client.go (keepalive).
 """
 
@@ -55,7 +55,7 @@ class KeepaliveMonitor:
         self.received_at = trio.current_time()  # last bytes from the server
         self.called_at = inf  # first call since `received_at`; inf: none
         self.read_at = -inf  # last sign that more of a request has reached the server
-        self.downloaded_at = -inf  # last sign that responses keep the link busy
+        self.downloaded_at = -inf  # last sign that responses keep the network busy
         self._answered_at = self.received_at  # last answer to a call or ping: the server reads, too
         self.data_at = 0.0  # last part of a response: it makes the next ping free
         self._pinged_at = -inf  # last ping

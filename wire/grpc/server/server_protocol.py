@@ -184,7 +184,7 @@ class ServerProtocol:
             is_useful |= self._handle(event, now)
         if kind == Type.DATA:
             h2.restore_window()
-            if not flags & Flag.END_STREAM:  # also of a closed stream, which occupies the link too
+            if not flags & Flag.END_STREAM:  # also of a closed stream, which also takes bandwidth
                 streams.note_upload(len(data) - HEADER_BYTES, now)
         streams.put_h2()
         self.header_bytes = self.header_bytes + len(data) if h2.is_in_header_block else 0

@@ -25,7 +25,7 @@ from trioetcd.wire.grpc.server.unary_calls import response_head, trailers_of
 from trioetcd.wire.support.invariant import invariant
 
 SEND_BUFFER_BYTES = 256 * 1024  # unsent; with as many, `send` waits
-GRANT_BYTES = 256 * 1024  # of window, given back together; a sender on a narrow link sees progress
+GRANT_BYTES = 256 * 1024  # of window, given back together; a slow sender still sees progress
 
 Consumer = Callable[[bytes], Callable[[], Awaitable[object]] | None]
 """Handles a message.  Like an actor's step, it returns a continuation if it has to wait."""

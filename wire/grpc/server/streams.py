@@ -103,8 +103,8 @@ class Streams:
     def note_upload(self, count: int, now: float) -> None:
         """Note DATA of a request that continues, and now and then give its window back at once.
 
-        On a slow link the client's pings wait behind its upload, and our windows are so wide that
-        it would hear nothing else for a long time.
+        On a slow network the client's pings wait behind its upload, and our windows are so wide
+        that it would hear nothing else for a long time.
         """
         if self._progress_due == math.inf:
             self._progress_due = now + PROGRESS_SECONDS

@@ -177,7 +177,7 @@ class AuthService:
             raise Refused(Status.INVALID_ARGUMENT, words)
         if not is_long(name):
             return
-        with trio.move_on_after(self._proposals.timeout / 2):  # a slow link takes time to connect
+        with trio.move_on_after(self._proposals.timeout / 2):  # connecting can be slow
             while not self._formats.are_known(self._others()):  # noqa: ASYNC110 - no event for it
                 await trio.sleep(FORMATS_POLL_SECONDS)
         if self._formats.common(self._others()) < LONG_NAMES:
