@@ -19,13 +19,19 @@ import trio
 from trioetcd.actors.apply.applier import Applier
 from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backup.archive import Archive
-from trioetcd.actors.backup.backlog import Backlog, LogMovedOn, OtherLog, Point, entries_after
 from trioetcd.actors.backup.chain import Chain, histories_in, read_chain
 from trioetcd.actors.backup.destination import DestinationError, Upload
 from trioetcd.actors.backup.layout import History
 from trioetcd.actors.backup.own_histories import read_own_histories, write_own_histories
 from trioetcd.actors.backup.records import Frame, pack
 from trioetcd.actors.backup.status import BackupStatus
+from trioetcd.actors.backup.unshipped import (
+    LogMovedOn,
+    OtherLog,
+    Point,
+    UnshippedEntries,
+    entries_after,
+)
 from trioetcd.actors.kernel import Executor
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.wal.disk import Disk
@@ -34,7 +40,7 @@ from trioetcd.wire.support.log import Log
 T = TypeVar("T")
 
 # Times in seconds.
-POLL_INTERVAL = 0.5  # between looks at the backlog, unless --backup-interval is shorter
+POLL_INTERVAL = 0.5  # between checks for new entries, unless --backup-interval is shorter
 ATTACH_GRACE = 2.0  # for which a new leader assumes that its predecessor's backup was current
 CHECK_INTERVAL = 30.0  # between listings, for retention and to notice changes at the destination
 CALL_TIMEOUT = 60.0  # for one call to the destination
@@ -144,7 +150,7 @@ class ArchiveAccess:
 
     # -- Checks of a follower
 
-    async def check_at_intervals(self, backlog: Backlog) -> None:
+    async def check_at_intervals(self, unshipped: UnshippedEntries) -> None:
         """List the destination, often after an election: `doctor` compares what members see."""
         term, interval, due = 0, POLL_INTERVAL, 0.0
         while True:
@@ -155,7 +161,7 @@ class ArchiveAccess:
                 try:
                     for history in await self.list_histories():
                         is_new = history not in self.own_histories
-                        if is_new and await self._is_in_log(history, backlog):
+                        if is_new and await self._is_in_log(history, unshipped):
                             await self.note_own(history)
                     self.succeeded("listing")
                     await self.note_reached(trio.current_time())
@@ -165,10 +171,10 @@ class ArchiveAccess:
                 interval = min(2 * interval, self.check_interval)
                 due = trio.current_time() + interval
 
-    async def _is_in_log(self, history: History, backlog: Backlog) -> bool:
+    async def _is_in_log(self, history: History, unshipped: UnshippedEntries) -> bool:
         """Whether this member's log has the end of a history.  Raises DestinationError."""
         source, head = self.source, (await self.read_chain(history)).head
-        if not backlog.may_follow(head):
+        if not unshipped.may_follow(head):
             return False
         end = Point(head.index, head.term, head.revision, None)
         try:

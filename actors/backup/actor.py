@@ -1,6 +1,6 @@
 """The backup actor: while its member leads, it ships applied entries and snapshots to an archive.
 
-Inbox     none: it empties its backlog at intervals, so that a write costs it no step.
+Inbox     none: it collects the new entries at intervals, so that a write costs it no step.
 Waits on  reads, for a read index; backend, to open a snapshot; its own threads, for a limited time.
 Restarts  yes: like a new leader, it finds out from the archive where to continue.
 
@@ -18,10 +18,10 @@ import trio
 
 from trioetcd.actors.backup.access import ArchiveAccess, Source
 from trioetcd.actors.backup.archive import Archive
-from trioetcd.actors.backup.backlog import Backlog
 from trioetcd.actors.backup.cleaning import ArchiveCleaner
 from trioetcd.actors.backup.shipment import Shipment
 from trioetcd.actors.backup.shipping import ArchiveWriter
+from trioetcd.actors.backup.unshipped import UnshippedEntries
 from trioetcd.actors.kernel import Executor
 from trioetcd.wire.support.log import Log
 
@@ -44,7 +44,7 @@ class BackupActor:
         self.access = ArchiveAccess(source, archive, executor, interval, log)
         self.status = self.access.status
         self.retention = retention or math.inf
-        self.backlog = Backlog()
+        self.unshipped = UnshippedEntries()
         self._resigned = trio.Event()  # of the latest leadership
         self._resigned.set()
         self._changed = trio.Event()  # a leadership has begun, or the actor is to stop
@@ -76,12 +76,12 @@ class BackupActor:
                 await self._run_as_leader(self._resigned)
                 continue
             async with trio.open_nursery() as following:
-                following.start_soon(self.access.check_at_intervals, self.backlog)
+                following.start_soon(self.access.check_at_intervals, self.unshipped)
                 await self._changed.wait()
                 following.cancel_scope.cancel()
 
     async def _run_as_leader(self, resigned: trio.Event) -> None:
-        status, shared = self.status, (self.access, self.backlog, Shipment(self._term))
+        status, shared = self.status, (self.access, self.unshipped, Shipment(self._term))
         writer = ArchiveWriter(*shared, self.retention, resigned, lambda: self._is_stopping)
         cleaner = ArchiveCleaner(*shared, self.retention, writer.store_coverage)
         status.errors.clear()
@@ -92,7 +92,7 @@ class BackupActor:
                 await writer.run(tasks)
                 tasks.cancel_scope.cancel()
         finally:
-            self.backlog.stop()
+            self.unshipped.stop()
             status.errors.clear()
             status.current_at = status.history = status.archived = None
 

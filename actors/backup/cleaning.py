@@ -1,7 +1,7 @@
 """The leader's task that lists the archive at intervals, and carries out the rules of retention.
 
 The listing also shows whether the archive still has what was shipped.  If it does not, the task
-drops the backlog, so that shipping attaches again, or has a new snapshot uploaded.
+drops the unshipped entries, so that shipping attaches again, or has a new snapshot uploaded.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ import trio
 from trioetcd.actors.backup import retention
 from trioetcd.actors.backup.access import POLL_INTERVAL, ArchiveAccess
 from trioetcd.actors.backup.archive import BadFile
-from trioetcd.actors.backup.backlog import Backlog
 from trioetcd.actors.backup.chain import Chain
 from trioetcd.actors.backup.destination import BackupError, DestinationError, FileLocked
 from trioetcd.actors.backup.layout import LOG, ORIGIN, File, History
 from trioetcd.actors.backup.retention import Retention
 from trioetcd.actors.backup.shipment import Shipment
+from trioetcd.actors.backup.unshipped import UnshippedEntries
 
 # A listing is followed by a pause so many times as long, up to a limit in seconds.
 LISTING_PAUSES, MAX_LISTING_PAUSE = 30, 600.0
@@ -32,7 +32,7 @@ class ArchiveCleaner:
     def __init__(
         self,
         access: ArchiveAccess,
-        backlog: Backlog,
+        unshipped: UnshippedEntries,
         shipment: Shipment,
         retention_seconds: float,
         store_coverage: Callable[[], Awaitable[None]],
@@ -40,7 +40,7 @@ class ArchiveCleaner:
         """`store_coverage` records in the archive from which position on files are kept."""
         self._access = access
         self._archive = access.archive
-        self._backlog = backlog
+        self._unshipped = unshipped
         self._shipment = shipment
         self._retention_seconds = retention_seconds
         self._store_coverage = store_coverage
@@ -68,18 +68,18 @@ class ArchiveCleaner:
         """
         call, shipment, history = self._access.call, self._shipment, kept.history
         shipment.begin_listing()
-        is_attached = self._backlog.is_complete and shipment.tip != ORIGIN
+        is_attached = self._unshipped.is_complete and shipment.tip != ORIGIN
         snapshot, uploading, began = shipment.snapshot, shipment.uploading, trio.current_time()
         try:
             chain = await self._access.read_chain(history)
         except DestinationError:
             if not is_attached:
                 return  # shipping reports it
-            self._backlog.stop()  # so that an idle member reports the failure, too
+            self._unshipped.stop()  # so that an idle member reports the failure, too
             raise
         self._listing_seconds = trio.current_time() - began
         if is_attached and (chain.head not in shipment.recent_tips or history != shipment.history):
-            self._backlog.stop()  # files were lost, or a copy of this cluster writes here, too
+            self._unshipped.stop()  # files were lost, or a copy of this cluster writes here, too
             return
         if is_attached and chain.last_snapshot is None and snapshot == shipment.snapshot:
             shipment.snapshot = None  # a file was lost

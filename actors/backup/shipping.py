@@ -1,9 +1,9 @@
 """The leader's task that ships applied entries and snapshots to the archive.
 
-After any failure it drops its backlog and *attaches* again: it lists the archive, finds the history
-whose last position is in its own log, and ships what follows from the log on disk.  If the log has
-moved on, it continues a history that it has found there before, with a gap and a snapshot.  If no
-history is its own, it begins one.
+After any failure it drops the unshipped entries and *attaches* again: it lists the archive, finds
+the history whose last position is in its own log, and ships what follows from the log on disk.  If
+the log has moved on, it continues a history that it has found there before, with a gap and a
+snapshot.  If no history is its own, it begins one.
 
 An idle leader writes coverage files, which tell an idle cluster from a backup that has stopped.
 """
@@ -23,7 +23,6 @@ from trioetcd.actors.backup.access import (
     POLL_INTERVAL,
     ArchiveAccess,
 )
-from trioetcd.actors.backup.backlog import Backlog, LogMovedOn, OtherLog, Point, entries_after
 from trioetcd.actors.backup.chain import MAX_COVERAGE_INTERVAL, MIN_COVERAGE_INTERVAL, Chain
 from trioetcd.actors.backup.destination import BackupError, DestinationError
 from trioetcd.actors.backup.layout import (
@@ -48,6 +47,13 @@ from trioetcd.actors.backup.records import (
 from trioetcd.actors.backup.retention import Retention
 from trioetcd.actors.backup.shipment import Shipment
 from trioetcd.actors.backup.state_hash import state_hash
+from trioetcd.actors.backup.unshipped import (
+    LogMovedOn,
+    OtherLog,
+    Point,
+    UnshippedEntries,
+    entries_after,
+)
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import Entry
 from trioetcd.actors.snapshot.transfer import metadata_of
@@ -72,7 +78,7 @@ class ArchiveWriter:
     def __init__(
         self,
         access: ArchiveAccess,
-        backlog: Backlog,
+        unshipped: UnshippedEntries,
         shipment: Shipment,
         retention_seconds: float,
         resigned: trio.Event,
@@ -84,7 +90,7 @@ class ArchiveWriter:
         self._archive = access.archive
         self._destination = access.archive.destination
         self._status = access.status
-        self._backlog = backlog
+        self._unshipped = unshipped
         self._shipment = shipment
         self._retention_seconds = retention_seconds
         self._resigned = resigned
@@ -131,14 +137,14 @@ class ArchiveWriter:
             except (EtcdError, ActorStopped):  # the leadership is ending, or the member
                 pass
             except BackupError as error:
-                self._backlog.stop()
+                self._unshipped.stop()
                 access.failed("shipping", error)
                 self._inherit_lag()
                 await access.note_failing(self._status.current_at or began)
                 interval = min(2 * interval, MAX_RETRY_INTERVAL)
             else:
                 interval = usual
-                if self._backlog.is_complete:
+                if self._unshipped.is_complete:
                     access.succeeded("shipping")
                     if is_current and self._shipment.snapshot is not None:
                         self._status.current_at, self._inherited_at = began, None
@@ -150,20 +156,20 @@ class ArchiveWriter:
 
     async def _ship(self) -> bool:
         """Store what is due; returns False if entries wait for the next log file."""
-        backlog, is_last = self._backlog, self._resigned.is_set()
-        if not backlog.is_complete:
+        unshipped, is_last = self._unshipped, self._resigned.is_set()
+        if not unshipped.is_complete:
             if self._is_stopping() or not is_last:
                 await self._attach()
-                if backlog.is_complete:
+                if unshipped.is_complete:
                     await self._access.note_own(self._shipment.history)
         elif self._is_snapshot_due():
             await self._ship_snapshot()
-        elif backlog.latest.index > self._shipment.tip.index:
+        elif unshipped.latest.index > self._shipment.tip.index:
             waited = trio.current_time() - self._shipped_at + POLL_INTERVAL  # at the next look
-            if waited < self._access.interval and not (is_last or backlog.is_half_full):
+            if waited < self._access.interval and not (is_last or unshipped.is_half_full):
                 return False
-            await self._ship_backlog(backlog.latest.index)
-        if backlog.is_complete and (is_last or self._is_coverage_due()):
+            await self._ship_through(unshipped.latest.index)
+        if unshipped.is_complete and (is_last or self._is_coverage_due()):
             await self._cover()
         return True
 
@@ -175,7 +181,9 @@ class ArchiveWriter:
         chains = [await self._access.read_chain(history) for history in histories]
         # After the listing: whatever an earlier leader has stored is then applied here.
         await self._source.wait_current()
-        if self._backlog.latest.request is None:  # a member that starts is about to publish itself
+        if (
+            self._unshipped.latest.request is None
+        ):  # a member that starts is about to publish itself
             await self._source.propose_no_change()
         moved_on = []
         for chain in self._candidates(chains):
@@ -192,7 +200,7 @@ class ArchiveWriter:
                 if not self._is_hopeless():
                     raise
                 moved_on.append(chain)
-        self._backlog.stop()
+        self._unshipped.stop()
         if self._shipment.uploading is not None:
             return  # let it finish, or a slow destination would never get a whole snapshot
         if moved_on:
@@ -226,7 +234,7 @@ class ArchiveWriter:
 
     def _candidates(self, chains: list[Chain]) -> list[Chain]:
         """The histories that may be this cluster's and have its key, the likeliest first."""
-        found = [chain for chain in chains if self._backlog.may_follow(chain.head)]
+        found = [chain for chain in chains if self._unshipped.may_follow(chain.head)]
         own = self._status.history
         found.sort(key=lambda one: (one.history == own, one.head.revision), reverse=True)
         if found and found[0].history.key_id and self._archive.key is None:
@@ -239,7 +247,7 @@ class ArchiveWriter:
     async def _catch_up(self, chain: Chain) -> None:
         """Ship what follows a chain from the log on disk.  Raises OtherLog, LogMovedOn."""
         source, head = self._source, chain.head
-        end = self._backlog.start()
+        end = self._unshipped.start()
         header = self._header(head, end)
         batches = entries_after(source.disk, source.wal_directory, head, end)
         if end.index > head.index:
@@ -266,12 +274,12 @@ class ArchiveWriter:
 
     async def _begin_after(self, history: History, head: Position) -> None:
         """Record a gap from `head` to a new snapshot, and start to upload the snapshot."""
-        start = self._backlog.start()
+        start = self._unshipped.start()
         with ExitStack() as opened:
             snapshot, index = await self._open_snapshot(opened)
-            end, _ = self._backlog.take(index) or (start, None)
-            if end.index != index or index <= head.index:  # the backlog has overflowed meanwhile
-                self._backlog.stop()
+            end, _ = self._unshipped.take(index) or (start, None)
+            if end.index != index or index <= head.index:  # too many entries have arrived meanwhile
+                self._unshipped.stop()
                 return
             await self._extend_chain(history, GAP, self._header(head, end, is_gap=True), [])
             self._shipment.snapshot = None
@@ -289,8 +297,8 @@ class ArchiveWriter:
 
     # -- Log files
 
-    async def _ship_backlog(self, index: int) -> None:
-        taken = self._backlog.take(index)
+    async def _ship_through(self, index: int) -> None:
+        taken = self._unshipped.take(index)
         if taken is not None:
             end, entries = taken
             header = self._header(self._shipment.tip, end)
@@ -300,7 +308,7 @@ class ArchiveWriter:
         source, applier = self._source, self._source.applier
         time = max(math.ceil(source.unix_seconds()), 0)
         position = Position(end.index, end.term, end.revision, time, request_digest(end.request))
-        is_latest = end.index == self._backlog.latest.index and not source.backend.damage
+        is_latest = end.index == self._unshipped.latest.index and not source.backend.damage
         times = source.times.excerpt(end.index if is_gap else start.index, end.index)
         self._clock_changes = source.times.clock_changes
         hashed = state_hash(applier) if is_latest else None
@@ -327,7 +335,7 @@ class ArchiveWriter:
     # -- Coverage files
 
     def _is_coverage_due(self) -> bool:
-        if self._backlog.latest.index != self._shipment.tip.index:
+        if self._unshipped.latest.index != self._shipment.tip.index:
             return False
         times, now = self._source.times, trio.current_time()
         times.read_clock()
@@ -342,9 +350,9 @@ class ArchiveWriter:
             return
         with trio.move_on_after(FAREWELL_READ if self._resigned.is_set() else math.inf):
             covered = await self._source.wait_current()
-            if self._backlog.latest.index == self._shipment.tip.index:
+            if self._unshipped.latest.index == self._shipment.tip.index:
                 self._covered = covered
-        if self._backlog.latest.index == self._shipment.tip.index:
+        if self._unshipped.latest.index == self._shipment.tip.index:
             began = trio.current_time()
             await self.store_coverage()
             self._stored_at = began
@@ -383,8 +391,8 @@ class ArchiveWriter:
         """End a log file where a new snapshot is, and start to upload the snapshot."""
         with ExitStack() as opened:
             snapshot, index = await self._open_snapshot(opened)
-            await self._ship_backlog(index)
-            if index == self._shipment.tip.index:  # otherwise the backlog has overflowed meanwhile
+            await self._ship_through(index)
+            if index == self._shipment.tip.index:  # otherwise too many entries have arrived
                 self._start_upload(snapshot, opened)
 
     async def _open_snapshot(self, opened: ExitStack) -> tuple[Snapshot, int]:

@@ -15,7 +15,7 @@ import trio
 from tests.actors.backup.world import StampingDirectory, World, true_time
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.tokens import ANONYMOUS, Principal
-from trioetcd.actors.backup import access, actor, backlog, shipping
+from trioetcd.actors.backup import access, actor, shipping, unshipped
 from trioetcd.actors.backup.destination import DestinationError, FileLocked
 from trioetcd.actors.backup.layout import LOG, SNAPSHOT
 from trioetcd.actors.snapshot.actor import Retention, Snapshotter
@@ -177,7 +177,7 @@ def test_an_idle_leader_notices_that_the_destination_is_gone(world):
 @pytest.mark.slow
 @pytest.mark.parametrize("state", ["down", "hanging"])
 def test_a_gap_is_recorded_when_the_log_has_moved_on(world, state, monkeypatch):
-    monkeypatch.setattr(backlog, "MAX_BYTES", 20_000)
+    monkeypatch.setattr(unshipped, "MAX_BYTES", 20_000)
 
     async def play(world):
         nonlocal before
@@ -186,7 +186,7 @@ def test_a_gap_is_recorded_when_the_log_has_moved_on(world, state, monkeypatch):
         began = trio.current_time()
         await world.write(100, size=2000)
         assert trio.current_time() - began < 5  # clients do not wait
-        assert not (await world.cluster.leader()).node.parts.backup.backlog._entries
+        assert not (await world.cluster.leader()).node.parts.backup.unshipped._entries
         world.executor.state = "up"
         await trio.sleep(10)
         await world.write(5)
@@ -206,8 +206,8 @@ def test_a_gap_is_recorded_when_the_log_has_moved_on(world, state, monkeypatch):
 
 
 @pytest.mark.slow
-def test_a_full_backlog_is_read_from_the_log(world, monkeypatch):
-    monkeypatch.setattr(backlog, "MAX_BYTES", 3000)
+def test_entries_that_overflow_the_memory_are_read_from_the_log(world, monkeypatch):
+    monkeypatch.setattr(unshipped, "MAX_BYTES", 3000)
     world.run(5, lambda world: world.write(100), members=1)
     assert [stretch.end.revision for stretch in world.chain.stretches] == [101]
     world.check(5)

@@ -131,7 +131,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
         parts.hub,
         parts.store,
         parts.revision_times,
-        parts.backup.backlog.applied if parts.backup else None,
+        parts.backup.unshipped.applied if parts.backup else None,
         parts.ended_leases,
         parts.slow,
         parts.log,
@@ -252,7 +252,7 @@ class AppliedListeners:
     hub: WatchHub
     store: Store
     revision_times: RevisionTimes
-    backup: Callable[[int, int, int, list[Entry]], None] | None  # `Backlog.applied`
+    backup: Callable[[int, int, int, list[Entry]], None] | None  # `UnshippedEntries.applied`
     ended_leases: EndedLeases
     slow: SlowRequestLog
     log: Log

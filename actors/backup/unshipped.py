@@ -27,7 +27,7 @@ class Point(NamedTuple):
     request: Entry | None  # the last one up to here, if this member has applied it since startup
 
 
-class Backlog:
+class UnshippedEntries:
     """Follows the state machine, and keeps its entries between `start` and `stop`.
 
     Invariant: while `is_complete`, it has every entry after the point that was last returned.
