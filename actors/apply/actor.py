@@ -2,7 +2,8 @@
 
 Inbox     256 calls (waits for an index or a compaction); two notices (committed entries, which
           merge into one longer list; a leader's snapshot).
-Waits on  backend, to flush when more than BACKLOG_BYTES are not on disk, and to install a snapshot.
+Waits on  backend, to flush when more than UNFLUSHED_BYTES are not on disk, and to install a
+          snapshot.
           On a full disk it does not wait for a flush, so that deletions and reads continue; the
           disk policy then limits the changes in memory.
 Restarts  no: half an entry may have been applied; the next startup replays the log.
@@ -66,7 +67,7 @@ COMPACTED_KEYS = 500  # looked at by compaction in one step
 MAX_COMPACTED_KEYS = 5000  # limit of the flag: no other task runs during a step
 COMPACTION_PAUSE = 0.01  # seconds between steps of a compaction; etcd's default
 COMMIT_SECONDS = 2.0  # for which a compaction waits for its commit, which a full disk delays
-BACKLOG_BYTES = 32 << 20  # applied but not durable; beyond it, applying waits for the disk
+UNFLUSHED_BYTES = 32 << 20  # applied but not durable; beyond it, applying waits for the disk
 SWEEP_FROM = 256  # waiting calls, above which cancelled ones are removed
 
 NO_CHANGE = ConfChange(ConfChangeType.UPDATE_NODE, 0)  # raft applies this for a refused change
@@ -309,7 +310,7 @@ class _Mvcc:
     def _advance(self) -> Continuation | None:
         if self._entries:
             pending_bytes = self._rows.pending_bytes
-            if pending_bytes > BACKLOG_BYTES and not self._backend.is_stalled:
+            if pending_bytes > UNFLUSHED_BYTES and not self._backend.is_stalled:
                 return self._backend.flush_unless_stalled
             if not self._apply_slice(pending_bytes + SLICE_BYTES):
                 return partial(self._apply_incrementally, self._entries.pop(0))

@@ -285,8 +285,8 @@ class _State:
     to_clear: dict[LeaseID, list[Query]] = field(default_factory=dict)
     clearing: dict[LeaseID, list[Query]] = field(default_factory=dict)
     is_checkpointing: bool = False
-    backlog: deque[LeaseID] = field(default_factory=deque)  # leases that no task has taken yet
-    revoking: set[LeaseID] = field(default_factory=set)  # leases in the backlog or with a task
+    to_revoke: deque[LeaseID] = field(default_factory=deque)  # leases that no task has taken yet
+    revoking: set[LeaseID] = field(default_factory=set)  # leases in `to_revoke` or with a task
     revokers: int = 0  # number of tasks that propose revokes
     waiting: int = 0  # number of renewals in the three dicts
 
@@ -299,7 +299,7 @@ class _State:
 
     def next_deadline(self) -> float:
         """Return when something may be due.  Proposals under way wake the actor by a notice."""
-        revoke = NEVER if self.backlog else self.queue.next_expiry
+        revoke = NEVER if self.to_revoke else self.queue.next_expiry
         return revoke if self.is_checkpointing else min(revoke, self.queue.next_checkpoint)
 
     def handle(self, messages: Iterable[object], now: float) -> None:
@@ -362,27 +362,27 @@ class _State:
             for queries in waiting.values():
                 self._refuse(queries, NotPrimaryLessor())
             waiting.clear()
-        self.backlog.clear()
+        self.to_revoke.clear()
         self.revoking.clear()
         self.is_checkpointing = False
 
     # -- Revokes
 
     def start_revokes(self, now: float, term: int, nursery: trio.Nursery) -> None:
-        if self.backlog:
+        if self.to_revoke:
             return
         for lease_id in self.queue.due(now):
             if lease_id not in self.revoking:
                 self.revoking.add(lease_id)
-                self.backlog.append(lease_id)
-        for _ in range(min(len(self.backlog), REVOKES_IN_FLIGHT - self.revokers)):
+                self.to_revoke.append(lease_id)
+        for _ in range(min(len(self.to_revoke), REVOKES_IN_FLIGHT - self.revokers)):
             self.revokers += 1
-            nursery.start_soon(self._revoke_backlog, term)
+            nursery.start_soon(self._revoke_waiting, term)
 
-    async def _revoke_backlog(self, term: int) -> None:
+    async def _revoke_waiting(self, term: int) -> None:
         try:
-            while self.backlog:
-                lease_id = self.backlog.popleft()
+            while self.to_revoke:
+                lease_id = self.to_revoke.popleft()
                 try:
                     request = etcdserverpb.LeaseRevokeRequest(ID=lease_id)
                     await self.propose("lease_revoke", request.SerializeToString(), term)

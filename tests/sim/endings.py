@@ -196,7 +196,7 @@ class HungLeader(Ending):
         leader = await cluster.leader()
         core = leader.node.parts.core
         core.config = replace(core.config, max_unapplied_bytes=1000)
-        self._patch(apply, "BACKLOG_BYTES", 0)
+        self._patch(apply, "UNFLUSHED_BYTES", 0)
         leader.hang_database(HOUR)
         others = [one for one in cluster.voters if one is not leader]
         await expect_writes(cluster, others, 20, "while the leader's database hangs")

@@ -41,7 +41,7 @@ async def write_for(seconds: float, cluster: Cluster, member: FaultyMember) -> N
 @pytest.fixture
 def small_buffer(monkeypatch):
     """Applying waits for the database's disk after a few writes."""
-    monkeypatch.setattr(mvcc, "BACKLOG_BYTES", 4000)
+    monkeypatch.setattr(mvcc, "UNFLUSHED_BYTES", 4000)
 
 
 def test_a_follower_whose_disk_hangs_renews_leases_and_serves_serializable_reads():

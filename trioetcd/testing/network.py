@@ -26,7 +26,7 @@ from trioetcd.testing.stream import Pipe, Segment, SimulatedStream
 from trioetcd.wire.net.lookups import SharedLookups
 from trioetcd.wire.net.network import Address, NetworkError
 
-BACKLOG = 128  # connections that wait to be accepted; more are refused
+ACCEPT_QUEUE_LENGTH = 128  # connections that wait to be accepted; more are refused
 CONNECT_SECONDS = 127.0  # until connecting gives up: Linux's six repetitions of a SYN
 RETRY_SECONDS = 0.2  # the first pause before what was lost is sent again; doubles each time
 MAX_RETRIES = 8  # losses in a row after which a connection is reset
@@ -356,7 +356,7 @@ class SimulatedListener(trio.abc.Listener[trio.abc.Stream]):
 
     @property
     def is_full(self) -> bool:
-        return len(self._waiting) >= BACKLOG
+        return len(self._waiting) >= ACCEPT_QUEUE_LENGTH
 
     def arrived(self, stream: SimulatedStream) -> None:
         self._waiting.append(stream)

@@ -16,7 +16,7 @@ from trioetcd.wire.net.network import Address, NetworkError
 from trioetcd.wire.net.streams import CheckedStream
 
 PIPE_BYTES = 64 * 1024  # sent and not received; with as many, sending waits
-BACKLOG = 128  # connections not accepted yet; with as many, connecting waits
+ACCEPT_QUEUE_LENGTH = 128  # connections not accepted yet; with as many, connecting waits
 FIRST_FREE_PORT = 49152
 
 
@@ -70,7 +70,7 @@ class MemoryListener(trio.abc.Listener[trio.abc.Stream]):
 
     async def connect(self, name: str) -> MemoryStream:
         """Queue one end of a new connection for `accept`, and return the other."""
-        while len(self._waiting) >= BACKLOG and not self._closed:
+        while len(self._waiting) >= ACCEPT_QUEUE_LENGTH and not self._closed:
             await self._capacity_waiters.park()
         if self._closed:
             raise _refused(self.address)

@@ -27,7 +27,7 @@ from trioetcd.wire.net.lookups import shared_in_run
 from trioetcd.wire.support import portability
 
 # Connections that the kernel queues until they are accepted; as in Go, its own limit decides
-BACKLOG = 65535
+ACCEPT_QUEUE_LENGTH = 65535
 KEEPALIVE_SECONDS = 30  # before and between TCP's keepalive probes; etcd's value
 # How long `look_up` waits.  A silent DNS server costs 5 s for each domain of the search list.
 LOOKUP_SECONDS = 30.0
@@ -189,7 +189,7 @@ class RealNetwork:
                 only = address.host not in WILDCARDS
                 listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, only)
             await listening.bind((host, address.port))
-            listening.listen(BACKLOG)
+            listening.listen(ACCEPT_QUEUE_LENGTH)
         except BaseException:
             listening.close()
             raise
@@ -293,7 +293,7 @@ class UnixListener(trio.abc.Listener[trio.abc.Stream]):
         listening = trio.socket.socket(portability.unix_family(), socket.SOCK_STREAM)
         try:
             await listening.bind(path)
-            listening.listen(BACKLOG)
+            listening.listen(ACCEPT_QUEUE_LENGTH)
         except BaseException:
             listening.close()
             raise

@@ -475,7 +475,7 @@ class _Repetitions:
 class DeferredProposals:
     """Followers' PROPOSE messages that the leader cannot append yet, in order of arrival.
 
-    They wait during a leadership transfer, or until a change of configuration or a backlog of
+    They wait during a leadership transfer, or until a change of configuration or an excess of
     entries is applied.
 
     Invariant: `_bytes` is the size of the entries in all messages.

@@ -244,7 +244,7 @@ async def test_deletions_of_any_size_are_applied_while_commits_wait_for_space(
             await put(members[0], key=b"k%d" % at)
         await set_free(members, 0)
         if limit == "backlog":
-            monkeypatch.setattr("trioetcd.actors.apply.actor.BACKLOG_BYTES", 0)
+            monkeypatch.setattr("trioetcd.actors.apply.actor.UNFLUSHED_BYTES", 0)
         for one in members:
             one.engine.commit = partial(commit_unless_full, one, one.engine.commit)
             if limit == "long entry":

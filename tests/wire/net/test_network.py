@@ -13,7 +13,7 @@ import trio.testing
 
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.net.memory_network import (
-    BACKLOG,
+    ACCEPT_QUEUE_LENGTH,
     MemoryNetwork,
     MemoryStream,
     memory_stream_pair,
@@ -265,7 +265,7 @@ async def test_hosts_of_one_network_reach_each_other_and_are_told_apart():
 async def test_connecting_waits_for_capacity_in_the_backlog():
     network = MemoryNetwork()
     (listener,) = await network.listen(Address("a", 1))
-    for _ in range(BACKLOG):
+    for _ in range(ACCEPT_QUEUE_LENGTH):
         await network.connect(Address("a", 1))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(network.connect, Address("a", 1))

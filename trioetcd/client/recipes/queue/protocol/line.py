@@ -1,15 +1,16 @@
 """The line in which a queue's workers wait, so that an item wakes only one of them.
 
 Each waiting worker has a ticket, which says how many items it wants.  The first worker watches the
-queue, and each of the others watches the ticket before its own.  During a backlog no worker waits,
-and the tickets divide the items instead.  If A's ticket asks for two items and B stands behind it,
-B skips the first two, so their claims do not collide.  A busy worker's ticket moves to the end.
+queue, and each of the others watches the ticket before its own.  While items pile up, no worker
+waits, and the tickets divide the items instead.  If A's ticket asks for two items and B stands
+behind it, B skips the first two, so their claims do not collide.  A busy worker's ticket moves to
+the end.
 B skips items only once its client has lost one to another consumer.  Until then, A's ticket may be
 left from a crash, and skipping would break the order.  In an ordered queue, B waits instead.
 
 All tickets share one short lease; workers that have each granted one soon agree on one of them.
 While workers wait, only the first one renews it.  If that worker is dead or frozen, all tickets
-expire together, and the live workers form a new line.  During a backlog, any worker behind the
+expire together, and the live workers form a new line.  While items pile up, any worker behind the
 first renews the lease if it sees the line advance.
 
 The line only saves work.  If it is outdated and two workers choose the same item, the second claim
@@ -126,7 +127,7 @@ class Ticket:
         return [put(self._key, stored.value, lease_id=self._line.lease_id or stored.lease_id)]
 
     def should_renew(self, view: View, now: float) -> bool:
-        """Whether to renew the lease during a backlog: all tickets were rewritten recently.
+        """Whether to renew the lease while items pile up: all tickets were rewritten recently.
 
         A dead worker's ticket is not rewritten, so it stops the renewals, and expires.
         """
