@@ -9,7 +9,7 @@ from trioetcd.client.kv import KV
 from trioetcd.client.lease import Leases
 from trioetcd.client.transport.calls import Calls
 from trioetcd.client.transport.endpoints import Endpoints
-from trioetcd.client.transport.supervisor import Supervisor
+from trioetcd.client.transport.nursery import IsolatingNursery
 from trioetcd.client.values import Data, range_of
 from trioetcd.client.watch import Watch, WatchRange, WatchResponses
 
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 class BaseClient(KV, Leases, Calls):
     """`nursery` holds the tasks that run in the background, such as keep-alives."""
 
-    def __init__(self, endpoints: Endpoints, nursery: Supervisor) -> None:
-        endpoints.supervisor = nursery
+    def __init__(self, endpoints: Endpoints, nursery: IsolatingNursery) -> None:
+        endpoints.nursery = nursery
         KV.__init__(self, endpoints)
         Leases.__init__(self, endpoints, nursery)
         self._jobs = BackgroundJobs(nursery, endpoints.lifetime)

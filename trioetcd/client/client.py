@@ -29,7 +29,7 @@ from trioetcd.client.recipes.stm import MAX_ATTEMPTS, STM, Isolation, Turns, run
 from trioetcd.client.transport.channels import ServerChannel
 from trioetcd.client.transport.credentials import Credentials, GivenToken
 from trioetcd.client.transport.endpoints import Endpoints, Retry
-from trioetcd.client.transport.supervisor import Supervisor, logging_failures
+from trioetcd.client.transport.nursery import IsolatingNursery, logging_failures
 from trioetcd.client.transport.urls import User, addresses_and_user
 from trioetcd.client.values import Data, KeyValue, Value, to_bytes, to_seconds
 from trioetcd.process.signals import SignalReceiver
@@ -75,7 +75,7 @@ class Client(BaseClient):
     Every call can raise an `EtcdError`.  A write that is cancelled may still be applied.
     """
 
-    def __init__(self, endpoints: Endpoints, nursery: Supervisor) -> None:
+    def __init__(self, endpoints: Endpoints, nursery: IsolatingNursery) -> None:
         super().__init__(endpoints, nursery)
         self._locks = Locks(endpoints, self, self, nursery)
         self._turns = Turns()
@@ -660,7 +660,7 @@ async def _open_client_of(endpoints: Endpoints) -> AsyncIterator[Client]:
         async with outer_nursery() as nursery:  # outlives the blocks, which revoke their leases
             for channel in endpoints.channels:
                 nursery.start_soon(channel.run)
-            client = Client(endpoints, Supervisor(nursery))
+            client = Client(endpoints, IsolatingNursery(nursery))
             try:
                 with block:
                     yield client

@@ -22,7 +22,7 @@ import trio
 from trioetcd.client.errors import LeaseLost, MaybeApplied, NotApplied
 from trioetcd.client.transport.endpoints import LOCAL, READ, WRITE, Endpoints, decoded
 from trioetcd.client.transport.lifetime import Lifetime
-from trioetcd.client.transport.supervisor import Supervisor, logging_failures
+from trioetcd.client.transport.nursery import IsolatingNursery, logging_failures
 from trioetcd.client.values import AnyLease, lease_id_of, to_seconds
 from trioetcd.wire.errors import EtcdError, LeaseNotFound, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
@@ -232,7 +232,7 @@ class _KeepAliveStream:
 class SharedStream:
     """The keep-alive stream of a client's leases: open while it has any, replaced when it fails."""
 
-    def __init__(self, endpoints: Endpoints, nursery: Supervisor) -> None:
+    def __init__(self, endpoints: Endpoints, nursery: IsolatingNursery) -> None:
         self._endpoints = endpoints
         self._nursery = nursery
         self._stream: _KeepAliveStream | None = None
@@ -256,7 +256,7 @@ class SharedStream:
 class Leases:
     """`nursery` holds the tasks that keep leases alive."""
 
-    def __init__(self, endpoints: Endpoints, nursery: Supervisor) -> None:
+    def __init__(self, endpoints: Endpoints, nursery: IsolatingNursery) -> None:
         self._endpoints = endpoints
         self._nursery = nursery
         self._shared_stream = SharedStream(endpoints, nursery)

@@ -23,7 +23,7 @@ from trioetcd.client.background.caller import JobCaller, JobFunction
 from trioetcd.client.background.durations import duration_seconds
 from trioetcd.client.errors import log
 from trioetcd.client.transport.lifetime import Lifetime
-from trioetcd.client.transport.supervisor import Supervisor
+from trioetcd.client.transport.nursery import IsolatingNursery
 from trioetcd.wire.support.tasks import background_tasks
 
 if TYPE_CHECKING:
@@ -238,7 +238,7 @@ class BackgroundJob:
 class BackgroundJobs:
     """All background work of a client and its namespaces."""
 
-    def __init__(self, nursery: Supervisor, lifetime: Lifetime) -> None:
+    def __init__(self, nursery: IsolatingNursery, lifetime: Lifetime) -> None:
         self.works: dict[Work, bytes] = {}  # those that have not ended, with their `key`
         self._nursery = nursery
         self._lifetime = lifetime

@@ -15,7 +15,7 @@ from typing import Any, Generic, TypeVar
 import trio
 
 from trioetcd.client.errors import log
-from trioetcd.client.transport.supervisor import Supervisor
+from trioetcd.client.transport.nursery import IsolatingNursery
 
 ENTRY_SECONDS = 5.0  # after which an item of a loop that has not been entered is reported
 ENTERED_TWICE = (
@@ -80,7 +80,7 @@ class RequiredBlock(Generic[T]):
 class BlockSequence:
     """Makes the items of a loop in which each item must be entered before the next one."""
 
-    def __init__(self, what: str, nursery: Supervisor) -> None:
+    def __init__(self, what: str, nursery: IsolatingNursery) -> None:
         self._what = what
         self._advice = f"{what} begins only when the loop's item is entered: use `with` on it"
         self._nursery = nursery

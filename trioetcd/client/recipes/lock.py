@@ -27,7 +27,7 @@ from trioetcd.client.recipes.blocks import BlockSequence, RequiredBlock
 from trioetcd.client.recipes.leased_keys import KEY_IS_GONE, create_key, until_deleted
 from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.transport.endpoints import Endpoints
-from trioetcd.client.transport.supervisor import Supervisor
+from trioetcd.client.transport.nursery import IsolatingNursery
 from trioetcd.client.values import Data, KeyValue, Listing, Value, prefix_range, to_bytes
 from trioetcd.client.watch import Watch, WatchRange
 from trioetcd.wire.errors import ElectionNotLeader, LeaseNotFound, NoAnswer
@@ -86,7 +86,9 @@ def until(wait: float) -> float:
 class Locks:
     """The locks and leaderships of one client."""
 
-    def __init__(self, endpoints: Endpoints, kv: KV, leases: Leases, nursery: Supervisor) -> None:
+    def __init__(
+        self, endpoints: Endpoints, kv: KV, leases: Leases, nursery: IsolatingNursery
+    ) -> None:
         self._endpoints = endpoints
         self._kv = kv
         self._leases = leases

@@ -17,7 +17,7 @@ from math import inf
 import trio
 
 from trioetcd.client.transport.callers import on_callers_thread
-from trioetcd.client.transport.supervisor import calling_program
+from trioetcd.client.transport.nursery import calling_program
 from trioetcd.wire.errors import (
     AuthNotEnabled,
     AuthOldRevision,

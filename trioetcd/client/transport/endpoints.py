@@ -31,7 +31,7 @@ from trioetcd.client.transport.endpoint import Endpoint
 from trioetcd.client.transport.health import Condition
 from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.transport.namespace import remove_prefix, with_prefix
-from trioetcd.client.transport.supervisor import Supervisor
+from trioetcd.client.transport.nursery import IsolatingNursery
 from trioetcd.client.transport.urls import address_of, without_password
 from trioetcd.wire.errors import (
     MEMBER_REFUSALS,
@@ -102,7 +102,7 @@ class Endpoints:
         timeout: float = inf,
     ) -> None:
         self.endpoints = [Endpoint(channel, self) for channel in channels]
-        self.supervisor: Supervisor | None = None  # runs the probes; set by the client
+        self.nursery: IsolatingNursery | None = None  # runs the probes; set by the client
         self.timeout = timeout  # seconds for one call with its retries
         self.prefix = b""  # of the namespace
         self.lifetime = Lifetime()
@@ -230,8 +230,8 @@ class Endpoints:
         return None if self._credentials is None else self._credentials.latest
 
     def start_soon(self, task: Callable[[], Awaitable[None]]) -> None:
-        if self.supervisor is not None:
-            self.supervisor.start_soon(task)
+        if self.nursery is not None:
+            self.nursery.start_soon(task)
 
     def on_verdict(self, endpoint: Server) -> None:
         if self.is_quiet:

@@ -23,7 +23,7 @@ from trioetcd.client.bridge.thread import ENDED, Loop, Portal
 from trioetcd.client.client import Client, with_process
 from trioetcd.client.transport.credentials import Credentials
 from trioetcd.client.transport.endpoints import Endpoints, Retry
-from trioetcd.client.transport.supervisor import Supervisor, logging_failures
+from trioetcd.client.transport.nursery import IsolatingNursery, logging_failures
 from trioetcd.compat.etcd3.grpc_options import ConnectionOptions
 from trioetcd.process.trio_internals import bypass_gevent
 from trioetcd.wire.grpc.client.channel import Channel
@@ -152,7 +152,7 @@ class _Session:
             channels.append(self._channels.enter_context(pool.share(key, channel)))
         credentials = Credentials(settings.user, settings.password) if settings.user else None
         endpoints = Endpoints(channels, rng, settings.retry, credentials)
-        self.client = Client(endpoints, Supervisor(pool.nursery))
+        self.client = Client(endpoints, IsolatingNursery(pool.nursery))
 
     async def call(self, function: Callable[[], Awaitable[T]]) -> T:
         """Raises RuntimeError if the session is closed before the function has returned."""

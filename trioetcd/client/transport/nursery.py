@@ -21,7 +21,7 @@ Ts = TypeVarTuple("Ts")
 _is_supervised = ContextVar("is_supervised", default=False)
 
 
-class Supervisor:
+class IsolatingNursery:
     """A nursery whose tasks fail alone."""
 
     def __init__(self, nursery: trio.Nursery) -> None:
