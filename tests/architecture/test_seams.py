@@ -93,7 +93,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/server/config/certificate_check.py": "the type of a time handed in",
         "wire/certificates/verification.py": "the type of a time handed in",
         "trioetcd/client/recipes/clock.py": "the wall clock of schedules and retries",
-        "trioetcd/client/background/durations.py": "the type of a duration handed in",
+        "trioetcd/client/durations.py": "the type of a duration handed in",
         "trioetcd/client/values.py": "the type of a duration handed in",
         "trioetcd/client/recipes/schedule/timetable.py": "the local date of a time handed in",
         "trioetcd/client/recipes/schedule/records.py": "the type of a time zone handed in",

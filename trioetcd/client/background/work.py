@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.client.background.caller import JobCaller, JobFunction
-from trioetcd.client.background.durations import duration_seconds
+from trioetcd.client.durations import duration_seconds
 from trioetcd.client.errors import log
 from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.transport.nursery import IsolatingNursery

@@ -6,7 +6,7 @@ import time
 
 import trio
 
-from trioetcd.client.background.durations import duration_seconds as duration_seconds
+from trioetcd.client.durations import duration_seconds as duration_seconds
 from trioetcd.process.clocks import is_time_virtual
 
 MILLISECONDS = 1000  # in a second; times are stored in whole ones, which all workers round alike

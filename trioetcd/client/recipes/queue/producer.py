@@ -11,8 +11,8 @@ from itertools import chain
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
-from trioetcd.client.background.durations import duration_seconds
 from trioetcd.client.base import BaseClient
+from trioetcd.client.durations import duration_seconds
 from trioetcd.client.recipes.clock import wall_clock
 from trioetcd.client.recipes.queue.ids import digest_of, look_up
 from trioetcd.client.recipes.queue.protocol.keys import (

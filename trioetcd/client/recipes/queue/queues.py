@@ -25,9 +25,9 @@ from math import inf
 from typing import TYPE_CHECKING, ClassVar
 
 from trioetcd.client.background.caller import JobFunction
-from trioetcd.client.background.durations import duration_seconds
 from trioetcd.client.background.work import Work
 from trioetcd.client.base import BaseClient
+from trioetcd.client.durations import duration_seconds
 from trioetcd.client.errors import shown
 from trioetcd.client.lease import lease_seconds
 from trioetcd.client.recipes.blocks import RequiredBlock

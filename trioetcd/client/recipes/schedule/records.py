@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass
 from datetime import timedelta, tzinfo
 from typing import NamedTuple, TypeVar, get_type_hints
 
-from trioetcd.client.background.durations import duration_seconds
+from trioetcd.client.durations import duration_seconds
 from trioetcd.client.errors import shown
 from trioetcd.client.recipes.clock import MILLISECONDS
 from trioetcd.client.recipes.schedule.timetable import Cron, Interval, timetable

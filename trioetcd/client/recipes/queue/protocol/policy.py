@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from trioetcd.client.background.durations import duration_seconds
+from trioetcd.client.durations import duration_seconds
 from trioetcd.client.recipes.causes import CRASHED
 from trioetcd.client.recipes.queue.protocol.keys import Attempt
 
