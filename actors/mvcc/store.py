@@ -88,7 +88,7 @@ class Store:
         self.backend = backend
         self.leases = leases
         self.current_lease: Callable[[bytes], int] | None = leases.lease_of
-        self.feed = feed or ChangeFeed()
+        self.change_feed = feed or ChangeFeed()
         self.pins = Pins()
         self.index = KeyIndex()
         self.revision = FIRST_REVISION
@@ -280,8 +280,8 @@ class Store:
         self.counts.put_bytes += len(key) + len(value)
         keyvalue = encode_put(key, value, create, main, version, lease)
         self.backend.put_row(pack_row_key(main, b"_", sub), keyvalue)
-        if self.feed.is_active:
-            self.feed.add(Event(main, sub, key, keyvalue, False))
+        if self.change_feed.is_active:
+            self.change_feed.add(Event(main, sub, key, keyvalue, False))
         old_lease = self.leases.lease_of(key)
         if old_lease != lease:
             if old_lease:
@@ -391,8 +391,8 @@ class Store:
         """Write the row and the event of a deletion, and detach the key from its lease."""
         keyvalue = encode_tombstone(key)
         self.backend.put_row(tombstone_key(main, sub), keyvalue)
-        if self.feed.is_active:
-            self.feed.add(Event(main, sub, key, keyvalue, True))
+        if self.change_feed.is_active:
+            self.change_feed.add(Event(main, sub, key, keyvalue, True))
         lease = self.leases.lease_of(key)
         if lease:
             self.leases.detach(lease, key)
@@ -426,14 +426,14 @@ class Store:
         others.
         """
         self.has_unpublished = True
-        self.feed.unpublished = self.revision + 1
+        self.change_feed.unpublished = self.revision + 1
         self.leases.begin_unpublished()
 
     def publish(self) -> None:
         """End the revision that `begin_unpublished` started, and show it to readers."""
         self.end_revision()
         self.has_unpublished = False
-        self.feed.unpublished = 0
+        self.change_feed.unpublished = 0
         self.leases.publish()
 
     # -- Startup
@@ -449,11 +449,11 @@ class Store:
         self.compact_revision = found.compact_revision
         self.finished_compaction = found.finished_compaction
         # A damaged store may have stopped within a revision, and may have hashed wrong rows.
-        self.changes = self.feed.unpublished = 0
+        self.changes = self.change_feed.unpublished = 0
         self.has_unpublished = False
         self.compaction_hashes.clear()
-        if self.feed.is_active:
-            self.feed.skip_to(self.revision)
+        if self.change_feed.is_active:
+            self.change_feed.skip_to(self.revision)
         for key, lease in found.leased.items():
             if self.leases.exists(lease):
                 self.leases.attach(lease, key)

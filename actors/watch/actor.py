@@ -206,7 +206,7 @@ def handle(message: object, watches: WatchSet, now: float) -> None:
 
 def stop(watches: WatchSet, unread: list[object]) -> None:
     """Close every stream, including those of requests that were not handled."""
-    watches.store.feed.deactivate()
+    watches.store.change_feed.deactivate()
     for message in unread:
         if isinstance(message, Requests):
             for stream, _ in message.requests:

@@ -212,7 +212,7 @@ class WatchSet:
 
     def _place(self, watcher: Watcher) -> None:
         """Put a watcher, which is in no collection, where its next revision belongs."""
-        feed = self.store.feed
+        feed = self.store.change_feed
         if not feed.is_active:
             self.position = self.store.revision
         if watcher.next_revision <= self.position:
@@ -254,8 +254,8 @@ class WatchSet:
 
     def _release_feed(self) -> None:
         """Stop the feed if no watcher needs it, because it costs every put a little."""
-        if not self._synced and not self._future and self.store.feed.is_active:
-            self.store.feed.deactivate()
+        if not self._synced and not self._future and self.store.change_feed.is_active:
+            self.store.change_feed.deactivate()
 
     # -- Changes of the store
 
@@ -266,11 +266,11 @@ class WatchSet:
         """
         store = self.store
         last = store.revision
-        if not store.feed.is_active:
+        if not store.change_feed.is_active:
             self.position = last
         if self.position == last:
             return
-        start, changes = store.feed.drain(last)
+        start, changes = store.change_feed.drain(last)
         if start > self.position + 1:  # the feed has dropped changes that were too many for it
             yield from self._place_anew(last)
             return
@@ -330,8 +330,8 @@ class WatchSet:
         """Continue with a store that was replaced by a snapshot from the leader."""
         self.store = store
         revision = store.revision
-        if store.feed.is_active:
-            store.feed.skip_to(revision)  # all watchers read these changes from the store
+        if store.change_feed.is_active:
+            store.change_feed.skip_to(revision)  # all watchers read these changes from the store
         for _ in self._place_anew(revision):
             pass
 

@@ -32,7 +32,7 @@ def new_store() -> Store:
     for lease in LEASES:
         leases.grant(lease, 60)
     store = Store(backend, leases)
-    store.feed.activate(store.revision)
+    store.change_feed.activate(store.revision)
     return store
 
 
@@ -156,7 +156,7 @@ def test_incremental_work_has_the_same_result_and_is_unpublished_until_its_end(
             pauses += 1
             assert seen(sliced, questions, read_only) == before  # noqa: B023
             if rng.random() < 0.2:
-                told[True] += sliced.feed.drain(sliced.revision)[1]
+                told[True] += sliced.change_feed.drain(sliced.revision)[1]
                 assert all(event.main <= sliced.revision for event in told[True])
 
         apply = APPLY[type(request)]
@@ -164,8 +164,8 @@ def test_incremental_work_has_the_same_result_and_is_unpublished_until_its_end(
         assert outcome(partial(apply, sliced), request, pause) == expected, request
     assert pauses
     assert hash_of(sliced) == hash_of(whole)
-    told[True] += sliced.feed.drain(sliced.revision)[1]
-    told[False] += whole.feed.drain(whole.revision)[1]
+    told[True] += sliced.change_feed.drain(sliced.revision)[1]
+    told[False] += whole.change_feed.drain(whole.revision)[1]
     assert told[True] == told[False]
 
 

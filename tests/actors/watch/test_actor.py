@@ -184,7 +184,7 @@ async def test_a_hub_that_stops_ends_every_stream(member, autojump_clock):
         await asking.send(create(b"a"))  # it will not come to read this
     assert watching.stopped
     assert asking.stopped
-    assert not member.store.feed.is_active
+    assert not member.store.change_feed.is_active
     with pytest.raises(ActorStopped):
         await idle.send(create(b"a"))
 

@@ -156,12 +156,12 @@ class Run:
             self.store.put(key, b"", 0)
             self.history.append((revision, key))
         self.store.end_revision()
-        if self.store.feed.is_active:
+        if self.store.change_feed.is_active:
             self.hub.revision_exists()
 
     def replace(self) -> None:
         """A leader's snapshot takes the store's place: watchers receive no events for that."""
-        feed = self.store.feed
+        feed = self.store.change_feed
         wanted, feed.is_active = feed.is_active, False
         for _ in range(self.rng.randrange(1, 5)):
             self.write()

@@ -123,7 +123,7 @@ def test_watches_can_be_cancelled_in_every_state(world):
         world.watches.cancel(stream, watch_id)
     assert world.watches.watchers == 0
     assert not stream.blocked
-    assert not world.store.feed.is_active
+    assert not world.store.change_feed.is_active
     world.put(b"a")
     assert len(world.responses(stream)) == 6
 
@@ -149,7 +149,7 @@ def test_a_closed_stream_leaves_nothing_behind(world):
     assert world.watches.streams == {}
     assert world.watches.watchers == 0
     assert world.ticks.next_time == float("inf")
-    assert not world.store.feed.is_active
+    assert not world.store.change_feed.is_active
 
 
 # Events
@@ -379,11 +379,11 @@ def test_a_snapshot_in_the_same_store_is_sent_once_in_any_order(world, order):
 def test_the_feed_keeps_nothing_without_watchers():
     world = World()
     world.put(b"a")
-    assert world.store.feed.events == []
+    assert world.store.change_feed.events == []
     stream = world.client()
     world.watch(stream, b"a")
     world.put(b"a")
-    assert len(world.store.feed.events) == 1
+    assert len(world.store.change_feed.events) == 1
     assert isinstance(stream.sink, Client)
     assert new_store().revision == 1
 

@@ -103,7 +103,9 @@ class Run:
         states = [one.state for stream in self.streams for one in stream.watchers.values()]
         assert watches.watchers == len(states) - states.count(State.COMPACTED)
         assert watches.slow_watchers == states.count(State.BEHIND) + states.count(State.BLOCKED)
-        assert self.world.store.feed.is_active == (State.SYNCED in states or State.FUTURE in states)
+        assert self.world.store.change_feed.is_active == (
+            State.SYNCED in states or State.FUTURE in states
+        )
 
     def write(self) -> None:
         store = self.world.store
@@ -289,4 +291,4 @@ def test_every_watch_receives_exactly_its_changes(seed, monkeypatch):
     assert run.world.watches.events_total == run.events
     assert run.world.watches.watchers == 0
     assert run.world.watches.slow_watchers == 0
-    assert not run.world.store.feed.is_active
+    assert not run.world.store.change_feed.is_active

@@ -147,7 +147,7 @@ async def test_a_write_whose_fsync_fails_is_never_applied(
             async with open_node(NodeSettings(inline_steps=inline_steps), disk=disk) as node:
                 await Caller(node).put(b"a", b"0")
                 store, applied_index = node.parts.store, node.parts.rows.applied_index
-                store.feed.activate(store.revision)
+                store.change_feed.activate(store.revision)
                 monkeypatch.setattr(SyncPolicy, "is_inline", lambda *_: syncs_inline)
                 disk.fail_next_sync = True
                 for key in (b"a", b"b", b"a"):
@@ -156,7 +156,7 @@ async def test_a_write_whose_fsync_fails_is_never_applied(
     assert caught.group_contains(OSError, match="(?i)input/output error")
     assert store.revision == store.index.last == 2
     assert store.backend.applied_index == applied_index
-    assert store.feed.drain(store.revision)[1] == []
+    assert store.change_feed.drain(store.revision)[1] == []
     everything = store.cursor(etcdserverpb.RangeRequest(key=b"a", range_end=b"c"), 100).body
     found = etcdserverpb.RangeResponse.FromString(everything)
     assert [(kv.key, kv.value) for kv in found.kvs] == [(b"a", b"0")]

@@ -181,7 +181,7 @@ def watchers(watches: WatchSet | None, store: Store) -> Iterator[Family]:
     debugging = "etcd_debugging_mvcc"
     if watches is None:
         return
-    pending = len(store.feed.events)
+    pending = len(store.change_feed.events)
     yield gauge(f"{debugging}_watch_stream_total", "Watch streams.", len(watches.streams))
     yield gauge(f"{debugging}_watcher_total", "Watchers.", watches.watchers)
     yield gauge(

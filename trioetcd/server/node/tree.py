@@ -266,7 +266,7 @@ class AppliedListeners:
             self.backup(index, term, revision, entries)
         if revision != self._revision:
             self._revision = revision
-            if self.store.feed.is_active:  # else there are no watchers
+            if self.store.change_feed.is_active:  # else there are no watchers
                 self.hub.revision_exists()
         # Last, so that raft's inline step runs first: it responds to the writers.
         self.raft.applied(index, changes, entries, results)
