@@ -20,7 +20,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.listening import bound
 from trioetcd.server.node.ports import PeerTLS, serve_lobby_at, start_peer_ports
-from trioetcd.server.startup.start import Host, start_node
+from trioetcd.server.startup.start import StartupHooks, start_node
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.wire.support.log import Log, NullLog
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
@@ -45,9 +45,9 @@ async def start_listening_node(
             await start_peer_ports(node.parts, node.services, node.transport, places, tls.server)
 
         serve_lobby = partial(serve_lobby_at, listen_urls, seams.network, tls.server, log)
-        host = Host(serve_early=serve_peers, serve_lobby=serve_lobby)
+        hooks = StartupHooks(serve_early=serve_peers, serve_lobby=serve_lobby)
         seams = replace(seams, peer_tls=tls.client)
-        async with start_node(settings, seams, databases, log=log, tls=tls, host=host) as node:
+        async with start_node(settings, seams, databases, log=log, tls=tls, hooks=hooks) as node:
             yield node
 
 

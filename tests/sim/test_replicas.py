@@ -25,7 +25,7 @@ from trioetcd.actors.wal import tail
 from trioetcd.server.node.listening import bound
 from trioetcd.server.node.ports import start_peer_ports
 from trioetcd.server.peer import snapshots
-from trioetcd.server.startup.start import Host, start_node
+from trioetcd.server.startup.start import StartupHooks, start_node
 from trioetcd.testing.network import Route
 from trioetcd.wire.errors import EtcdError, NoLeader, NotSupportedForLearner
 
@@ -192,7 +192,7 @@ def test_a_replica_of_serve_that_starts_while_it_is_cut_off_does_the_same(monkey
         await trio.sleep(2)
         await kill(replica)
         cluster.network.cut(["r1"], [one.name for one in cluster.voters])
-        as_serve = partial(start_node, host=Host(serve_early=serve_early))
+        as_serve = partial(start_node, hooks=StartupHooks(serve_early=serve_early))
         monkeypatch.setattr("trioetcd.testing.member.start_node", as_serve)
         with trio.fail_after(8):
             assert await outcome(replica) == ""

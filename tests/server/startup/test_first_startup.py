@@ -18,7 +18,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.ports import PeerTLS
 from trioetcd.server.node.publication import LEADERLESS_SECONDS
 from trioetcd.server.node.seams import real_databases, real_seams
-from trioetcd.server.startup.start import Host, start_node
+from trioetcd.server.startup.start import StartupHooks, start_node
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
@@ -109,7 +109,7 @@ async def test_a_member_without_a_leader_logs_what_it_waits_for(autojump_clock):
 @pytest.mark.slow
 async def test_a_member_without_a_leader_says_why_its_peers_refuse_it(autojump_clock, nursery):
     urls = {name: (f"http://{name}:2380",) for name in "ab"}
-    network, log, hosts = MemoryNetwork("a"), LinesLog(), {name: Host() for name in urls}
+    network, log, hooks = MemoryNetwork("a"), LinesLog(), {name: StartupHooks() for name in urls}
 
     async def start(name: str) -> None:
         own = NodeSettings(
@@ -117,11 +117,11 @@ async def test_a_member_without_a_leader_says_why_its_peers_refuse_it(autojump_c
         )
         async with (
             real_seams(own, network.host(name), None, None, None, None) as seams,
-            start_node(own, seams, real_databases(own), log=log, tls=PeerTLS(), host=hosts[name]),
+            start_node(own, seams, real_databases(own), log=log, tls=PeerTLS(), hooks=hooks[name]),
         ):
             raise AssertionError("it cannot have joined")
 
     for name in urls:
         nursery.start_soon(start, name)
     await trio.sleep(LEADERLESS_SECONDS)
-    assert "b (cluster ID mismatch)" in hosts["a"].why_waiting()
+    assert "b (cluster ID mismatch)" in hooks["a"].why_waiting()

@@ -40,7 +40,7 @@ from trioetcd.server.node.ports import (
 )
 from trioetcd.server.node.running_node import Node
 from trioetcd.server.node.seams import real_databases, real_seams
-from trioetcd.server.startup.start import Host, start_node
+from trioetcd.server.startup.start import StartupHooks, start_node
 from trioetcd.server.startup.waiting_port import WaitingProtocols
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import not_found, plain_refusal
@@ -87,8 +87,9 @@ async def serve_node(
     """
     listen, tls, settings = config.listen, _read_certificates(config, log), _with_tokens(config)
     _look_at_certificates(config, log, is_new=is_new)
-    network, host = RealNetwork(listen.reuse_port, reuse_address=True), Host(built=spare_collector)
-    starting = partial(starting_page, lambda: host.why_waiting())
+    network = RealNetwork(listen.reuse_port, reuse_address=True)
+    hooks = StartupHooks(built=spare_collector)
+    starting = partial(starting_page, lambda: hooks.why_waiting())
     explaining = Answers(Registry(), starting, listen.limits, listen.keep_alive, time.time, 0.0)
     async with (
         _listening(network, listen) as places,
@@ -102,12 +103,12 @@ async def serve_node(
             log.info("serving metrics", address=url)
         client_ports = _ClientPorts(places, explaining, tls.clients, log)
         await nursery.start(client_ports.group.run)
-        host.serve_early = partial(_serve_early, listen, places, tls, log, probes)
-        host.serve_lobby = partial(_serve_lobby, places, tls, log)
+        hooks.serve_early = partial(_serve_early, listen, places, tls, log, probes)
+        hooks.serve_lobby = partial(_serve_lobby, places, tls, log)
         databases = real_databases(settings)
         async with (
             real_seams(settings, network, tls.peers.client, None, None, None) as seams,
-            start_node(settings, seams, databases, log=log, tls=tls.peers, host=host) as node,
+            start_node(settings, seams, databases, log=log, tls=tls.peers, hooks=hooks) as node,
             ending_with(node, is_embedded=False),
         ):
             keep_freed_memory()

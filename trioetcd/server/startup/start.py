@@ -63,7 +63,7 @@ other members, in tasks of the nursery."""
 
 
 @dataclass
-class Host:
+class StartupHooks:
     """What the program in which a member starts contributes, and learns about the startup."""
 
     is_embedded: bool = False  # in an application, where a replica may give up its data
@@ -125,7 +125,7 @@ async def open_node(
     settings = settings or NodeSettings()
     log = log or StandardLog("trioetcd.node")
     network = network or RealNetwork(reuse_port=False, reuse_address=True)
-    host = Host(serve_early is None, serve_early, serve_lobby, built)
+    hooks = StartupHooks(serve_early is None, serve_early, serve_lobby, built)
     certificate = _certificate(tls, log)
     async with bound(network, listen) as places:
         client_urls = tuple(url for place in places for url in place.urls)
@@ -135,28 +135,28 @@ async def open_node(
         async with (
             real_seams(settings, network, between.client, disk, password_worker, rng) as seams,
             _started(
-                partial(start_node, settings, seams, databases, log=log, tls=between), host
+                partial(start_node, settings, seams, databases, log=log, tls=between), hooks
             ) as node,
-            node.leaving_if_replica() if host.is_embedded else nullcontext(),
+            node.leaving_if_replica() if hooks.is_embedded else nullcontext(),
             accepting(node, places, certificate),
             node.handing_over(),
-            ending_with(node, is_embedded=host.is_embedded),
+            ending_with(node, is_embedded=hooks.is_embedded),
         ):
             node.client_urls = client_urls
-            if host.is_embedded:
+            if hooks.is_embedded:
                 await _until_log_is_whole(node)
             yield node
 
 
 @asynccontextmanager
 async def _started(
-    start: Callable[..., AbstractAsyncContextManager[Node]], host: Host
+    start: Callable[..., AbstractAsyncContextManager[Node]], hooks: StartupHooks
 ) -> AsyncIterator[Node]:
     """Start a member, and repeat that for as long as it may raise `StartAgain`."""
     is_running = False
     while not is_running:
         with may_start_again():
-            async with start(host=host) as node:
+            async with start(hooks=hooks) as node:
                 if node.parts.healer.has_unused_copy:
                     await _until_log_is_whole(node)
                 is_running = True
@@ -209,20 +209,20 @@ async def start_node(
     *,
     log: Log,
     tls: PeerTLS,
-    host: Host | None = None,
+    hooks: StartupHooks | None = None,
 ) -> AsyncIterator[Node]:
     """`open_node` with all access to the outside passed in.
 
     The block begins when the member serves, or when it has refused clients for a request timeout:
     its ports then tell them the reason.
     """
-    host = host or Host()
+    hooks = hooks or StartupHooks()
     secure_urls = [url for url in settings.peer_urls if url.startswith(("https:", "unixs:"))]
-    if secure_urls and tls.server is None and host.serve_early is None and settings.has_peers:
+    if secure_urls and tls.server is None and hooks.serve_early is None and settings.has_peers:
         raise StartError(f"the peer URL {secure_urls[0]} needs certificates: give --peer-certs-dir")
     async with AsyncExitStack() as stack:
         directory = stack.enter_context(closing(DataDirectory(settings, seams.disk, databases)))
-        storage, join_request = await _open(settings, seams, directory, log, tls, host)
+        storage, join_request = await _open(settings, seams, directory, log, tls, hooks)
         stack.callback(storage.close)
         with as_start_error():
             if join_request is not None:
@@ -230,16 +230,16 @@ async def start_node(
             has_joined = directory.has_joined(storage.member_id)
         node = _assemble(settings, storage, seams, log, is_joining=join_request is not None)
         entrance = Entrance(node, join_request, has_joined=has_joined, is_copy=storage.is_copy)
-        host.built()
-        if host.serve_early is None and settings.has_peers:
+        hooks.built()
+        if hooks.serve_early is None and settings.has_peers:
             places = await stack.enter_async_context(bound(seams.network, settings.peer_urls))
             await start_peer_ports(node.parts, node.services, node.transport, places, tls.server)
         async with _named(node), outer_nursery() as nursery:
-            if host.serve_early is not None:
-                await host.serve_early(node, nursery)
-            host.why_waiting = entrance.why_waiting
+            if hooks.serve_early is not None:
+                await hooks.serve_early(node, nursery)
+            hooks.why_waiting = entrance.why_waiting
             await nursery.start(node.run)
-            if not await entrance.try_to_enter(serves_cut_off=host.serve_early is not None):
+            if not await entrance.try_to_enter(serves_cut_off=hooks.serve_early is not None):
                 nursery.start_soon(entrance.enter)
             async with node.handing_over():
                 yield node
@@ -251,14 +251,14 @@ async def _open(
     directory: DataDirectory,
     log: Log,
     tls: PeerTLS,
-    host: Host,
+    hooks: StartupHooks,
 ) -> tuple[Storage, JoinRequest | None]:
     """Inspect, decide and act.  The entries that were read are freed when raft drops them."""
     facts = inspect(directory, settings)
     situation = Situation(settings, directory, facts, classify(facts, settings), seams.rng, log)
-    planner = Planner(situation, seams, host.report, is_embedded=host.is_embedded)
+    planner = Planner(situation, seams, hooks.report, is_embedded=hooks.is_embedded)
     own_ports = partial(serve_lobby_at, settings.peer_urls, seams.network, tls.server, log)
-    plan = await planner.find_plan(host.serve_lobby or own_ports)
+    plan = await planner.find_plan(hooks.serve_lobby or own_ports)
     return open_storage(plan, situation), planner.join_request
 
 
