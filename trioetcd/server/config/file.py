@@ -25,6 +25,7 @@ from trioetcd.server.config.flag import (
     parse_milliseconds,
     parse_seconds,
     parse_text,
+    show_value,
 )
 from trioetcd.server.config.flags import ANCIENT, BY_NAME
 from trioetcd.server.config.sources import ConfigError, Given, Names, Remark
@@ -174,34 +175,34 @@ def _is_given(name: str, value: Any) -> bool:
 
 
 def _convert(name: str, value: Any, where: str) -> Any:
-    """Convert a YAML value to the flag's type.  Raises ConfigError."""
+    """Parse a YAML value with its flag's parser.  Raises ConfigError.
+
+    Only two forms have no text on the command line: a YAML list, and etcd's bare nanoseconds.
+    """
     parse = BY_NAME[name].parse
     try:
-        if parse in _DURATIONS and as_number(value) is None:
-            return _duration(parse, str(value))
-        if parse is parse_duration:
-            return _number(value, "whole nanoseconds") / 1e9
-        if parse in _NUMBERS or parse in _DURATIONS:
-            return parse(str(_number(value, "a whole number")))
-        if parse is parse_bool:
-            switch = as_bool(value)
-            if switch is None:
-                raise BadValue("must be true or false")
-            return switch
         if parse in _LISTS and isinstance(value, list):
             return tuple(str(item) for item in value)
-        if isinstance(value, str) or parse is parse_days:  # YAML reads its 0 as a number
-            return parse(str(value))
-        raise BadValue("must be a string")
+        if parse is parse_duration and as_number(value) is not None:
+            return _number(value, "whole nanoseconds") / 1e9
+        return parse(_as_text(parse, value))
     except BadValue as error:
-        raise ConfigError(f"cannot parse {where}: {value!r}: {error}") from error
+        is_bad_duration = parse in _DURATIONS and as_number(value) is None
+        why = f"must be {FORMS[parse]}" if is_bad_duration else error
+        raise ConfigError(f"cannot parse {where}: {value!r}: {why}") from error
 
 
-def _duration(parse: Parser, text: str) -> Any:
-    try:
-        return parse(text)
-    except BadValue:
-        raise BadValue(f"must be {FORMS[parse]}") from None
+def _as_text(parse: Parser, value: Any) -> str:
+    """A YAML value as the command line would have it.  Raises BadValue for a wrong YAML type."""
+    if parse is parse_bool:
+        if (switch := as_bool(value)) is None:
+            raise BadValue("must be true or false")
+        return show_value(switch)
+    if parse in _NUMBERS or (parse in _DURATIONS and as_number(value) is not None):
+        return str(_number(value, "a whole number"))
+    if isinstance(value, str) or parse is parse_days:  # YAML reads its 0 as a number
+        return str(value)
+    raise BadValue("must be a string")
 
 
 def _too_short(name: str, value: Any, key: str) -> list[Remark]:
