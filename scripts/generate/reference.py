@@ -14,7 +14,7 @@ import subprocess
 import sys
 import textwrap
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import MISSING
+from dataclasses import MISSING, is_dataclass
 from functools import cached_property
 from importlib import import_module
 from itertools import groupby, takewhile
@@ -26,6 +26,7 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
 from trioetcd.errors import EtcdError  # noqa: E402
+from trioetcd.server.config.flag import flags_of  # noqa: E402
 
 TARGET = ROOT / "docs" / "reference" / "python"
 MODULES = (
@@ -225,12 +226,23 @@ class Shown:
     def _attributes(self) -> Iterator[str]:
         lines = inspect.getsource(self.kind).splitlines()
         rows = [
-            f"| `{name}` | {self._type(name, kind)} | {_comment(lines, line - 1)} |"
+            f"| `{name}` | {self._type(name, kind)} | {self._meaning(name, lines, line)} |"
             for name, kind, line in self._assigned()
             if name not in PARTS.get(self.kind.__name__, ())
         ]
         if rows:
             yield "\n".join(["| Attribute | Type | Description |", "|---|---|---|", *rows])
+
+    def _meaning(self, name: str, lines: list[str], line: int) -> str:
+        """An attribute's comment, after the description of its flag if it has one."""
+        comment = _comment(lines, line - 1)
+        flags = flags_of(self.kind) if is_dataclass(self.kind) else {}
+        if name not in flags:
+            return comment
+        as_field = {f"--{flag.name}": f"`{field}`" for field, flag in flags.items()}
+        meaning = flags[name].meaning.replace(" (trioetcd only)", "")
+        meaning = re.sub(r"--[\w-]+", lambda found: as_field.get(found[0], found[0]), meaning)
+        return f"{meaning} {comment}".rstrip()
 
     def _type(self, name: str, kind: ast.expr | None) -> str:
         """Of an attribute, with its default."""

@@ -8,10 +8,16 @@ from dataclasses import fields, is_dataclass, replace
 import pytest
 
 from tests.architecture.source import ROOT
-from trioetcd.server.config import checks, node_settings, server
-from trioetcd.server.config.flag import Flag, parse_urls, show_value
-from trioetcd.server.config.flags import FLAGS
+from trioetcd.server.config import checks, node_settings, server, server_settings
+from trioetcd.server.config.flag import Flag, flags_of, parse_urls, show_value
+from trioetcd.server.config.flags import BY_NAME, FLAGS
 
+SETTINGS = [
+    kind
+    for module in (server, server_settings, node_settings)
+    for kind in vars(module).values()
+    if is_dataclass(kind) and kind.__module__ == module.__name__
+]
 # These end the command, accept only one value, or are reported as having no effect.
 NOT_SETTINGS = {"version", "config-file", "enable-v2", "discovery-fallback", "logger"}
 NOT_SETTINGS |= {*checks.REFUSED, *checks.NO_EFFECT}
@@ -93,16 +99,34 @@ def test_a_flag_changes_a_setting(flag: Flag):
     assert settings(after) != settings(before), f"config/server.py does not use --{flag.name}"
 
 
+def test_each_flag_is_declared_once():
+    names = [name for flag in FLAGS for name in (flag.name, *flag.aliases)]
+    assert [name for name in names if names.count(name) > 1] == []
+    for kind in SETTINGS:
+        for flag in flags_of(kind).values():
+            assert flag.name in BY_NAME, f"add {kind.__name__} to SETTINGS in config/flags.py"
+            used = BY_NAME[flag.name]
+            assert used == replace(flag, section=used.section), f"--{flag.name} is declared twice"
+
+
+def test_serve_and_an_embedded_member_have_the_same_defaults():
+    assert settings({}).node == node_settings.NodeSettings(
+        data_dir="default.etcd",
+        initial_cluster={"default": ("http://localhost:2380",)},
+        joinable=True,
+    )
+
+
 def test_every_setting_is_read():
-    paths = [path for folder in ("trioetcd", "actors") for path in (ROOT / folder).rglob("*.py")]
-    read = {name for path in paths for name in re.findall(r"\.(\w+)", path.read_text())}
+    """Validating a setting, or logging it at startup, does not count."""
+    paths = {*(ROOT / "trioetcd/server").rglob("*.py"), ROOT / "trioetcd/cli/serve/main.py"}
+    source = "".join(path.read_text() for path in paths if not path.name.endswith("checks.py"))
+    read = set(re.findall(r"\.(\w+)", source))
     read |= {one.name for one in fields(node_settings.TracingSettings)}  # passed on with `asdict`
     unread = [
         f"{kind.__name__}.{one.name}"
-        for module in (server, node_settings)
-        for kind in vars(module).values()
-        if is_dataclass(kind) and kind.__module__ == module.__name__
+        for kind in SETTINGS
         for one in fields(kind)
         if one.name not in read
     ]
-    assert unread == []
+    assert unread == [], "nothing reads these settings"

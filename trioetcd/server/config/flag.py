@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field, fields, replace
 from typing import Any
 
 from trioetcd.actors.cluster.urls import check_urls
@@ -45,10 +45,22 @@ def variable(name: str) -> str:
     return "ETCD_" + name.upper().replace("-", "_")
 
 
+def set_by(flag: Flag, *, section: str = "Member", is_secret: bool = False) -> Any:
+    """Declare a dataclass field that has the flag's value and default.
+
+    The help shows the flag at the end of `section`, unless `flags.py` lists it elsewhere.
+    """
+    metadata = {Flag: replace(flag, section=section)}
+    return field(default=flag.default, repr=not is_secret, metadata=metadata)
+
+
+def flags_of(settings: type) -> dict[str, Flag]:
+    """The flags that a dataclass declares with `set_by`, by the names of their fields."""
+    return {one.name: one.metadata[Flag] for one in fields(settings) if Flag in one.metadata}
+
+
 def section(name: str, *flags: Flag) -> tuple[Flag, ...]:
-    return tuple(
-        Flag(f.name, f.parse, f.default, f.meaning, name, f.aliases, f.ignored) for f in flags
-    )
+    return tuple(replace(flag, section=name) for flag in flags)
 
 
 def text(name: str, default: str, meaning: str, *aliases: str) -> Flag:

@@ -1,5 +1,8 @@
 """All flags of `trioetcd serve`, and the text of `--help`.
 
+A flag whose value is one setting is declared at that field, with `set_by`.  It is listed here only
+if it needs a particular position in the help.  All other flags are declared here.
+
 Names, defaults and meanings are etcd's; the names of older releases are aliases.  `ignored` flags
 are accepted without effect, with the reason in their meaning.
 Source: etcd server/etcdmain/config.go, help.go; server/embed/config.go.
@@ -7,20 +10,18 @@ Source: etcd server/etcdmain/config.go, help.go; server/embed/config.go.
 
 from __future__ import annotations
 
+from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.config.feature_gates import parse_gates
 from trioetcd.server.config.flag import (
     Flag,
     count,
     experimental,
+    flags_of,
     ignored,
     integer,
     parse_anything,
     parse_choice,
-    parse_endpoints,
-    parse_join,
     parse_milliseconds,
-    parse_origins,
-    parse_release,
     parse_seconds,
     parse_text,
     seconds,
@@ -28,48 +29,67 @@ from trioetcd.server.config.flag import (
     show_value,
     switch,
     text,
-    urls,
     words,
 )
-from trioetcd.wire.go import parse_bool, parse_days, parse_duration, parse_uint, parse_uint32
-from trioetcd.wire.version import ETCD_VERSION
+from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettings, TracingSettings
+from trioetcd.server.config.server_settings import (
+    AuthSettings,
+    DiscoverySettings,
+    HTTPSettings,
+    ListenSettings,
+)
+from trioetcd.wire.go import parse_bool, parse_duration, parse_uint, parse_uint32
+from trioetcd.wire.http2.limits import KeepAlive
+
+SETTINGS = (
+    NodeSettings,
+    TracingSettings,
+    ListenSettings,
+    HTTPSettings,
+    DiscoverySettings,
+    AuthSettings,
+)
+OF_FIELDS = {flag.name: flag for kind in SETTINGS for flag in flags_of(kind).values()}
+_RETENTION, _KEEP_ALIVE = Retention(), KeepAlive()
 
 MEMBER = section(
     "Member",
-    text("name", "default", "Human-readable name for this member."),
+    OF_FIELDS["name"],
     text("data-dir", "", "Path to the data directory (default: ${name}.etcd)."),
     text("wal-dir", "", "Path to a dedicated directory for the write-ahead log."),
-    count("snapshot-count", 10_000, "Number of applied entries that triggers a snapshot."),
+    count(
+        "snapshot-count",
+        _RETENTION.snapshot_count,
+        "Number of applied entries that triggers a snapshot.",
+    ),
     count(
         "snapshot-catchup-entries",
-        5000,
+        _RETENTION.catchup_entries,
         "Log entries kept after a snapshot, for followers that lag.",
         experimental("snapshot-catchup-entries"),
         experimental("snapshot-catch-up-entries"),  # in a configuration file
     ),
-    count("max-wals", 5, "Log segments to keep (0 is unlimited)."),
-    count("max-snapshots", 5, "Snapshot files to keep (0 is unlimited)."),
+    count("max-wals", _RETENTION.max_wals, "Log segments to keep (0 is unlimited)."),
+    count("max-snapshots", _RETENTION.max_snapshots, "Snapshot files to keep (0 is unlimited)."),
     Flag(
         "heartbeat-interval",
         parse_milliseconds,
-        100,
+        round(1000 * NodeSettings.heartbeat_interval),
         "Time of a heartbeat interval (in milliseconds).",
     ),
     Flag(
         "election-timeout",
         parse_milliseconds,
-        1000,
+        round(1000 * NodeSettings.election_timeout),
         "Time for an election to time out (in milliseconds).",
     ),
-    switch("initial-election-tick-advance", True, "Start the first election early."),
-    urls("listen-peer-urls", "http://localhost:2380", "URLs to listen on for other members."),
-    urls("listen-client-urls", "http://localhost:2379", "URLs to listen on for clients."),
-    urls("listen-client-http-urls", "", "URLs to listen on for HTTP requests only."),
-    integer(
-        "quota-backend-bytes", 0, "Database size at which the NOSPACE alarm is raised (0: 2 GiB)."
-    ),
-    switch("auto-reclaim", False, "Compact and defragment before old revisions fill the quota."),
-    switch("reserve-defrag-space", False, "Refuse writes that leave no space to defragment."),
+    OF_FIELDS["initial-election-tick-advance"],
+    OF_FIELDS["listen-peer-urls"],
+    OF_FIELDS["listen-client-urls"],
+    OF_FIELDS["listen-client-http-urls"],
+    OF_FIELDS["quota-backend-bytes"],
+    OF_FIELDS["auto-reclaim"],
+    OF_FIELDS["reserve-defrag-space"],
     ignored(
         "backend-bbolt-freelist-type",
         parse_text,
@@ -79,22 +99,28 @@ MEMBER = section(
     ),
     seconds("backend-batch-interval", 0.0, "Maximum time between backend commits (0: 1s)."),
     integer("backend-batch-limit", 0, "Maximum changes between backend commits (0: 10000)."),
-    count("max-txn-ops", 128, "Maximum number of operations in a transaction."),
-    count("max-request-bytes", 1_572_864, "Largest request, in bytes."),
+    OF_FIELDS["max-txn-ops"],
+    OF_FIELDS["max-request-bytes"],
     Flag(
         "max-concurrent-streams",
         parse_uint32,
         4_294_967_295,
         "Maximum number of open streams of a client.",
     ),
-    seconds("grpc-keepalive-min-time", 5.0, "Shortest time between a client's pings."),
     seconds(
-        "grpc-keepalive-interval", 7200.0, "Idle time after which the server pings (0: never)."
+        "grpc-keepalive-min-time", _KEEP_ALIVE.min_time, "Shortest time between a client's pings."
     ),
-    seconds("grpc-keepalive-timeout", 20.0, "Time to wait for the response to a ping."),
-    switch("socket-reuse-port", False, "Set SO_REUSEPORT on listeners."),
+    seconds(
+        "grpc-keepalive-interval",
+        _KEEP_ALIVE.interval,
+        "Idle time after which the server pings (0: never).",
+    ),
+    seconds(
+        "grpc-keepalive-timeout", _KEEP_ALIVE.timeout, "Time to wait for the response to a ping."
+    ),
+    OF_FIELDS["socket-reuse-port"],
     ignored("socket-reuse-address", parse_bool, False, "Listeners always have SO_REUSEADDR."),
-    switch("enable-grpc-gateway", True, "Serve the JSON gateway."),
+    OF_FIELDS["enable-grpc-gateway"],
     seconds("raft-read-timeout", 5.0, "Read timeout of connections between members."),
     seconds("raft-write-timeout", 5.0, "Write timeout of connections between members."),
     ignored(
@@ -104,14 +130,9 @@ MEMBER = section(
         "The interpreter manages memory.",
         experimental("memory-mlock"),
     ),
-    count("max-learners", 1, "Maximum number of learners.", experimental("max-learners")),
+    OF_FIELDS["max-learners"],
     Flag("feature-gates", parse_gates, {}, "Name=true|false pairs, comma separated."),
-    Flag(
-        "reported-version",
-        parse_release,
-        ETCD_VERSION,
-        "etcd release to report and follow, 3.4.0 to 3.7.99 (trioetcd only).",
-    ),
+    OF_FIELDS["reported-version"],
     text(
         "config-file",
         "",
@@ -122,7 +143,7 @@ MEMBER = section(
 
 CLUSTERING = section(
     "Clustering",
-    urls("initial-advertise-peer-urls", "http://localhost:2380", "Peer URLs to advertise."),
+    OF_FIELDS["initial-advertise-peer-urls"],
     text("initial-cluster", "", "name=url pairs of the initial members, comma separated."),
     text(
         "founders",
@@ -135,20 +156,11 @@ CLUSTERING = section(
         "new",
         "Initial cluster state ('new' or 'existing').",
     ),
-    text(
-        "initial-cluster-token",
-        "etcd-cluster",
-        "Token that distinguishes clusters that are bootstrapped with the same URLs.",
-    ),
-    urls("advertise-client-urls", "http://localhost:2379", "Client URLs to advertise."),
-    Flag(
-        "join",
-        parse_join,
-        (),
-        "Client URLs of a cluster to join; ignored once the member has data (trioetcd only).",
-    ),
-    switch("replace", False, "With --join: replace the member of this --name, if it is down."),
-    switch("replica", False, "With --join: serve clients as a read replica, without a vote."),
+    OF_FIELDS["initial-cluster-token"],
+    OF_FIELDS["advertise-client-urls"],
+    OF_FIELDS["join"],
+    OF_FIELDS["replace"],
+    OF_FIELDS["replica"],
     text("join-user", "", "User with the role root, for --join."),
     text("join-password", "", "Password of --join-user; safer in ETCD_JOIN_PASSWORD."),
     text("join-cert", "", "Client certificate for --join (default: this member's certificate)."),
@@ -162,12 +174,12 @@ CLUSTERING = section(
         "exit",
         "What to do when discovery fails ('exit').",
     ),
-    text("discovery-srv", "", "DNS domain whose SRV records list the initial members."),
-    text("discovery-srv-name", "", "Suffix of the SRV names looked up."),
-    text("discovery-token", "", "Token of the v3 discovery service."),
-    Flag("discovery-endpoints", parse_endpoints, (), "Endpoints of the v3 discovery service."),
-    seconds("discovery-dial-timeout", 2.0, "Dial timeout of the v3 discovery service."),
-    seconds("discovery-request-timeout", 5.0, "Request timeout of the v3 discovery service."),
+    OF_FIELDS["discovery-srv"],
+    OF_FIELDS["discovery-srv-name"],
+    OF_FIELDS["discovery-token"],
+    OF_FIELDS["discovery-endpoints"],
+    OF_FIELDS["discovery-dial-timeout"],
+    OF_FIELDS["discovery-request-timeout"],
     ignored(
         "discovery-keepalive-time",
         parse_duration,
@@ -180,17 +192,15 @@ CLUSTERING = section(
         6.0,
         "The discovery service is queried only once.",
     ),
-    switch("discovery-insecure-transport", True, "Talk to the discovery service without TLS."),
-    switch("discovery-insecure-skip-tls-verify", False, "Do not verify the discovery service."),
-    text("discovery-cert", "", "Client certificate for the discovery service."),
-    text("discovery-key", "", "Key of --discovery-cert."),
-    text("discovery-cacert", "", "CA of the discovery service."),
-    text("discovery-user", "", "User of the discovery service."),
-    text("discovery-password", "", "Password of the discovery service."),
-    switch(
-        "strict-reconfig-check", True, "Reject membership changes that would cause quorum loss."
-    ),
-    switch("pre-vote", True, "Ask whether an election could be won before starting one."),
+    OF_FIELDS["discovery-insecure-transport"],
+    OF_FIELDS["discovery-insecure-skip-tls-verify"],
+    OF_FIELDS["discovery-cert"],
+    OF_FIELDS["discovery-key"],
+    OF_FIELDS["discovery-cacert"],
+    OF_FIELDS["discovery-user"],
+    OF_FIELDS["discovery-password"],
+    OF_FIELDS["strict-reconfig-check"],
+    OF_FIELDS["pre-vote"],
     text(
         "auto-compaction-retention",
         "0",
@@ -260,7 +270,7 @@ SECURITY = section(
         "",
         "Host names, one of which a peer certificate must be valid for.",
     ),
-    switch("peer-auto-tls", False, "Make a self-signed certificate for other members."),
+    OF_FIELDS["peer-auto-tls"],
     count("self-signed-cert-validity", 1, "Years that self-signed certificates are valid."),
     text("peer-crl-file", "", "Path to the peers' certificate revocation list."),
     switch(
@@ -272,26 +282,26 @@ SECURITY = section(
     words("cipher-suites", "", "TLS cipher suites allowed, by Go's names."),
     text("tls-min-version", "TLS1.2", "Lowest TLS version allowed."),
     text("tls-max-version", "", "Highest TLS version allowed."),
-    Flag("cors", parse_origins, ("*",), "Origins allowed to call the JSON gateway."),
-    words("host-whitelist", "*", "Host headers accepted on plain HTTP."),
+    OF_FIELDS["cors"],
+    OF_FIELDS["host-whitelist"],
     ignored("ca-file", parse_text, "", "Deprecated by trusted-ca-file."),
     ignored("peer-ca-file", parse_text, "", "Deprecated by peer-trusted-ca-file."),
 )
 
 AUTH = section(
     "Auth",
-    text("auth-token", "simple", "Type of authentication tokens: 'simple' or 'jwt,…'."),
+    OF_FIELDS["auth-token"],
     text(
         "root-password-file",
         "",
         "File with the password of root; a new cluster then begins with authentication enabled. "
         "ETCD_ROOT_PASSWORD may hold the password instead.",
     ),
-    count("bcrypt-cost", 10, "Cost of hashing passwords."),
+    OF_FIELDS["bcrypt-cost"],
     Flag(
         "auth-token-ttl",
         parse_seconds,
-        300,
+        round(SimpleTokenSettings.ttl),
         "Seconds after its last use at which a simple token expires.",
     ),
 )
@@ -299,18 +309,8 @@ AUTH = section(
 BACKUP = section(
     "Backup",
     text("backup-to", "", "Back up continuously to a shared directory, or s3://BUCKET/PREFIX."),
-    Flag(
-        "backup-retention",
-        parse_days,
-        7 * 86400.0,
-        "How far back the backup can restore, such as 7d.",
-    ),
-    Flag(
-        "backup-interval",
-        parse_days,
-        0.5,
-        "Time between uploads; a restore can lack the writes since the last upload.",
-    ),
+    OF_FIELDS["backup-retention"],
+    OF_FIELDS["backup-interval"],
     text("backup-key-file", "", "File with a random key that encrypts the backup."),
 )
 
@@ -331,18 +331,8 @@ LOGGING = section(
         '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
         "Log rotation settings; maxsize is in MB.",
     ),
-    seconds(
-        "warning-apply-duration",
-        0.1,
-        "Log entries that take longer than this to apply.",
-        experimental("warning-apply-duration"),
-    ),
-    seconds(
-        "warning-unary-request-duration",
-        0.3,
-        "Log requests that take longer than this.",
-        experimental("warning-unary-request-duration"),
-    ),
+    OF_FIELDS["warning-apply-duration"],
+    OF_FIELDS["warning-unary-request-duration"],
     switch("debug", False, "Same as --log-level=debug."),
     text("audit-log", "", "File that records the user, request and result of every call."),
     ignored("log-package-levels", parse_text, "", "There are no log levels per package."),
@@ -351,32 +341,17 @@ LOGGING = section(
 MONITORING = section(
     "Monitoring",
     text("metrics", "basic", "Level of detail of the metrics: basic or extensive."),
-    urls("listen-metrics-urls", "", "More URLs to serve metrics and health on."),
-    switch("enable-pprof", False, "Serve /debug/profile."),
+    OF_FIELDS["listen-metrics-urls"],
+    OF_FIELDS["enable-pprof"],
     switch(
         "enable-distributed-tracing",
         False,
         "Export a span for each sampled call; needs the optional tracing extra.",
         experimental("enable-distributed-tracing"),
     ),
-    text(
-        "distributed-tracing-address",
-        "localhost:4317",
-        "Address of the OTLP collector (gRPC, without TLS).",
-        experimental("distributed-tracing-address"),
-    ),
-    text(
-        "distributed-tracing-service-name",
-        "etcd",
-        "service.name of the spans.",
-        experimental("distributed-tracing-service-name"),
-    ),
-    text(
-        "distributed-tracing-instance-id",
-        "",
-        "service.instance.id of the spans.",
-        experimental("distributed-tracing-instance-id"),
-    ),
+    OF_FIELDS["distributed-tracing-address"],
+    OF_FIELDS["distributed-tracing-service-name"],
+    OF_FIELDS["distributed-tracing-instance-id"],
     count(
         "distributed-tracing-sampling-rate",
         0,
@@ -387,22 +362,9 @@ MONITORING = section(
 
 CHECKS = section(
     "Checks and unsafe features",
-    switch(
-        "auto-repair",
-        True,
-        "Recover a damaged or lost database or log automatically; if false, the member exits.",
-    ),
-    seconds(
-        "scrub-interval",
-        10.0,
-        "Pause between background checks of the database's checksums (0: no checks).",
-    ),
-    seconds(
-        "corrupt-check-time",
-        0.0,
-        "Time between comparisons of members' data (0: never).",
-        experimental("corrupt-check-time"),
-    ),
+    OF_FIELDS["auto-repair"],
+    OF_FIELDS["scrub-interval"],
+    OF_FIELDS["corrupt-check-time"],
     seconds(
         "compact-hash-check-time",
         60.0,
@@ -421,12 +383,7 @@ CHECKS = section(
         "Pause between steps of a compaction.",
         experimental("compaction-sleep-interval"),
     ),
-    seconds(
-        "watch-progress-notify-interval",
-        600.0,
-        "Time between progress notifications.",
-        experimental("watch-progress-notify-interval"),
-    ),
+    OF_FIELDS["watch-progress-notify-interval"],
     seconds(
         "downgrade-check-time",
         5.0,
@@ -439,7 +396,7 @@ CHECKS = section(
         "Defragment at startup if that frees at least this many megabytes.",
         experimental("bootstrap-defrag-threshold-megabytes"),
     ),
-    switch("force-new-cluster", False, "Start a one-member cluster from existing data."),
+    OF_FIELDS["force-new-cluster"],
     switch("unsafe-no-fsync", False, "Disable fsync; a crash of the machine can lose data."),
     switch(
         "experimental-initial-corrupt-check", False, "Enable the feature gate InitialCorruptCheck."
@@ -493,16 +450,16 @@ ANCIENT = section(
     ),
 )
 
-FLAGS: tuple[Flag, ...] = (
-    *MEMBER,
-    *CLUSTERING,
-    *SECURITY,
-    *AUTH,
-    *BACKUP,
-    *LOGGING,
-    *MONITORING,
-    *CHECKS,
-    *ANCIENT,
+
+def _with_unlisted(*listed: Flag) -> tuple[Flag, ...]:
+    """Add the remaining flags of fields, each at the end of its section."""
+    names, sections = {flag.name for flag in listed}, [flag.section for flag in listed]
+    unlisted = [flag for flag in OF_FIELDS.values() if flag.name not in names]
+    return tuple(sorted([*listed, *unlisted], key=lambda flag: sections.index(flag.section)))
+
+
+FLAGS = _with_unlisted(
+    *MEMBER, *CLUSTERING, *SECURITY, *AUTH, *BACKUP, *LOGGING, *MONITORING, *CHECKS, *ANCIENT
 )
 BY_NAME: dict[str, Flag] = {flag.name: flag for flag in FLAGS} | {
     alias: flag for flag in FLAGS for alias in flag.aliases

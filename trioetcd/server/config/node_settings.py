@@ -1,4 +1,8 @@
-"""Settings of one member.  The command line makes them from flags; a program may make its own."""
+"""Settings of one member.  The command line makes them from flags; a program may make its own.
+
+A field that is `set_by` a flag has the flag's default and description.  A comment above such a
+field continues that description in the Python reference.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,10 @@ from trioetcd.actors.mvcc.checks import DEFAULT_MAX_TXN_OPS
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.api.observe.slow_requests import APPLY_SECONDS, REQUEST_SECONDS
 from trioetcd.server.api.pipeline.proposals import DEFAULT_MAX_REQUEST_BYTES
+from trioetcd.server.config import flag
 from trioetcd.server.config.feature_gates import all_gates
+from trioetcd.server.config.flag import Flag, set_by
+from trioetcd.wire.go import parse_days
 from trioetcd.wire.support.paths import expand_data_path
 from trioetcd.wire.tls.settings import TLSSettings
 from trioetcd.wire.version import ETCD_VERSION
@@ -48,9 +55,30 @@ class CompactionSettings:
 class TracingSettings:
     """Export of spans to an OTLP collector."""
 
-    address: str = "localhost:4317"
-    service_name: str = "etcd"
-    instance_id: str = ""
+    address: str = set_by(
+        flag.text(
+            "distributed-tracing-address",
+            "localhost:4317",
+            "Address of the OTLP collector (gRPC, without TLS).",
+            flag.experimental("distributed-tracing-address"),
+        )
+    )
+    service_name: str = set_by(
+        flag.text(
+            "distributed-tracing-service-name",
+            "etcd",
+            "service.name of the spans.",
+            flag.experimental("distributed-tracing-service-name"),
+        )
+    )
+    instance_id: str = set_by(
+        flag.text(
+            "distributed-tracing-instance-id",
+            "",
+            "service.instance.id of the spans.",
+            flag.experimental("distributed-tracing-instance-id"),
+        )
+    )
     sampling_ratio: float = 0.0  # of the calls that are not part of a caller's trace
 
 
@@ -73,19 +101,30 @@ class _OptionalPath:
 class NodeSettings:
     """The settings of one member.  The defaults are etcd's, and all times are in seconds."""
 
-    name: str = "default"  # The member's name, which must be unique in its cluster.
-    release: str = ETCD_VERSION  # The etcd version that the member reports.
+    # It must be unique in its cluster.
+    name: str = set_by(flag.text("name", "default", "Human-readable name for this member."))
+    release: str = set_by(
+        Flag(
+            "reported-version",
+            flag.parse_release,
+            ETCD_VERSION,
+            "etcd release to report and follow, 3.4.0 to 3.7.99 (trioetcd only).",
+        )
+    )
     # The data directory.  With None, the member keeps everything in memory.
     data_dir: _OptionalPath = _OptionalPath()
     # A separate directory for the write-ahead log.  By default the log is inside `data_dir`.
     wal_dir: _OptionalPath = _OptionalPath()
 
-    # The URLs at which the other members reach this member.  For a founder, the default is its
-    # entry in `founders`.
-    peer_urls: tuple[str, ...] = ("http://localhost:2380",)
-    # The URLs that the member advertises to clients.  If `open_node` is given `listen`, those URLs
-    # are the default.
-    client_urls: tuple[str, ...] = ("http://localhost:2379",)
+    # The other members reach this member there.  For a founder, the default is its entry in
+    # `founders`.
+    peer_urls: tuple[str, ...] = set_by(
+        flag.urls("initial-advertise-peer-urls", "http://localhost:2380", "Peer URLs to advertise.")
+    )
+    # If `open_node` is given `listen`, those URLs are the default.
+    client_urls: tuple[str, ...] = set_by(
+        flag.urls("advertise-client-urls", "http://localhost:2379", "Client URLs to advertise.")
+    )
     # The names and peer URLs of the initial members.  Give all processes the same mapping.  A
     # member without data asks the founders whether to bootstrap the cluster, join it, or recover
     # its data.
@@ -97,21 +136,42 @@ class NodeSettings:
     # etcd's list of initial members, as an alternative to `founders`.  If it is empty, the member
     # starts alone.  A member that has data ignores it.
     initial_cluster: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    cluster_token: str = DEFAULT_TOKEN  # Distinguishes clusters that use the same peer URLs.
+    cluster_token: str = set_by(
+        flag.text(
+            "initial-cluster-token",
+            DEFAULT_TOKEN,
+            "Token that distinguishes clusters that are bootstrapped with the same URLs.",
+        )
+    )
     # Join the running cluster that `initial_cluster` describes, like etcd's
     # `--initial-cluster-state=existing`.
     joins: bool = False
-    # Recover from quorum loss: continue as the only member, with the data in `data_dir`.
-    force_new_cluster: bool = False
+    # This recovers from quorum loss.
+    force_new_cluster: bool = set_by(
+        flag.switch("force-new-cluster", False, "Start a one-member cluster from existing data.")
+    )
     # Listen at `peer_urls` even as the only member, so that other members can `join`.
     joinable: bool = False
 
-    # The client URLs of a running cluster to join.  They take precedence over the initial members.
-    # A voter that has data ignores them.
-    join: tuple[str, ...] = ()
-    # When joining, replace the member that has the same name, provided that it is down.
-    replace: bool = False
-    replica: bool = False  # Join as a read replica, which serves clients but does not vote.
+    # They take precedence over the initial members.  A replica uses them even if it has data.
+    join: tuple[str, ...] = set_by(
+        Flag(
+            "join",
+            flag.parse_join,
+            (),
+            "Client URLs of a cluster to join; ignored once the member has data (trioetcd only).",
+        )
+    )
+    replace: bool = set_by(
+        flag.switch(
+            "replace", False, "With --join: replace the member of this --name, if it is down."
+        )
+    )
+    replica: bool = set_by(
+        flag.switch(
+            "replica", False, "With --join: serve clients as a read replica, without a vote."
+        )
+    )
     # The user for `join` if authentication is enabled.  It needs the role `root`.
     join_user: str = ""
     join_password: str = field(default="", repr=False)  # The password of `join_user`.
@@ -122,78 +182,151 @@ class NodeSettings:
     # How long a follower waits for a message from the leader before it may start an election.
     # It must be longer than `heartbeat_interval`, and at most 50 seconds.
     election_timeout: float = 1.0
-    # Use Raft's pre-vote phase, so that a member that returns from a partition does not disrupt the
-    # leader.
-    pre_vote: bool = True
-    # Start the first election after startup without waiting for a whole election timeout.
-    hasten_first_election: bool = True
+    # A member that returns from a partition then does not disrupt the leader.
+    pre_vote: bool = set_by(
+        flag.switch("pre-vote", True, "Ask whether an election could be won before starting one.")
+    )
+    hasten_first_election: bool = set_by(
+        flag.switch("initial-election-tick-advance", True, "Start the first election early.")
+    )
 
     # Sync writes to disk.  Turn this off only in tests, since a power failure then loses writes.
     fsync: bool = True
     batch_interval: float = 1.0  # The longest time between two commits of the database.
     batch_rows: int = 10_000  # The number of changes that triggers an earlier commit.
-    # The storage quota. 0 selects etcd's default, and a negative number disables the quota.
-    quota_bytes: int = 0
-    # Compact and defragment automatically, before old revisions fill the quota.
-    auto_reclaim: bool = False
-    # Refuse writes that would leave too little disk space for a defragmentation.
-    reserve_defrag_space: bool = False
+    # A negative number disables the quota.
+    quota_bytes: int = set_by(
+        flag.integer(
+            "quota-backend-bytes",
+            0,
+            "Database size at which the NOSPACE alarm is raised (0: 2 GiB).",
+        )
+    )
+    auto_reclaim: bool = set_by(
+        flag.switch(
+            "auto-reclaim", False, "Compact and defragment before old revisions fill the quota."
+        )
+    )
+    reserve_defrag_space: bool = set_by(
+        flag.switch(
+            "reserve-defrag-space", False, "Refuse writes that leave no space to defragment."
+        )
+    )
     # How many log entries and snapshots the member keeps.
     retention: Retention = field(default_factory=Retention)
 
     # The destination of the continuous backup: a directory, or `s3://BUCKET/PREFIX`.
     backup_to: str | Path | None = None
-    # How far back the backup can be restored.  With 0, nothing is ever deleted from the backup.
-    backup_retention: float = 7 * 86400.0
-    # The time between uploads.  Writes since the last upload are not in the backup yet.
-    backup_interval: float = 0.5
+    # In Python, give seconds.  With 0, nothing is ever deleted from the backup.
+    backup_retention: float = set_by(
+        Flag(
+            "backup-retention",
+            parse_days,
+            7 * 86400.0,
+            "How far back the backup can restore, such as 7d.",
+        )
+    )
+    backup_interval: float = set_by(
+        Flag(
+            "backup-interval",
+            parse_days,
+            0.5,
+            "Time between uploads; a restore can lack the writes since the last upload.",
+        )
+    )
     # A file with random contents, which are the key that encrypts the backup.
     backup_key_file: _OptionalPath = _OptionalPath()
 
-    max_request_bytes: int = DEFAULT_MAX_REQUEST_BYTES  # The size limit for one write request.
-    # The maximum length of each list of conditions or operations in a transaction.
-    max_txn_ops: int = DEFAULT_MAX_TXN_OPS
-    # The maximum number of learners, and thus of members that can be joining at the same time.
-    # Replicas do not count.
-    max_learners: int = 1
+    max_request_bytes: int = set_by(
+        flag.count("max-request-bytes", DEFAULT_MAX_REQUEST_BYTES, "Largest request, in bytes.")
+    )
+    # The limit applies to each list of conditions or operations.
+    max_txn_ops: int = set_by(
+        flag.count(
+            "max-txn-ops", DEFAULT_MAX_TXN_OPS, "Maximum number of operations in a transaction."
+        )
+    )
+    # That many members can be joining at the same time.  Replicas do not count.
+    max_learners: int = set_by(
+        flag.count(
+            "max-learners", 1, "Maximum number of learners.", flag.experimental("max-learners")
+        )
+    )
     # etcd's automatic compaction by age or by number of revisions.  It is off by default.
     compaction: CompactionSettings = field(default_factory=CompactionSettings)
     # Defragment the database at startup if that frees at least this many bytes. 0 disables this.
     defrag_threshold_bytes: int = 0
     # Record the remaining TTLs of leases, so that a new leader does not restart them.
     lease_checkpoints: bool = False
-    # Refuse membership changes that would leave the cluster without a quorum.
-    strict_reconfig_check: bool = True
-    # The time between progress notifications, for watches that request them.
-    watch_progress_interval: float = 600.0
+    strict_reconfig_check: bool = set_by(
+        flag.switch(
+            "strict-reconfig-check", True, "Reject membership changes that would cause quorum loss."
+        )
+    )
+    watch_progress_interval: float = set_by(
+        flag.seconds(
+            "watch-progress-notify-interval",
+            600.0,
+            "Time between progress notifications.",
+            flag.experimental("watch-progress-notify-interval"),
+        )
+    )
 
     # A new cluster creates the user `root` with this password, and enables authentication before it
     # serves clients.  Give it to all initial members.  An existing cluster is not changed.
     root_password: str = field(default="", repr=False)
     # The kind of token that a login returns.
     tokens: TokenSettings = field(default_factory=SimpleTokenSettings)
-    bcrypt_cost: int = DEFAULT_COST  # The cost factor of password hashes.
+    bcrypt_cost: int = set_by(flag.count("bcrypt-cost", DEFAULT_COST, "Cost of hashing passwords."))
     # Use the common name in a client's certificate as its user name.
     client_cert_auth: bool = False
-    # The member logs each write or range read that takes longer than this to execute.
-    slow_apply: float = APPLY_SECONDS
-    # The member logs each request that takes longer than this in total.
-    slow_request: float = REQUEST_SECONDS
+    # The limit also applies to range reads.
+    slow_apply: float = set_by(
+        flag.seconds(
+            "warning-apply-duration",
+            APPLY_SECONDS,
+            "Log entries that take longer than this to apply.",
+            flag.experimental("warning-apply-duration"),
+        )
+    )
+    slow_request: float = set_by(
+        flag.seconds(
+            "warning-unary-request-duration",
+            REQUEST_SECONDS,
+            "Log requests that take longer than this.",
+            flag.experimental("warning-unary-request-duration"),
+        )
+    )
     gates: Mapping[str, bool] = field(default_factory=lambda: all_gates({}))  # shown in metrics
     audit_log: _OptionalPath = _OptionalPath()  # A file in which the member records each call.
     tracing: TracingSettings | None = None  # Export traces to an OTLP collector.
-    profiles: bool = False  # Serve the HTTP endpoint `/debug/profile`.
+    profiles: bool = set_by(flag.switch("enable-pprof", False, "Serve /debug/profile."))
     extensive_metrics: bool = False  # Add the durations of calls, by method, to the metrics.
 
-    # Recover a damaged or lost database or log automatically.  With False, the member stops
-    # instead.
-    auto_repair: bool = True
-    # The pause between background passes that verify the checksums on disk. 0 disables them.
-    scrub_interval: float = 10.0
+    auto_repair: bool = set_by(
+        flag.switch(
+            "auto-repair",
+            True,
+            "Recover a damaged or lost database or log automatically; if false, the member exits.",
+        )
+    )
+    scrub_interval: float = set_by(
+        flag.seconds(
+            "scrub-interval",
+            10.0,
+            "Pause between background checks of the database's checksums (0: no checks).",
+        )
+    )
     # Compare the member's data with the other members' data before serving clients.
     check_initially: bool = False
-    # How often the leader compares the data of all members. 0 disables this check.
-    corrupt_check_interval: float = 0.0
+    corrupt_check_interval: float = set_by(
+        flag.seconds(
+            "corrupt-check-time",
+            0.0,
+            "Time between comparisons of members' data (0: never).",
+            flag.experimental("corrupt-check-time"),
+        )
+    )
     # How often the leader compares the hashes that members compute during compactions. 0 disables
     # this check.
     compact_hash_check_interval: float = 0.0

@@ -1,5 +1,6 @@
 """Loads a server's configuration: the values of all flags, grouped by the part that uses them.
 
+A flag that a field declares with `set_by` needs no code here.  Others are converted or combined.
 Times in seconds, sizes in bytes.  Pure: callers pass the environment and a way to read a file.
 Source: etcd server/embed/config.go, server/etcdmain/etcd.go.
 """
@@ -7,7 +8,7 @@ Source: etcd server/embed/config.go, server/etcdmain/etcd.go.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
 from typing import Any
@@ -28,6 +29,13 @@ from trioetcd.server.config.node_settings import (
     require_tls_urls,
 )
 from trioetcd.server.config.root_password import FILE_FLAG, find_root_password
+from trioetcd.server.config.server_settings import (
+    AuthSettings,
+    ClusterSettings,
+    DiscoverySettings,
+    HTTPSettings,
+    ListenSettings,
+)
 from trioetcd.server.config.sources import (
     ConfigError,
     Given,
@@ -42,71 +50,6 @@ from trioetcd.wire.tls.factory import TLSSettings
 
 BODY_PER_REQUEST = 4  # bytes of JSON for each byte of a request: base64, names, escapes
 MEGABYTE = 1 << 20
-
-
-@dataclass(frozen=True)
-class ListenSettings:
-    """URLs at which the server listens, and the limits of their connections."""
-
-    client_urls: tuple[str, ...]
-    client_http_urls: tuple[str, ...]  # if given, HTTP is served here instead of at `client_urls`
-    peer_urls: tuple[str, ...]
-    metrics_urls: tuple[str, ...]
-    client_tls: TLSSettings
-    peer_tls: TLSSettings
-    client_auto_tls: bool
-    peer_auto_tls: bool
-    certificate_years: int
-    reuse_port: bool
-    limits: Limits
-    keep_alive: KeepAlive
-
-
-@dataclass(frozen=True)
-class HTTPSettings:
-    """The HTTP endpoints next to gRPC; `*` in a list of names means all."""
-
-    gateway: bool  # JSON
-    cors: tuple[str, ...]
-    host_whitelist: tuple[str, ...]
-
-
-@dataclass(frozen=True)
-class DiscoverySettings:
-    """How to find the first members: the v3 discovery service, or DNS."""
-
-    endpoints: tuple[str, ...]
-    token: str
-    dial_timeout: float
-    request_timeout: float
-    insecure_transport: bool
-    insecure_skip_tls_verify: bool
-    cert_file: str
-    key_file: str
-    ca_file: str
-    user: str
-    password: str = field(repr=False)
-    srv_domain: str
-    srv_name: str
-
-    @property
-    def is_enabled(self) -> bool:
-        """Whether the first members are to be found by discovery."""
-        return bool(self.srv_domain or self.endpoints)
-
-
-@dataclass(frozen=True)
-class ClusterSettings:
-    """How the member finds its cluster."""
-
-    is_new: bool  # --initial-cluster-state; counts only while there are no data
-    discovery: DiscoverySettings
-
-
-@dataclass(frozen=True)
-class AuthSettings:
-    token: str  # `simple`, or `jwt,key=value…`
-    token_ttl: float  # of simple ones, in seconds
 
 
 @dataclass(frozen=True)
@@ -189,13 +132,11 @@ def build(given: Given, root_password: str = "") -> ServerConfig:
     return ServerConfig(
         node=_node(given, chosen, root_password),
         listen=_listen(given),
-        http=HTTPSettings(
-            given.get("enable-grpc-gateway"),
-            given.get("cors"),
-            given.get("host-whitelist"),
-        ),
+        http=HTTPSettings(**given.fields_of(HTTPSettings)),
         cluster=_cluster(given),
-        auth=AuthSettings(given.get("auth-token"), float(given.get("auth-token-ttl"))),
+        auth=AuthSettings(
+            **given.fields_of(AuthSettings), token_ttl=float(given.get("auth-token-ttl"))
+        ),
         log=log_settings(given),
         gates=chosen,
         remarks=tuple(remarks),
@@ -250,24 +191,16 @@ def _node(given: Given, chosen: Mapping[str, bool], root_password: str) -> NodeS
         raise ConfigError("a --replica does not vote: its --name must not be among --founders")
     join_user, join_password = _join_login(given, root_password)
     return NodeSettings(
-        name=name,
+        **given.fields_of(NodeSettings),
         data_dir=Path(given.get("data-dir") or f"{name}.etcd"),
         wal_dir=Path(wal_dir) if wal_dir else None,
-        peer_urls=given.get("initial-advertise-peer-urls"),
-        client_urls=given.get("advertise-client-urls"),
         founders=_founders(given),
         initial_cluster={} if given.get("founders") else _initial_cluster(given),
-        cluster_token=given.get("initial-cluster-token"),
-        release=given.get("reported-version"),
         heartbeat_interval=given.get("heartbeat-interval") / 1000,
         election_timeout=given.get("election-timeout") / 1000,
-        pre_vote=given.get("pre-vote"),
         fsync=not given.get("unsafe-no-fsync"),
         batch_interval=given.get("backend-batch-interval") or NodeSettings.batch_interval,
         batch_rows=given.get("backend-batch-limit") or NodeSettings.batch_rows,
-        quota_bytes=given.get("quota-backend-bytes"),
-        auto_reclaim=given.get("auto-reclaim"),
-        reserve_defrag_space=given.get("reserve-defrag-space"),
         retention=Retention(
             snapshot_count=given.get("snapshot-count"),
             catchup_entries=given.get("snapshot-catchup-entries"),
@@ -275,27 +208,15 @@ def _node(given: Given, chosen: Mapping[str, bool], root_password: str) -> NodeS
             max_wals=given.get("max-wals"),
         ),
         backup_to=given.get("backup-to") or None,
-        backup_retention=given.get("backup-retention"),
-        backup_interval=given.get("backup-interval"),
         backup_key_file=Path(key_file) if (key_file := given.get("backup-key-file")) else None,
-        max_request_bytes=given.get("max-request-bytes"),
-        max_txn_ops=given.get("max-txn-ops"),
-        max_learners=given.get("max-learners"),
         root_password=root_password,
-        bcrypt_cost=given.get("bcrypt-cost"),
         client_cert_auth=given.get("client-cert-auth"),
         lease_checkpoints=chosen["LeaseCheckpoint"],
-        slow_apply=given.get("warning-apply-duration"),
-        slow_request=given.get("warning-unary-request-duration"),
         gates=chosen,
-        auto_repair=given.get("auto-repair"),
-        scrub_interval=given.get("scrub-interval"),
         audit_log=Path(given.get("audit-log")) if given.get("audit-log") else None,
         tracing=_tracing(given) if given.get("enable-distributed-tracing") else None,
-        profiles=given.get("enable-pprof"),
         extensive_metrics=given.get("metrics") == "extensive",
         check_initially=chosen["InitialCorruptCheck"],
-        corrupt_check_interval=given.get("corrupt-check-time"),
         compact_hash_check_interval=(
             given.get("compact-hash-check-time") if chosen["CompactHashCheck"] else 0.0
         ),
@@ -307,17 +228,10 @@ def _node(given: Given, chosen: Mapping[str, bool], root_password: str) -> NodeS
         ),
         defrag_threshold_bytes=given.get("bootstrap-defrag-threshold-megabytes") * MEGABYTE,
         joins=given.get("initial-cluster-state") == "existing",
-        join=given.get("join"),
         joinable=True,  # a server always listens at its peer URLs
-        replace=given.get("replace"),
-        replica=given.get("replica"),
         join_user=join_user,
         join_password=join_password,
         join_tls=_join_tls(given),
-        force_new_cluster=given.get("force-new-cluster"),
-        strict_reconfig_check=given.get("strict-reconfig-check"),
-        hasten_first_election=given.get("initial-election-tick-advance"),
-        watch_progress_interval=given.get("watch-progress-notify-interval"),
     )
 
 
@@ -355,9 +269,7 @@ def _join_tls(given: Given) -> TLSSettings | None:
 
 def _tracing(given: Given) -> TracingSettings:
     return TracingSettings(
-        address=given.get("distributed-tracing-address"),
-        service_name=given.get("distributed-tracing-service-name"),
-        instance_id=given.get("distributed-tracing-instance-id"),
+        **given.fields_of(TracingSettings),
         sampling_ratio=given.get("distributed-tracing-sampling-rate") / checks.MAX_SAMPLING_RATE,
     )
 
@@ -387,18 +299,13 @@ def _initial_cluster(given: Given) -> dict[str, tuple[str, ...]]:
 
 def _listen(given: Given) -> ListenSettings:
     return ListenSettings(
-        client_urls=given.get("listen-client-urls"),
-        client_http_urls=given.get("listen-client-http-urls"),
-        peer_urls=given.get("listen-peer-urls"),
-        metrics_urls=given.get("listen-metrics-urls"),
+        **given.fields_of(ListenSettings),
         # Certificates for clients are read only if a URL needs them; those for members always,
         # because this member is also their client.
         client_tls=_tls(given, "", "client-") if checks.serves_tls(given) else TLSSettings(),
         peer_tls=_tls(given, "peer-", "peer-"),
         client_auto_tls=given.get("auto-tls") and checks.serves_tls(given),
-        peer_auto_tls=given.get("peer-auto-tls"),
         certificate_years=given.get("self-signed-cert-validity") or 1,
-        reuse_port=given.get("socket-reuse-port"),
         limits=Limits(
             message_bytes=given.get("max-request-bytes") + REQUEST_OVERHEAD_BYTES,
             http_body_bytes=BODY_PER_REQUEST
@@ -433,19 +340,5 @@ def _tls(given: Given, prefix: str, kind: str) -> TLSSettings:
 
 
 def _cluster(given: Given) -> ClusterSettings:
-    discovery = DiscoverySettings(
-        endpoints=given.get("discovery-endpoints"),
-        token=given.get("discovery-token"),
-        dial_timeout=given.get("discovery-dial-timeout"),
-        request_timeout=given.get("discovery-request-timeout"),
-        insecure_transport=given.get("discovery-insecure-transport"),
-        insecure_skip_tls_verify=given.get("discovery-insecure-skip-tls-verify"),
-        cert_file=given.get("discovery-cert"),
-        key_file=given.get("discovery-key"),
-        ca_file=given.get("discovery-cacert"),
-        user=given.get("discovery-user"),
-        password=given.get("discovery-password"),
-        srv_domain=given.get("discovery-srv"),
-        srv_name=given.get("discovery-srv-name"),
-    )
+    discovery = DiscoverySettings(**given.fields_of(DiscoverySettings))
     return ClusterSettings(is_new=given.get("initial-cluster-state") == "new", discovery=discovery)

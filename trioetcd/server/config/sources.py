@@ -12,7 +12,7 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Any
 
-from trioetcd.server.config.flag import FORMS, Flag, parse_urls, variable
+from trioetcd.server.config.flag import FORMS, Flag, flags_of, parse_urls, variable
 from trioetcd.server.config.flags import BY_NAME
 from trioetcd.wire.go import BadValue, parse_bool
 
@@ -80,6 +80,10 @@ class Given:
 
     def is_set(self, name: str) -> bool:
         return name in self.values
+
+    def fields_of(self, settings: type) -> dict[str, Any]:
+        """The values of a dataclass's fields that are `set_by` a flag."""
+        return {name: self.get(flag.name) for name, flag in flags_of(settings).items()}
 
 
 def read_command_line(arguments: Sequence[str]) -> Given:

@@ -8,7 +8,8 @@ from __future__ import annotations
 import random
 from dataclasses import replace
 
-from trioetcd.server.config.server import DiscoverySettings, ServerConfig
+from trioetcd.server.config.server import ServerConfig
+from trioetcd.server.config.server_settings import DiscoverySettings
 from trioetcd.server.discovery.dns import find_in_dns
 from trioetcd.server.discovery.errors import DiscoveryError
 from trioetcd.server.discovery.service import Candidate, find_by_service, open_registry

@@ -51,7 +51,8 @@ from trioetcd.wire.support.tasks import background_tasks, outer_nursery
 from trioetcd.wire.tls.factory import ClientTLS, DeprecationLog, ServerTLS, TLSError, TLSSettings
 
 if TYPE_CHECKING:
-    from trioetcd.server.config.server import ListenSettings, ServerConfig
+    from trioetcd.server.config.server import ServerConfig
+    from trioetcd.server.config.server_settings import ListenSettings
 
 # A thread demands the interpreter lock only after waiting this long, and each system call of the
 # event loop restarts that wait.  With Python's 5 ms, slices of long work can starve the log's sync.
