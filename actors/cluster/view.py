@@ -100,6 +100,6 @@ def witnesses_needed(voters: int, *, has_waited: bool) -> int:
     With that rule alone, a new B could never join C while A is down.  So once the member
     `has_waited` some seconds for the missing voters, it is enough that the witnesses and the member
     form a majority.  That is the second exception: B is mistaken if it has run with A while C was
-    away, and A is down now.  etcd takes the same risk.  docs/guarantees.md lists both exceptions.
+    away, and A is down now.  etcd takes the same risk.  docs/operate/recovery.md lists both.
     """
     return voters // 2 if has_waited else (voters + 1) // 2

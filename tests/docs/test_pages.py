@@ -30,6 +30,7 @@ OWN_NETWORK = ("unshare", "--net", *(["--map-root-user"] if os.getuid() else [])
 NOT_RUN = [  # blocks that need another machine
     ("README.md", "package index"),
     ("docs/tutorial.md", "package index"),
+    ("docs/library/other-clients.md", "torch"),
 ]
 
 

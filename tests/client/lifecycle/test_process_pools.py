@@ -23,7 +23,7 @@ def compute(job):
 
 @pytest.mark.parametrize("kind", [*CLIENTS, "cpu"])
 def test_a_jobs_processes_neither_hang_nor_stop_the_worker(server, kind, tmp_path):
-    page = (PROGRAMS.parents[3] / "docs/library/clients.md").read_text("utf-8")
+    page = (PROGRAMS.parents[3] / "docs/library/workers.md").read_text("utf-8")
     program = page.split(f"```python {kind}_worker.py")[1].split("```")[0]
     program = program.replace("http://127.0.0.1:2379", server.url)
     path = tmp_path / "worker.py"

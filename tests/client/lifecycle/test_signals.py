@@ -23,7 +23,7 @@ def test_a_handlers_exception_ends_the_client_wherever_it_arrives(server, kind):
 
 @pytest.mark.parametrize("kind", CLIENTS)
 def test_the_manuals_worker_drains_on_sigterm(server, kind):
-    page = (PROGRAMS.parents[3] / "docs/library/clients.md").read_text("utf-8")
+    page = (PROGRAMS.parents[3] / "docs/library/workers.md").read_text("utf-8")
     program = page.split(f"```python {kind}_worker.py")[1].split("```")[0]
     program = program.replace("http://127.0.0.1:2379", server.url)
     program = "import time" + program.replace("print(job.text)", "print(job.text) or time.sleep(1)")

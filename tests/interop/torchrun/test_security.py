@@ -9,7 +9,7 @@ import pytest
 from tests.architecture.source import ROOT
 from tests.interop.secure_server import SecureServer
 
-GUIDE = ROOT / "docs/operate/torchrun.md"
+GUIDE = ROOT / "docs/reference/torchrun.md"
 
 
 @pytest.fixture(scope="module")
