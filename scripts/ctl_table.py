@@ -26,7 +26,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from tests.interop.ctl_recording import record
 from tests.interop.ctl_table import VERSIONS, Table, compare, compare_random
 from tests.interop.ctl_terminals import MASKS
-from tests.interop.etcd_process import EXTRA
+from tests.interop.etcd_programs import EXTRA
 from tests.interop.processes import KINDS
 
 

@@ -17,7 +17,7 @@ import sys
 import time
 
 from scripts.bench.servers import ROOT
-from tests.interop.etcd_process import EXTRA
+from tests.interop.etcd_programs import EXTRA
 from trioetcd.wire.version import RELEASE
 
 CALLS = "put:1x1 put:10x1 put:10x10 range:1x1 range:10x10 txn:10x10 watch:10x10"

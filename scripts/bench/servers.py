@@ -19,7 +19,7 @@ from pathlib import Path
 
 from scripts.bench.tls import Cost, Security
 from tests.free_port import free_port
-from tests.interop.etcd_process import EXTRA
+from tests.interop.etcd_programs import EXTRA
 
 ROOT = Path(__file__).resolve().parents[2]
 PLAIN = "trioetcd-plain"  # ours without TLS, to compare with ours in a run over TLS

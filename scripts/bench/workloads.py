@@ -17,7 +17,7 @@ from google.protobuf.message import Message
 
 from scripts.bench.servers import Server
 from scripts.bench.tls import OBJECT_BYTES, processor_seconds, update
-from tests.interop.etcd_process import EXTRA
+from tests.interop.etcd_programs import EXTRA
 from trioetcd.wire.grpc.client.channel import Channel, open_channel
 from trioetcd.wire.net.network import Address, RealNetwork
 from trioetcd.wire.pb import etcdserverpb

@@ -29,7 +29,7 @@ from typing import NamedTuple
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
-from tests.interop.etcd_process import EtcdFailed, program  # noqa: E402
+from tests.interop.etcd_programs import EtcdFailed, program  # noqa: E402
 from tests.interop.processes import running  # noqa: E402
 
 REFERENCE, OURS = "etcd-3.5.1", "trioetcd"

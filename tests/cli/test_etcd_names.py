@@ -11,8 +11,7 @@ import pytest
 
 from tests.architecture.source import ROOT
 from tests.free_port import free_port
-from tests.interop.etcd_process import READY
-from tests.interop.processes import clean_environment
+from tests.interop.processes import READY, clean_environment
 from tests.prerequisites import require_program
 from trioetcd.cli.main import main
 

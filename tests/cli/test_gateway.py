@@ -14,7 +14,7 @@ import trio
 import trio.testing
 
 from tests.free_port import free_port
-from tests.interop.etcd_process import program
+from tests.interop.etcd_programs import program
 from tests.interop.processes import running
 from tests.wire.ca_files import Authority
 from trioetcd.cli.main import main

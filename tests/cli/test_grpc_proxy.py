@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from tests.interop.etcd_process import EXTRA
+from tests.interop.etcd_programs import EXTRA
 from trioetcd.cli.main import main
 from trioetcd.cli.proxies.grpc_proxy import grpc_proxy
 from trioetcd.cli.proxies.grpc_proxy_flags import FLAGS

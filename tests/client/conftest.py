@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.interop.etcd_process import VERSIONS, etcd_process
+from tests.interop.etcd_programs import VERSIONS
+from tests.interop.processes import etcd_process
 from tests.interop.secure_cluster import secure_cluster
 from trioetcd import Client, Node, NodeSettings, open_client, open_node
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
@@ -33,7 +34,7 @@ async def open_server(kind: str, folder: Path) -> AsyncIterator[str]:
         ):
             yield urls[0]
     else:
-        async with etcd_process(kind, folder / "data", ["--bcrypt-cost=4"]) as etcd:
+        async with etcd_process(kind, folder / "data") as etcd:
             yield etcd.client_url
 
 

@@ -22,7 +22,7 @@ from tests.deploy.commands import Failed, background, run
 from tests.deploy.containers import Container, Runtime
 from tests.deploy.image import build_image
 from tests.deploy.kubelet import Kubelet
-from tests.interop.etcd_process import program
+from tests.interop.etcd_programs import program
 from tests.interop.processes import running
 from tests.prerequisites import missing
 from tests.wire.ca_files import Authority

@@ -20,8 +20,7 @@ import yaml
 
 from tests.architecture.source import ROOT
 from tests.free_port import free_port
-from tests.interop.etcd_process import READY
-from tests.interop.processes import clean_environment
+from tests.interop.processes import READY, clean_environment
 from tests.wire.ca_files import Authority
 from trioetcd.cli.main import main
 

@@ -19,7 +19,7 @@ from examples import copy_prefix, export_prefix, service_registry, test_stock, t
 from tests.architecture.source import ROOT
 from tests.client.conftest import open_server
 from tests.free_port import free_port
-from tests.interop.etcd_process import etcd_process
+from tests.interop.processes import etcd_process
 from trioetcd import NoAnswer, NodeSettings, blocking, open_client, open_node
 
 pytestmark = pytest.mark.realtime

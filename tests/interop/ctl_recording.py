@@ -16,7 +16,7 @@ from pathlib import Path
 import grpc
 
 from tests.interop.ctl_words import FORMATS
-from tests.interop.etcd_process import minor_version, program
+from tests.interop.etcd_programs import minor_version, program
 from tests.interop.processes import clean_environment
 from trioetcd.wire.pb import etcdserverpb as pb
 

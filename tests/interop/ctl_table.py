@@ -20,7 +20,7 @@ from tests.interop.ctl_terminals import (
     type_all,
 )
 from tests.interop.ctl_words import FORMATS
-from tests.interop.etcd_process import EXTRA, minor_version
+from tests.interop.etcd_programs import EXTRA, minor_version
 from tests.interop.processes import Server
 
 VERSIONS = ("3.5", "3.4", *(minor_version(one) for one in EXTRA if one >= "3.6"))  # of etcdctl

@@ -19,7 +19,7 @@ import trio
 
 from tests.interop.commands import varint
 from tests.interop.ctl_words import ALARMED, FORMATS, NO_QUORUM, Typed, words
-from tests.interop.etcd_process import INSTALLED, program
+from tests.interop.etcd_programs import INSTALLED, program
 from tests.interop.processes import Server, clean_environment, running
 from trioetcd import open_client
 from trioetcd.cli.console import Console

@@ -1,9 +1,12 @@
-"""Servers as processes, for tests and scripts that are not async: Go's etcd and trioetcd alike.
+"""Starts servers as processes, for tests and scripts: Go's etcd and trioetcd alike.
 
     with running("trioetcd", tmp_path) as server:
         server.etcdctl("put", "a", "1")
         server.kill()
         server.start()
+
+    async with etcd_process("3.5", tmp_path / "data") as etcd:
+        ...
 
 A server is ready when its log says so: nothing sleeps, nothing polls.
 """
@@ -17,22 +20,28 @@ import subprocess
 import sys
 import threading
 from collections import deque
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from itertools import islice
 from pathlib import Path
+from typing import IO
+
+import trio
 
 from tests.free_port import free_port
-from tests.interop.etcd_process import EXTRA, READY, ROOT, EtcdFailed, minor_version, program
+from tests.interop.etcd_programs import EXTRA, ROOT, EtcdFailed, minor_version, program
 
 # The kinds of Go's etcd, each with its minor version.
 GO = {f"etcd-{one}": minor_version(one) for one in ("3.4.23", "3.5.1", *EXTRA)}
 KINDS = ("trioetcd", *GO)
+READY = "serving client traffic"  # "… securely" or "… insecurely"; in every version, with zap
 READY_SECONDS = 60.0  # a recovery after a crash included, on a busy machine
 STOP_SECONDS = 20.0  # from SIGTERM to the end
 LOG_LINES = 200  # kept, to be shown when something fails
 PORT_TRIES = 5  # another process may take a free port before the server does
 BUSY = "address already in use"
+# With these flags, a single member elects itself five times as fast as by default.
+FAST_ELECTION = ("--heartbeat-interval=20", "--election-timeout=200")
 
 
 def serve_command(kind: str) -> list[str]:
@@ -56,6 +65,20 @@ def clean_environment(**extra: str) -> dict[str, str]:
     """Ours without what would configure a server or etcdctl."""
     kept = {k: v for k, v in os.environ.items() if not k.startswith(("ETCD_", "ETCDCTL_"))}
     return {**kept, "ETCDCTL_API": "3", "PYTHONPATH": str(ROOT), **extra}
+
+
+def spawn(
+    command: Sequence[str], home: Path, log: int | IO[bytes], environment: dict[str, str]
+) -> subprocess.Popen[bytes]:
+    """Start a server's process in the directory `home`, without waiting until it is ready."""
+    return subprocess.Popen(
+        command,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.DEVNULL,
+        stderr=log,
+        env=environment,
+        cwd=home,
+    )
 
 
 class Server:
@@ -99,6 +122,15 @@ class Server:
         return f"127.0.0.1:{self.client_port}"
 
     @property
+    def client_url(self) -> str:
+        return f"http://{self.address}"
+
+    @property
+    def peer_url(self) -> str:
+        """The URL that the member advertises to its peers, unless a flag names another."""
+        return self._peer_url or f"http://127.0.0.1:{self._peer_port}"
+
+    @property
     def pid(self) -> int:
         return self._running().pid
 
@@ -109,16 +141,14 @@ class Server:
         raise EtcdFailed(f"{self.kind} has ended")
 
     def _command(self) -> list[str]:
-        client, listen = f"http://{self.address}", f"http://127.0.0.1:{self._peer_port}"
-        advertised = self._peer_url or listen
         defaults = {
             "name": self._name,
             "data-dir": str(self.data_dir),
-            "listen-client-urls": client,
-            "advertise-client-urls": client,
-            "listen-peer-urls": listen,
-            "initial-advertise-peer-urls": advertised,
-            "initial-cluster": f"{self._name}={advertised}",
+            "listen-client-urls": self.client_url,
+            "advertise-client-urls": self.client_url,
+            "listen-peer-urls": f"http://127.0.0.1:{self._peer_port}",
+            "initial-advertise-peer-urls": self.peer_url,
+            "initial-cluster": f"{self._name}={self.peer_url}",
             "bcrypt-cost": "4",  # the lowest: a 64th of the default's CPU time for each login
         }
         if self.kind in GO:
@@ -158,19 +188,12 @@ class Server:
         if not settled.wait(self.ready_seconds):
             self.kill()
             raise self.failed("is not ready")
-        if not any(self.ready_line in line for line in self.log):
+        if not any(self.ready_line in line for line in list(self.log)):  # the log is growing
             self.kill()
             raise self.failed("ended")
 
     def _spawn(self) -> subprocess.Popen[bytes]:
-        return subprocess.Popen(
-            self._command(),
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.PIPE,
-            env=self._environment,
-            cwd=self.home,
-        )
+        return spawn(self._command(), self.home, subprocess.PIPE, self._environment)
 
     def _read_log(self, process: subprocess.Popen[bytes], settled: threading.Event) -> None:
         assert process.stderr is not None
@@ -274,3 +297,29 @@ def running(
         raise
     finally:
         server.kill()
+
+
+def etcd_member(
+    version: str, data_dir: Path, flags: Sequence[str] = (), *, name: str = "default"
+) -> Server:
+    """Return a member of Go's etcd that is not started yet. `version` is minor, such as `3.5`."""
+    kind = next(kind for kind in GO if GO[kind] == version)
+    server = Server(kind, data_dir.parent, [*FAST_ELECTION, *flags], name=name)
+    server.data_dir = data_dir
+    return server
+
+
+@asynccontextmanager
+async def etcd_process(
+    version: str, data_dir: Path, flags: Sequence[str] = ()
+) -> AsyncIterator[Server]:
+    """Run an `etcd_member` during the block. Other Trio tasks continue while it starts."""
+    server = etcd_member(version, data_dir, flags)
+    try:
+        await trio.to_thread.run_sync(server.start)
+        yield server
+    finally:
+        server.kill()
+        if any(line.startswith("panic: ") for line in server.log):
+            # The test itself sees only a broken connection.
+            print(server.failed("has crashed"), file=sys.stderr)

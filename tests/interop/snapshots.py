@@ -12,7 +12,7 @@ from pathlib import Path
 
 import trio
 
-from tests.interop.etcd_process import program
+from tests.interop.etcd_programs import program
 from tests.interop.processes import GO, Server, clean_environment, running
 from trioetcd import open_client
 

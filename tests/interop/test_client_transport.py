@@ -20,7 +20,8 @@ import pytest
 import trio
 
 from tests.free_port import free_port
-from tests.interop.etcd_process import VERSIONS, etcd_process
+from tests.interop.etcd_programs import VERSIONS
+from tests.interop.processes import etcd_process
 from tests.interop.reverse_proxies import HAPROXY, NGINX
 from tests.prerequisites import require_program
 from trioetcd.wire.errors import EtcdError, Status
@@ -262,8 +263,8 @@ async def test_etcd_changes_settings_resets_a_call_and_goes_away(
             while not connection.ended:  # noqa: ASYNC110
                 await trio.sleep(0.01)
             assert "too_many_pings" in connection.goaway_text
-            allowed = await call_during_shutdown(put, etcd.stop)
-        await etcd.start()
+            allowed = await call_during_shutdown(put, lambda: trio.to_thread.run_sync(etcd.stop))
+        await trio.to_thread.run_sync(etcd.start)
         async with channel_to(etcd.client_port, fast_path) as channel:
             executed = {one.key: one.version for one in await get(b"0", b":")}
     assert [one for one in allowed if executed.get(one, 0) not in allowed[one]] == []

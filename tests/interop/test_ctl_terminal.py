@@ -20,7 +20,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.interop.commands import COMMAND_SECONDS
-from tests.interop.etcd_process import program
+from tests.interop.etcd_programs import program
 from tests.interop.processes import Server, clean_environment, running
 
 PROGRAMS: dict[str, Callable[[], list[str]]] = {

@@ -20,7 +20,7 @@ import pytest
 
 from tests.free_port import free_port
 from tests.interop.commands import make_certificates
-from tests.interop.etcd_process import program
+from tests.interop.etcd_programs import program
 from tests.interop.processes import GO, Server, clean_environment, running
 from tests.interop.snapshots import KINDS, restored, restorers
 from tests.interop.snapshots import PEER_URL as SNAPSHOT_PEER_URL

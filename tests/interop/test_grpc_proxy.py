@@ -19,7 +19,7 @@ from tests.grpc_proxy.simulation import revisions
 from tests.grpc_proxy.world import Caller
 from tests.interop.differential.people import People
 from tests.interop.differential.run import REFERENCES, Differential, proxy_of, servers
-from tests.interop.etcd_process import EtcdFailed
+from tests.interop.etcd_programs import EtcdFailed
 from tests.interop.processes import KINDS, Server, running
 from tests.interop.proxy_process import running_proxy
 from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads

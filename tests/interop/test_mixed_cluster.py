@@ -18,7 +18,7 @@ import trio
 
 from tests.cli.ctl.terminal import Terminal
 from tests.free_port import free_port
-from tests.interop.etcd_process import EtcdFailed
+from tests.interop.etcd_programs import EtcdFailed
 from tests.interop.moving_cluster import LOOK_SECONDS, MovingCluster, moving_cluster
 from tests.interop.peer_cut import PeerCut
 from tests.interop.processes import GO, READY_SECONDS, Server

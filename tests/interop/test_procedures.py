@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.interop.etcd_process import EXTRA
+from tests.interop.etcd_programs import EXTRA
 from tests.managers.processes import create_certs, replay
 from tests.managers.scenarios import SCENARIOS, schemes_of
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.etcd_process import EtcdFailed
+from tests.interop.etcd_programs import EtcdFailed
 from tests.interop.processes import KINDS, Server, running
 
 

@@ -11,7 +11,7 @@ from subprocess import CalledProcessError
 import pytest
 
 from tests.interop.broken_snapshots import refuse_broken
-from tests.interop.etcd_process import VERSIONS, program
+from tests.interop.etcd_programs import VERSIONS, program
 from tests.interop.large_snapshots import round_trip
 from tests.interop.processes import GO, running
 from tests.interop.snapshots import (

@@ -16,7 +16,7 @@ from pathlib import Path
 import trio
 
 from tests.free_port import free_port
-from tests.interop.etcd_process import program
+from tests.interop.etcd_programs import program
 from tests.interop.processes import GO, STOP_SECONDS, clean_environment, serve_command
 from tests.managers.cluster import Cluster
 from tests.managers.machines import Driver, Flags, Machine, command_line

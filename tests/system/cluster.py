@@ -14,7 +14,7 @@ from pathlib import Path
 import trio
 
 from tests.free_port import free_port
-from tests.interop.processes import clean_environment, serve_command
+from tests.interop.processes import clean_environment, serve_command, spawn
 from tests.system.proxy import Network
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import open_channel
@@ -71,14 +71,8 @@ class Member:
             *self.flags,
         ]
         with open(self.home / "log", "ab") as log:
-            self.process = subprocess.Popen(
-                [*serve_command(self._cluster.kind), *flags],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                env=clean_environment(),
-                cwd=self.home,
-            )
+            command = [*serve_command(self._cluster.kind), *flags]
+            self.process = spawn(command, self.home, log, clean_environment())
         self._cluster.pids[self.name] = self.process.pid
 
     def send(self, number: signal.Signals) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.free_port import free_port
-from tests.interop.etcd_process import EtcdFailed
+from tests.interop.etcd_programs import EtcdFailed
 from tests.interop.processes import READY_SECONDS, Server
 from tests.interop.trio_of_servers import LOOK_SECONDS, NAMES, Trio, started, until_one_leads
 from tests.wire.ca_files import Authority

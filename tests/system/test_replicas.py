@@ -10,7 +10,7 @@ from itertools import takewhile
 import pytest
 
 from tests.free_port import free_port
-from tests.interop.etcd_process import program
+from tests.interop.etcd_programs import program
 from tests.interop.processes import clean_environment
 from tests.system.local_cluster import started
 

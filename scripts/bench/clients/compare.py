@@ -26,7 +26,7 @@ from typing import NamedTuple
 
 from scripts.bench.clients import callers
 from scripts.bench.servers import ROOT, Server, checkout, find_etcd35, scratch_directory
-from tests.interop.etcd_process import EXTRA
+from tests.interop.etcd_programs import EXTRA
 
 TASKS = 50
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.blocking.faults import application
-from tests.interop.etcd_process import ROOT
+from tests.interop.etcd_programs import ROOT
 from trioetcd.wire.pb import etcdserverpb
 
 pytestmark = pytest.mark.realtime

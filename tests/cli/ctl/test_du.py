@@ -15,7 +15,7 @@ import trio
 from tests.cli.ctl.terminal import Terminal, open_terminal, say
 from tests.cli.ctl.users import ROOT, enable_users
 from tests.client.conftest import SERVERS
-from tests.interop.etcd_process import etcd_process
+from tests.interop.processes import etcd_process
 from trioetcd import Client, NodeSettings, open_client, open_node
 from trioetcd.actors.wal.disk import RealDisk, Space
 from trioetcd.cli.ctl.du import command, measure

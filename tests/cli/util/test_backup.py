@@ -15,7 +15,7 @@ import pytest
 import trio
 
 from tests.actors.backup.world import World
-from tests.interop.etcd_process import program
+from tests.interop.etcd_programs import program
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backup import retention, shipping
 from trioetcd.actors.backup.layout import SNAPSHOT, Position

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from tests.cli.util.conftest import live
-from tests.interop.etcd_process import program
+from tests.interop.etcd_programs import program
 from tests.interop.processes import running
 from tests.prerequisites import missing
 from trioetcd import NodeSettings, open_client, open_node

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.interop.etcd_process import program
+from tests.interop.etcd_programs import program
 from tests.interop.processes import GO, Server
 from tests.server.startup.storage import situation_of
 from trioetcd import NodeSettings, StartError

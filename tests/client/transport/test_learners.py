@@ -12,7 +12,7 @@ import pytest
 import trio
 
 from tests.client.membership import changed
-from tests.interop.etcd_process import EtcdProcess, etcd_process
+from tests.interop.processes import etcd_member, etcd_process
 from trioetcd import NodeSettings, errors, open_client, open_node
 from trioetcd.client import op
 from trioetcd.server.node.embedded_node import serve_clients
@@ -129,14 +129,13 @@ async def test_go_etcds_learner_is_passed_over_too(tmp_path):
     async with (
         etcd_process("3.5", tmp_path / "a") as voter,
         open_client(voter.client_url) as client,
-        trio.open_nursery() as nursery,
     ):
-        learner = EtcdProcess(nursery, "3.5", tmp_path / "b", name="b")
+        learner = etcd_member("3.5", tmp_path / "b", name="b")
         await changed(partial(client.cluster.add, learner.peer_url, learner=True))
         cluster = f"default={voter.peer_url},b={learner.peer_url}"
-        learner._flags = [f"--initial-cluster={cluster}", "--initial-cluster-state=existing"]
+        learner.flags += [f"--initial-cluster={cluster}", "--initial-cluster-state=existing"]
         try:
-            await learner.start()
+            await trio.to_thread.run_sync(learner.start)
             async with open_client(voter.client_url, learner.client_url) as both:
                 await make_all_calls(both)
             endpoints = f"{voter.client_url},{learner.client_url}"
@@ -146,8 +145,7 @@ async def test_go_etcds_learner_is_passed_over_too(tmp_path):
             shown = json.loads(await ctl(endpoints, "endpoint", "status", "-w", "json"))
             assert len(shown) == 2
         finally:
-            await learner.kill()
-            nursery.cancel_scope.cancel()
+            learner.kill()
 
 
 async def ctl(endpoints: str, *arguments: str) -> str:

@@ -12,7 +12,7 @@ import trio
 
 from tests.cli.ctl.terminal import URL, Terminal, open_terminal
 from tests.client.conftest import SERVERS
-from tests.interop.etcd_process import etcd_process
+from tests.interop.processes import etcd_process
 from trioetcd import Client, NodeSettings, open_client, open_node
 from trioetcd.actors.wal.disk import Space
 from trioetcd.cli.console import Console
