@@ -27,7 +27,8 @@ import trio
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from tests.system.cluster import PATIENCE, Cluster, Member, cluster_of, until
+from tests.polling import until
+from tests.system.cluster import PATIENCE, Cluster, Member, cluster_of
 from trioetcd import open_client
 from trioetcd.errors import EtcdError
 

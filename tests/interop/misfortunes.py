@@ -6,6 +6,8 @@ import subprocess
 import time
 from collections.abc import Callable
 
+from tests.polling import NotInTime, wait_until
+
 LOOK_SECONDS = 0.2  # between two looks
 
 
@@ -19,12 +21,16 @@ def until(what: str, holds: Callable[[], bool], most: float, logs: Callable[[], 
     Raises:
         NotGotOver: it took more than `most`; with the `logs`.
     """
-    began = time.monotonic()
-    while time.monotonic() - began < most:
+
+    def holds_yet() -> bool:
         try:
-            if holds():
-                return time.monotonic() - began
+            return holds()
         except (OSError, subprocess.SubprocessError, ValueError, KeyError):
-            pass  # somebody is down
-        time.sleep(LOOK_SECONDS)
-    raise NotGotOver(f"not within {most:g} s: {what}\n{logs()}")
+            return False  # a process is down
+
+    began = time.monotonic()
+    try:
+        wait_until(holds_yet, most, what, interval=LOOK_SECONDS)
+    except NotInTime as error:
+        raise NotGotOver(f"{error}\n{logs()}") from None
+    return time.monotonic() - began

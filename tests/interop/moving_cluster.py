@@ -24,6 +24,7 @@ import trioetcd.blocking
 from tests.free_port import free_port
 from tests.interop.peer_cut import PeerCut
 from tests.interop.processes import GO, Server
+from tests.polling import retry
 from trioetcd import op
 from trioetcd.errors import EtcdError
 
@@ -185,15 +186,11 @@ class MovingCluster:
 
     def _until(self, done: Callable[[], T]) -> T:
         """Again while the cluster refuses it for its health's sake, or is busy."""
-        deadline = time.monotonic() + Server.ready_seconds
-        while True:
-            try:
-                return done()
-            except Exception as error:
-                if time.monotonic() > deadline:
-                    error.add_note(str(getattr(error, "stderr", "")))
-                    raise
-                time.sleep(LOOK_SECONDS)
+        try:
+            return retry(done, Exception, Server.ready_seconds, interval=LOOK_SECONDS)
+        except Exception as error:
+            error.add_note(str(getattr(error, "stderr", "")))
+            raise
 
     # -- What it holds
 

@@ -15,6 +15,7 @@ from tests.free_port import free_port
 from tests.interop.joining import join_and_replace, voters
 from tests.interop.moving_cluster import moving_cluster
 from tests.interop.processes import GO, Server, clean_environment, running
+from tests.polling import wait_until
 from tests.system.cluster import PATIENCE
 
 
@@ -87,10 +88,7 @@ def test_etcd_joins_a_cluster_that_has_had_two_replicas(tmp_path: Path):
         assert ctl(seed, "downgrade", "enable", "3.5").returncode == 0
         seed.flags = ["--reported-version=3.5.1"]
         seed.restart()
-        deadline = time.monotonic() + PATIENCE
-        while not cluster_version(seed).startswith("3.5"):
-            assert time.monotonic() < deadline
-            time.sleep(0.1)
+        wait_until(lambda: cluster_version(seed).startswith("3.5"), PATIENCE, interval=0.1)
         url = f"http://127.0.0.1:{free_port()}"
         added = ctl(seed, "member", "add", "b", f"--peer-urls={url}")
         with running("etcd-3.5.1", tmp_path / "b", joining_flags(added, url), name="b") as joined:

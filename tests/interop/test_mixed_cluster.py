@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -19,9 +18,10 @@ import trio
 from tests.cli.ctl.terminal import Terminal
 from tests.free_port import free_port
 from tests.interop.etcd_programs import EtcdFailed
-from tests.interop.moving_cluster import LOOK_SECONDS, MovingCluster, moving_cluster
+from tests.interop.moving_cluster import MovingCluster, moving_cluster
 from tests.interop.peer_cut import PeerCut
 from tests.interop.processes import GO, READY_SECONDS, Server
+from tests.polling import wait_until
 from trioetcd.actors.backend.lmdb_environment import LIB_VERSION
 from trioetcd.blocking import open_client
 from trioetcd.cli.ctl.doctor import mixed_cluster
@@ -69,7 +69,7 @@ def test_corruption_is_detected_by_either_kind(
         wanted = f"memberID:{int(cluster.ids()[changed], 16)} alarm:CORRUPT"
         if kind == "etcd-3.4.23":
             wanted = "alarm:CORRUPT"  # its alarms name nobody
-        wait_for(lambda: wanted in cluster.etcdctl("alarm", "list"))
+        wait_until(lambda: wanted in cluster.etcdctl("alarm", "list"), READY_SECONDS)
 
 
 def change(server: Server, old: bytes, new: bytes) -> None:
@@ -142,7 +142,7 @@ def test_either_kind_takes_the_lead_and_promotes_a_learner(cluster: MovingCluste
         number = cluster.ids()[learner]
         asked = cluster.members["m2" if leader == "m3" else "m3"]  # the other kind, which asks on
         promote = partial(asked.etcdctl, "member", "promote", number, check=False)
-        wait_for(lambda promote=promote: promote().returncode == 0)
+        wait_until(lambda promote=promote: promote().returncode == 0, READY_SECONDS)
         assert cluster.members[learner].etcdctl("get", "led by").stdout.split()[-1] == leader
         cluster.check_hashes()
 
@@ -180,7 +180,9 @@ def test_a_cut_between_the_kinds_loses_nothing(kind: str, leader: str, tmp_path:
         ids = cluster.ids()
         cut.begin({ids["m1"], ids["m2"]})
         put = ("put", "during", "the cut", "--command-timeout=2s")
-        wait_for(lambda: cluster.members["m1"].etcdctl(*put, check=False).returncode == 0)
+        wait_until(
+            lambda: cluster.members["m1"].etcdctl(*put, check=False).returncode == 0, READY_SECONDS
+        )
         assert cluster.members["m3"].etcdctl(*put, check=False).returncode
         cut.end()
         cluster.check_hashes()
@@ -199,13 +201,13 @@ def test_etcd_joins_again_after_a_downgrade(tmp_path: Path):
         held = ours.flags.pop()
         ours.stop()
         ours.start()
-        wait_for(lambda: version(ours) == "3.6.0")
+        wait_until(lambda: version(ours) == "3.6.0", READY_SECONDS)
         downgrade = ("--endpoints", ours.address, "downgrade", "enable", "3.5")
         assert trio.run(Terminal(None).run, *downgrade).status == 0
         ours.flags.append(held)
         ours.stop()
         ours.start()
-        wait_for(lambda: version(ours) == "3.5.0")
+        wait_until(lambda: version(ours) == "3.5.0", READY_SECONDS)
         cluster.add(kind)
         cluster.check_hashes()
 
@@ -240,7 +242,9 @@ def test_etcd_is_downgraded_in_place_under_a_trioetcd_leader(old: str, new: str,
         cluster.lead("m3")
         downgrade = ("--endpoints", ours.address, "downgrade", "enable", target)
         assert trio.run(Terminal(None).run, *downgrade).status == 0
-        wait_for(lambda: any("ready to downgrade" in line for line in list(theirs.log)))
+        wait_until(
+            lambda: any("ready to downgrade" in line for line in list(theirs.log)), READY_SECONDS
+        )
         theirs.stop()
         theirs.kind = old
         theirs.start()
@@ -251,10 +255,3 @@ def version(server: Server) -> str:
     """The cluster's."""
     with urlopen(f"http://{server.address}/version") as answer:
         return str(json.load(answer)["etcdcluster"])
-
-
-def wait_for(happened) -> None:
-    deadline = time.monotonic() + READY_SECONDS
-    while not happened():
-        assert time.monotonic() < deadline
-        time.sleep(LOOK_SECONDS)

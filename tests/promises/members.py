@@ -5,7 +5,8 @@ from __future__ import annotations
 import signal
 from contextlib import AbstractAsyncContextManager
 
-from tests.system.cluster import Cluster, Member, until
+from tests.polling import until
+from tests.system.cluster import Cluster, Member
 from trioetcd import open_client
 from trioetcd.client import Client
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import subprocess
-import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -13,6 +12,7 @@ import pytest
 
 from tests.interop.processes import Server, clean_environment, running, serve_command
 from tests.interop.snapshots import PEER_URL, fill, restored, state_of
+from tests.polling import wait_until
 from tests.promises.history import RELEASES
 from tests.promises.members import PATIENCE
 
@@ -34,10 +34,9 @@ def server(earlier: str, tmp_path: Path) -> Iterator[Server]:
 
 
 def wait_for(archive: Path, pattern: str) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not any(archive.glob(f"*/{pattern}")):
-        assert time.monotonic() < deadline, f"no file {pattern} is archived"
-        time.sleep(0.05)
+    wait_until(
+        lambda: any(archive.glob(f"*/{pattern}")), PATIENCE, f"no file {pattern} is archived"
+    )
 
 
 def mark(server: Server, archive: Path) -> tuple[str, int]:

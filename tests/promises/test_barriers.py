@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import time
 from contextlib import ExitStack, contextmanager
 from itertools import permutations, product
 
 import pytest
 
 from tests.interop.processes import ROOT
+from tests.polling import wait_until
 from trioetcd import blocking
 
 pytestmark = pytest.mark.realtime
@@ -40,10 +40,12 @@ def participant(source, url: str):
 
 
 def wait_for_keys(client, prefix: str, count: int) -> None:
-    deadline = time.monotonic() + 60
-    while client.count_prefix(prefix) != count:
-        assert time.monotonic() < deadline, client.get_prefix("")
-        time.sleep(0.01)
+    wait_until(
+        lambda: client.count_prefix(prefix) == count,
+        60,
+        lambda: client.get_prefix(""),
+        interval=0.01,
+    )
 
 
 def test_three_releases_arrive_and_finish_in_any_order(sources, etcd):

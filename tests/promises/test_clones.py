@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import time
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from tests.interop.processes import READY_SECONDS
+from tests.polling import wait_until
 from tests.promises.machines import RETRY_SECONDS, Machines, assert_cluster
 
 pytestmark = pytest.mark.realtime
@@ -31,10 +31,12 @@ def test_one_forced_startup_brings_the_member_back(is_upgraded, sources, tmp_pat
 
         added.ready_line = "serving peer traffic"  # it gets no quorum
         added.start()
-        deadline = time.monotonic() + READY_SECONDS
-        while "the log is not healed yet" not in "".join(production.log.copy()):
-            assert time.monotonic() < deadline, production.failed("has not given way")
-            time.sleep(RETRY_SECONDS)
+        wait_until(
+            lambda: "the log is not healed yet" in "".join(production.log.copy()),
+            READY_SECONDS,
+            lambda: production.failed("has not given way"),
+            interval=RETRY_SECONDS,
+        )
         added.kill()
         production.kill()
 

@@ -7,9 +7,10 @@ import pytest
 
 from tests.interop.processes import running
 from tests.interop.snapshots import PEER_URL, restored, save
+from tests.polling import until
 from tests.promises.history import RELEASES
 from tests.promises.members import PATIENCE, client_of, replace, said
-from tests.system.cluster import cluster_of, until
+from tests.system.cluster import cluster_of
 from trioetcd import open_client
 from trioetcd.errors import EtcdError, QuotaExceeded
 

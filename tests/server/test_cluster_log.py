@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-import trio
 
+from tests.polling import until
 from tests.wire.ports import LinesLog
 from trioetcd import open_node
 from trioetcd.actors.cluster.member import Member
@@ -74,9 +74,7 @@ def test_every_change_of_leader_is_one_line():
 async def test_a_member_says_who_leads_and_which_version_they_agree_on(tmp_path: Path):
     settings, log = NodeSettings(data_dir=tmp_path / "n.etcd"), LinesLog()
     async with open_node(settings, log=log) as node:
-        with trio.fail_after(10):
-            while not node.parts.membership.version:  # noqa: ASYNC110
-                await trio.sleep(0.01)
+        await until(lambda: node.parts.membership.version, 10, interval=0.01)
         own = f"{node.member_id:x}"
     first = taken(log)
     for line in (

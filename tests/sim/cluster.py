@@ -18,7 +18,13 @@ import logging
 import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
+from contextlib import (
+    AbstractAsyncContextManager,
+    asynccontextmanager,
+    contextmanager,
+    nullcontext,
+    suppress,
+)
 from dataclasses import replace
 from itertools import permutations
 from pathlib import Path
@@ -26,6 +32,7 @@ from typing import Any
 
 import trio
 
+from tests import polling
 from tests.sim.checks.observer import Observer
 from tests.sim.checks.violations import Stall
 from tests.sim.clock import SimulatedClock
@@ -157,9 +164,8 @@ class Cluster:
 
 async def until(condition: Callable[[], object], seconds: float = 20.0) -> None:
     """Wait for a condition, but at most so long.  The caller checks what has come of it."""
-    with trio.move_on_after(seconds):
-        while not condition():  # noqa: ASYNC110 - no event tells
-            await trio.sleep(LOOK_SECONDS)
+    with suppress(polling.NotInTime):
+        await polling.until(condition, seconds, interval=LOOK_SECONDS)
 
 
 async def at_once(condition: Callable[[], object], seconds: float = math.inf) -> None:

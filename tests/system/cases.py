@@ -13,14 +13,8 @@ from functools import partial
 
 import trio
 
-from tests.system.cluster import (
-    ELECTION_TIMEOUT,
-    LOOK_SECONDS,
-    PATIENCE,
-    Cluster,
-    Member,
-    NotInTime,
-)
+from tests.polling import NotInTime
+from tests.system.cluster import ELECTION_TIMEOUT, LOOK_SECONDS, PATIENCE, Cluster, Member
 from tests.system.load import Load
 from tests.system.probe import Probe, fill
 from tests.system.proxy import CUT, LOST, Rule

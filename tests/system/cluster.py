@@ -7,7 +7,7 @@ import resource
 import shutil
 import signal
 import subprocess
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
@@ -15,6 +15,7 @@ import trio
 
 from tests.free_port import free_port
 from tests.interop.processes import clean_environment, serve_command, spawn
+from tests.polling import until
 from tests.system.proxy import Network
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import open_channel
@@ -27,10 +28,6 @@ LOOK_SECONDS = 0.05  # between two looks at a server
 ANSWER_SECONDS = 1.0
 LOG_SPARE_BYTES = 8192  # that a member whose writes fail may still log
 MOVE_LEADER = "/etcdserverpb.Maintenance/MoveLeader"
-
-
-class NotInTime(AssertionError):
-    """The cluster did not get where it should in time."""
 
 
 class Member:
@@ -213,15 +210,6 @@ class Cluster:
             if one.is_running:
                 one.send(signal.SIGCONT)
                 await one.end()
-
-
-async def until(holds: Callable[[], object], within: float, what: str | Callable[[], str]) -> None:
-    """Look again and again; raises NotInTime."""
-    with trio.move_on_after(within):
-        while not await holds():  # type: ignore[misc]  # noqa: ASYNC110
-            await trio.sleep(LOOK_SECONDS)
-        return
-    raise NotInTime(f"not within {within:g} s: {what if isinstance(what, str) else what()}")
 
 
 @asynccontextmanager

@@ -9,11 +9,12 @@ from contextlib import asynccontextmanager
 
 import trio
 
+from tests.polling import until
 from tests.sim.checks.final_checks import Findings, check_findings, final_events, hashes
 from tests.sim.checks.history import Operation, WatchRecord, WriteResult
 from tests.sim.checks.serializability import log_of
 from tests.sim.workloads.client import LEASED, Client, ClientRecords, open_client
-from tests.system.cluster import PATIENCE, Cluster, until
+from tests.system.cluster import PATIENCE, Cluster
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.net.network import RealNetwork
 

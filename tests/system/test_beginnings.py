@@ -14,16 +14,18 @@ import pytest
 from tests.free_port import free_port
 from tests.interop.etcd_programs import EtcdFailed
 from tests.interop.processes import READY_SECONDS, Server
-from tests.interop.trio_of_servers import LOOK_SECONDS, NAMES, Trio, started, until_one_leads
+from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads
+from tests.polling import wait_until
 from tests.wire.ca_files import Authority
 from trioetcd.actors.cluster.change_checks import HEALTH_INTERVAL
 
 
 def until_said(server: Server, words: str) -> None:
-    deadline = time.monotonic() + READY_SECONDS
-    while not any(words in line for line in list(server.log)):
-        assert time.monotonic() < deadline, f"{words!r} is not in the log"
-        time.sleep(LOOK_SECONDS)
+    wait_until(
+        lambda: any(words in line for line in list(server.log)),
+        READY_SECONDS,
+        f"{words!r} is not in the log",
+    )
 
 
 def members_of(server: Server) -> list[dict[str, object]]:
@@ -32,18 +34,20 @@ def members_of(server: Server) -> list[dict[str, object]]:
 
 def until_value(server: Server, key: str, value: str) -> None:
     """Without asking the leader: a learner answers only for itself."""
-    deadline = time.monotonic() + READY_SECONDS
     words = ("get", key, "--print-value-only", "--consistency=s")
-    while server.etcdctl(*words).stdout.strip() != value:
-        assert time.monotonic() < deadline, f"{key!r} does not come"
-        time.sleep(LOOK_SECONDS)
+    wait_until(
+        lambda: server.etcdctl(*words).stdout.strip() == value,
+        READY_SECONDS,
+        f"{key!r} does not come",
+    )
 
 
 def until_voters(server: Server, count: int) -> None:
-    deadline = time.monotonic() + READY_SECONDS
-    while sum(not one.get("isLearner") for one in members_of(server)) < count:
-        assert time.monotonic() < deadline, "a learner is not promoted"
-        time.sleep(LOOK_SECONDS)
+    wait_until(
+        lambda: sum(not one.get("isLearner") for one in members_of(server)) >= count,
+        READY_SECONDS,
+        "a learner is not promoted",
+    )
 
 
 def value_of(server: Server, key: str) -> str:

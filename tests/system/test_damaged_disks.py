@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.system.cluster import PATIENCE, Member, cluster_of, until
+from tests.polling import until
+from tests.system.cluster import PATIENCE, Member, cluster_of
 from trioetcd import open_client
 from trioetcd.errors import EtcdError
 from trioetcd.wire.errors import OtherHistory

@@ -6,17 +6,20 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
 
+from tests.polling import retry
 from tests.prerequisites import missing, require_program
 from trioetcd import blocking
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.errors import EtcdError, NoSpace
 from trioetcd.wire.support.portability import free_bytes
+
+NOT_YET = (EtcdError, AssertionError)  # while the member adapts to the disk
+RETRY_SECONDS = 40
 
 pytestmark = [pytest.mark.slow, pytest.mark.realtime]
 MIB = 1 << 20
@@ -44,17 +47,6 @@ def fill(volume: Path) -> None:
         subprocess.run(["sync", "-f", volume], check=False)
         append = [f"of={volume}/filler", f"bs={size}", "oflag=append", "conv=notrunc"]
         subprocess.run(["dd", "if=/dev/zero", *append], check=False)
-
-
-def eventually(function):
-    deadline = time.monotonic() + 40
-    while True:
-        try:
-            return function()
-        except (EtcdError, AssertionError):
-            if time.monotonic() > deadline:
-                raise
-        time.sleep(0.2)
 
 
 @contextmanager
@@ -87,23 +79,23 @@ def test_a_full_disk_neither_kills_a_member_nor_loses_data(kind, tmp_path, monke
     monkeypatch.chdir(tmp_path)  # for the log
     with mounted(tmp_path, kind) as volume:
         with serving(volume) as (member, client):
-            eventually(lambda: client.put("kept", "1"))
+            retry(lambda: client.put("kept", "1"), NOT_YET, RETRY_SECONDS)
             for _ in range(2):
                 fill(volume)
-                eventually(lambda: refuses_puts(client))
+                retry(lambda: refuses_puts(client), NOT_YET, RETRY_SECONDS)
                 assert client.text("kept") == "1"
                 client.delete("probe")
         assert member.returncode == -signal.SIGKILL
         fill(volume)
         with serving(volume) as (member, client):
-            eventually(lambda: member.poll() or client.text("kept"))
+            retry(lambda: member.poll() or client.text("kept"), NOT_YET, RETRY_SECONDS)
             if member.returncode is not None:  # rewriting the log's end needs space on btrfs
                 assert (kind, member.returncode) == ("btrfs", 1)
                 assert "no space left on device" in Path("log").read_text().lower()
         (volume / "filler").unlink()
         subprocess.run(["sync", "-f", volume], check=True)
         with serving(volume) as (_, client):
-            eventually(lambda: client.put("again", "1"))
+            retry(lambda: client.put("again", "1"), NOT_YET, RETRY_SECONDS)
             assert client.text("kept") == "1"
 
 

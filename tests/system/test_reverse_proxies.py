@@ -17,8 +17,9 @@ import trio
 from tests.free_port import free_port
 from tests.interop.processes import KINDS
 from tests.interop.reverse_proxies import HAPROXY, NGINX
+from tests.polling import until
 from tests.prerequisites import require_program
-from tests.system.cluster import PATIENCE, cluster_of, until
+from tests.system.cluster import PATIENCE, cluster_of
 from tests.system.proxy import LOST
 from trioetcd import Client, EtcdError, NoAnswer, open_client
 from trioetcd.wire.support.tasks import background_tasks

@@ -7,6 +7,7 @@ import trio
 
 from tests.actors.backup.minio import minio
 from tests.actors.backup.s3_server import s3_server
+from tests.polling import until
 from tests.prerequisites import require_module, require_program
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backup.archive import open_archive
@@ -55,9 +56,7 @@ def test_files_appear_whole_and_can_be_removed(url):
 
 async def test_what_a_member_ships_can_be_read(url):
     async with open_node(NodeSettings(backup_to=url)) as node, node.client() as client:
-        with trio.fail_after(60):
-            while node.parts.backup.status.archived is None:  # noqa: ASYNC110
-                await trio.sleep(0.05)
+        await until(lambda: node.parts.backup.status.archived is not None, 60)
         await client.put("a", "1")
         lease, _ = await client.grant_lease(500)
         await client.put("ab", "2", lease_id=lease)

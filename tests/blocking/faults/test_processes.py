@@ -14,6 +14,7 @@ import pytest
 
 from tests.blocking.faults import application
 from tests.interop.etcd_programs import ROOT
+from tests.polling import wait_until
 from trioetcd.wire.pb import etcdserverpb
 
 pytestmark = pytest.mark.realtime
@@ -48,10 +49,7 @@ def started(address: str, output: Path):
 
 
 def wait_until_none(missing) -> None:
-    deadline = time.monotonic() + PROGRESS_SECONDS
-    while left := missing():
-        assert time.monotonic() < deadline, left
-        time.sleep(0.1)
+    wait_until(lambda: not missing(), PROGRESS_SECONDS, missing, interval=0.1)
 
 
 def wait_for_progress(*applications: Application, recipes: set[str] = OWN) -> None:

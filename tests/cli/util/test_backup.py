@@ -16,6 +16,7 @@ import trio
 
 from tests.actors.backup.world import World
 from tests.interop.etcd_programs import program
+from tests.polling import until
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backup import retention, shipping
 from trioetcd.actors.backup.layout import SNAPSHOT, Position
@@ -368,9 +369,7 @@ async def archived(settings: NodeSettings, puts: int = 1) -> None:
         if not settings.backup_to:
             return
         now = trio.current_time()
-        with trio.fail_after(60):
-            while (node.parts.backup.status.current_at or now) <= now:  # noqa: ASYNC110
-                await trio.sleep(0.05)
+        await until(lambda: (node.parts.backup.status.current_at or now) > now, 60)
 
 
 def begins(done) -> int:

@@ -9,6 +9,7 @@ import pytest
 
 from tests.free_port import free_port
 from tests.interop.processes import KINDS, running
+from tests.polling import wait_until
 from tests.prerequisites import require_module
 from trioetcd.testing import serve
 
@@ -26,13 +27,6 @@ def server():
 def address(request, tmp_path):
     with running(request.param, tmp_path) as server:
         yield server.address
-
-
-def until(holds):
-    deadline = time.monotonic() + PATIENCE
-    while not holds():
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
 
 
 def meet(threads, handlers, *already_waiting):
@@ -98,7 +92,7 @@ def test_keys_stay_without_writes_while_any_agent_runs_and_then_expire(server, c
     assert second.num_nodes_waiting() == 0
     assert list(server.client.get_prefix("/")) == before
     assert second.shutdown()
-    until(lambda: server.client.count("/") == 0)
+    wait_until(lambda: server.client.count("/") == 0, PATIENCE)
 
 
 def test_an_id_can_be_used_again_after_a_shutdown_and_after_a_signal(server, create):
@@ -122,7 +116,7 @@ def test_a_job_outlasts_an_outage_and_then_admits_an_agent(server, create, threa
     server.start()
     assert first.num_nodes_waiting() == 0
     joining = threads.submit(create(server.url, (1, 2), **config).next_rendezvous)
-    until(first.num_nodes_waiting)
+    wait_until(first.num_nodes_waiting, PATIENCE)
     meet(threads, [first], joining)
 
 
@@ -144,7 +138,7 @@ def test_a_busy_agent_keeps_its_lease_while_a_member_is_partitioned(create):
         store, lease = handler.next_rendezvous().store, handler._heartbeat._lease_id
         cluster.partition(cluster.leader)
         end = time.monotonic() + 22  # an election, and more than the lease's 15 s
-        until(lambda: store.add("n", 1) and time.monotonic() > end)
+        wait_until(lambda: store.add("n", 1) and time.monotonic() > end, PATIENCE)
         cluster.heal()
         cluster.wait_leader()
         assert cluster.client.get(handler._heartbeat._key).lease_id == lease
@@ -207,10 +201,10 @@ def test_an_agent_that_was_taken_for_dead_joins_again(server, create, threads, m
     silent.next_rendezvous()
     with monkeypatch.context() as patch:
         patch.setattr(silent._heartbeat, "_renew_agent", lambda client: None)
-        until(lambda: not server.client.get(silent._heartbeat._key))
+        wait_until(lambda: not server.client.get(silent._heartbeat._key), PATIENCE)
         joining = threads.submit(other.next_rendezvous)
-        until(silent.num_nodes_waiting)
-    until(lambda: server.client.get(silent._heartbeat._key))
+        wait_until(silent.num_nodes_waiting, PATIENCE)
+    wait_until(lambda: server.client.get(silent._heartbeat._key), PATIENCE)
     meet(threads, [silent], joining)
 
 

@@ -10,7 +10,8 @@ import pytest
 import trio
 
 from tests.interop.processes import clean_environment
-from tests.system.cluster import cluster_of, until
+from tests.polling import until
+from tests.system.cluster import cluster_of
 
 PATIENCE = 120  # seconds
 LEASE_SECONDS = 15  # the default

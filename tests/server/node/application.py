@@ -9,6 +9,7 @@ from unittest.mock import patch
 
 import trio
 
+from tests.polling import until
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.kernel import InlineExecutor
@@ -58,10 +59,7 @@ class Application:
                 del self._storage[host]
 
     async def _until(self, condition):
-        with trio.move_on_after(60):
-            while not condition():  # noqa: ASYNC110
-                await trio.sleep(0.1)
-        assert condition(), (self.nodes, self.ends)
+        await until(condition, 60, lambda: (self.nodes, self.ends), interval=0.1)
 
     async def _run(self, host, name):
         urls = [f"http://{host}:2380"]

@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import trio
 
+from tests.polling import until
 from tests.server.node.caller import Caller
 from tests.wire.ports import LinesLog
 from trioetcd import Node
@@ -138,8 +139,6 @@ async def three_members(**more) -> AsyncIterator[Cluster]:
         names = ["a", "b", "c"]
         for name in names:
             cluster.add(cluster.settings(name, names, **more)).begin()
-        with trio.fail_after(PATIENCE):
-            while len(cluster.running) < len(names):  # noqa: ASYNC110
-                await trio.sleep(0.05)
+        await until(lambda: len(cluster.running) >= len(names), PATIENCE)
         yield cluster
         nursery.cancel_scope.cancel()

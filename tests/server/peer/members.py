@@ -13,6 +13,7 @@ from itertools import count
 import trio
 import trio.testing
 
+from tests.polling import until
 from tests.wire.ports import LinesLog
 from trioetcd.actors.cluster.versions import FIRST_FORMAT, Formats
 from trioetcd.actors.kernel import Child, InlineExecutor, Strategy, Supervisor, TreeNode
@@ -284,11 +285,7 @@ class Member:
 
     async def until(self, done: Callable[[], bool]) -> None:
         """For what nobody announces."""
-        with trio.fail_after(PATIENCE):
-            while True:
-                if done():
-                    return
-                await trio.sleep(0.01)
+        await until(done, PATIENCE, interval=0.01)
 
     def is_connected(self, peer: NodeID) -> bool:
         link = self.links._links.get(peer)

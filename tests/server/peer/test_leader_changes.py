@@ -10,6 +10,7 @@ from itertools import count
 import pytest
 import trio
 
+from tests.polling import until
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
 from trioetcd import Node, open_node
@@ -179,9 +180,7 @@ async def test_a_request_at_a_follower_waits_for_a_leader(autojump_clock):
         assert not answers
         for one in others:
             one.begin()
-        with trio.fail_after(10):
-            while answers.total() < 2 * calls:  # noqa: ASYNC110
-                await trio.sleep(0.1)
+        await until(lambda: answers.total() >= 2 * calls, 10, interval=0.1)
         assert answers == {"OK": 2 * calls}
 
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 import trio
 
+from tests.polling import until
 from tests.server.peer.cluster import PATIENCE, Cluster, Member, three_members
 from tests.server.startup.storage import open_storage
 from tests.wire.ports import LinesLog
@@ -63,9 +64,7 @@ async def test_a_wiped_member_and_one_that_is_behind_do_not_forget_what_was_ackn
         await trio.sleep(20)
         assert behind.node is None
         await leader.start()
-        with trio.fail_after(PATIENCE):
-            while behind.node is None:  # noqa: ASYNC110
-                await trio.sleep(0.1)
+        await until(lambda: behind.node is not None, PATIENCE, interval=0.1)
         assert (await behind.caller.get(b"acknowledged")).count == 1
 
 

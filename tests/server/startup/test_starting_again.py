@@ -7,8 +7,9 @@ import pytest
 import trio
 
 from tests.free_port import free_port
+from tests.polling import until
 from tests.server.node.application import application
-from tests.system.cluster import cluster_of, until
+from tests.system.cluster import cluster_of
 from trioetcd.actors.wal.log_end import write_end
 from trioetcd.server.healing.healer import Healer
 from trioetcd.wire.errors import NotLeader

@@ -11,6 +11,7 @@ import pytest
 import trio
 
 from tests.cli.ctl.terminal import URL, Terminal
+from tests.polling import until
 from tests.server.startup.storage import situation_of
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.wal.disk import DiskFull, RealDisk, Space
@@ -149,9 +150,7 @@ async def test_by_default_the_database_fills_the_disk_and_a_compaction_ends_the_
         await client.delete_prefix("0/")
         await client.compact(node.parts.store.revision, physical=True)
         await node.parts.backend.flush()
-        with trio.fail_after(20):
-            while node.parts.alarms.no_space:  # noqa: ASYNC110
-                await trio.sleep(0.01)
+        await until(lambda: not node.parts.alarms.no_space, 20, interval=0.01)
         for number in range(40):
             await client.put(f"into free pages/{number}", VALUE)
         assert disk.least > 0

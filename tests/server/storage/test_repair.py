@@ -12,6 +12,7 @@ import pytest
 import trio
 
 from tests.cli.ctl.terminal import URL, Terminal
+from tests.polling import until
 from trioetcd import NodeSettings, StartError, open_node
 from trioetcd.actors.backend import checksums
 from trioetcd.actors.backend.lmdb_environment import LIB_VERSION
@@ -36,12 +37,6 @@ def flip(path: Path) -> None:
         file.write(data)
 
 
-async def until(holds) -> None:
-    with trio.fail_after(60):
-        while not holds():  # noqa: ASYNC110
-            await trio.sleep(0.01)
-
-
 @pytest.mark.slow
 async def test_an_embedded_member_resumes_in_its_block(tmp_path: Path):
     settings = NodeSettings(data_dir=tmp_path, scrub_interval=0.05)
@@ -51,7 +46,7 @@ async def test_an_embedded_member_resumes_in_its_block(tmp_path: Path):
             await client.put("balance", "amount=1000")
             await node.parts.backend.flush()
             flip(database_of(node))
-            await until(lambda: node.parts.repair.repairs)
+            await until(lambda: node.parts.repair.repairs, interval=0.01)
             assert (await client.get("balance")).value == b"amount=1000"
         assert b"amount=9000" in database_of(node).with_name("db.lmdb.damaged").read_bytes()
 
@@ -73,7 +68,7 @@ async def test_a_database_that_is_lost_is_fetched(tmp_path: Path, fault):
         node = cluster[0]
         async with node.client() as client:
             await client.put("balance", "amount=1000")
-        await until(lambda: node.parts.snapshotter.last_index)
+        await until(lambda: node.parts.snapshotter.last_index, interval=0.01)
         await cluster.stop(node)
         fault(database_of(node))
         await cluster.start(node)
@@ -88,7 +83,7 @@ async def test_a_member_without_peers_rebuilds_its_database(tmp_path: Path, faul
     settings = NodeSettings(data_dir=tmp_path, retention=Retention(snapshot_count=2))
     async with open_node(settings) as node, node.client() as client:
         await client.put("balance", "amount=1000")
-        await until(lambda: node.parts.snapshotter.last_index)
+        await until(lambda: node.parts.snapshotter.last_index, interval=0.01)
     fault(database_of(node))
     async with open_node(settings) as node, node.client() as client:
         assert (await client.get("balance")).value == b"amount=1000"

@@ -14,6 +14,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from tests.polling import until
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import PATIENCE, Cluster, Member, three_members
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
@@ -77,7 +78,7 @@ class Etcd:
 async def with_etcd(release: str) -> AsyncIterator[Etcd]:
     async with three_members(bcrypt_cost=4, heartbeat_interval=0.2) as cluster:
         leader = await cluster.leader()
-        await until(lambda: leader.node.parts.membership.version == "3.6.0")
+        await until(lambda: leader.node.parts.membership.version == "3.6.0", PATIENCE)
         replaced = next(one for one in cluster.running if one is not leader)
         etcd = Etcd(cluster, leader, replaced.node.member_id, release)
         await replaced.kill()
@@ -85,14 +86,8 @@ async def with_etcd(release: str) -> AsyncIterator[Etcd]:
         listeners = await cluster.network.host(replaced.settings.name).listen(parse_url(url))
         answers = Answers(Registry(), etcd.handle, PEER_LIMITS, PEER_KEEP_ALIVE, cluster.unix)
         await cluster.nursery.start(make_port(listeners, answers, None, NullLog()).run)
-        await until(lambda: etcd.parts.links.etcd_members == {etcd.id: release})
+        await until(lambda: etcd.parts.links.etcd_members == {etcd.id: release}, PATIENCE)
         yield etcd
-
-
-async def until(condition) -> None:
-    with trio.fail_after(PATIENCE):
-        while not condition():  # noqa: ASYNC110
-            await trio.sleep(0.05)
 
 
 @pytest.mark.slow
@@ -145,7 +140,7 @@ async def test_a_403_for_a_wrong_id_is_not_taken_for_a_removal(autojump_clock):
         assert "/raft" in [request.path for request in etcd.requests]
         assert not etcd.parts.removed.is_set()
         etcd.answers["/raft"] = HTTPResponse(403, b"cannot process message from removed member")
-        await until(etcd.parts.removed.is_set)
+        await until(etcd.parts.removed.is_set, PATIENCE)
 
 
 async def log_in_as_root(member: Member) -> str:
@@ -207,7 +202,7 @@ async def test_a_downgrade_lowers_the_version_before_etcd_members_are_replaced(a
     async with with_etcd("3.6.14") as etcd:
         etcd.parts.links.link(etcd.id).active_since = 0.0  # so that its version is known
         await enable_downgrade(etcd, "3.5")
-        await until(lambda: etcd.parts.membership.version == "3.5.0")
+        await until(lambda: etcd.parts.membership.version == "3.5.0", PATIENCE)
         for _ in range(6):  # longer than the leader waits between its checks
             await trio.sleep(1)
             assert etcd.parts.membership.version == "3.5.0"
