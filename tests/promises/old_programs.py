@@ -17,6 +17,8 @@ from tests.promises.history import unpack
 
 OF_THE_RELEASE = ("README.md", "docs", "examples", "tests/examples", "tests/docs")
 OF_TODAY = (".venv", "scripts", "trioetcd", "actors", "wire", "conftest.py", "pyproject.toml")
+# Support modules that the tests of earlier releases import, and that have moved since.
+MOVED = {"tests/interop/etcd_process.py": "from tests.interop.processes import etcd_process\n"}
 # By release: a page, the output that it shows, and the output that the upgrade page announces.
 DELIBERATE = {
     "dc8c2036": [
@@ -35,6 +37,8 @@ def run_tests_of(release: str, clone: Path, *arguments: str) -> int:
     replaced = shutil.ignore_patterns("examples", "docs", "__pycache__")
     shutil.copytree(ROOT / "tests", clone / "tests", ignore=replaced)
     unpack(release, clone, *OF_THE_RELEASE)
+    for path, source in MOVED.items():
+        (clone / path).write_text(source)
     for name in OF_TODAY:
         (clone / name).symlink_to(ROOT / name)
     for page, shown, printed in DELIBERATE.get(release, ()):
