@@ -23,14 +23,8 @@ from trioetcd.client.bridge.asyncio_reads import read_directly
 from trioetcd.client.bridge.direct_reads import DIRECT_READS, NeedsGeneralPath
 from trioetcd.client.bridge.guest import Answer, has_trio, in_loop, in_trio
 from trioetcd.client.bridge.held_block import HeldBlock, lease_of
-from trioetcd.client.bridge.proxies import (
-    Mapped,
-    has_waiting_methods,
-    proxy_class,
-    starts_work,
-    takes_functions,
-    target_of,
-)
+from trioetcd.client.bridge.proxies import Mapped, has_waiting_methods, proxy_class, target_of
+from trioetcd.client.proxy_marks import Arguments, arguments_of
 from trioetcd.client.recipes.lock import asking_task
 from trioetcd.client.recipes.stm import call_async
 from trioetcd.client.transport.lifetime import Lifetime
@@ -212,10 +206,10 @@ def _proxy_of(kind: type) -> Callable[[Any], Any] | None:
 
 def _method(function: Callable[..., Any]) -> Callable[..., Any]:
     """The proxy's method for a method of the Trio client."""
-    if starts_work(function):
+    if arguments_of(function) is Arguments.JOB:
         return _work_method(function)
     if inspect.iscoroutinefunction(function):
-        for_trio = _for_trio if takes_functions(function) else target_of
+        for_trio = _for_trio if arguments_of(function) is Arguments.CALLBACK else target_of
         is_read = function in DIRECT_READS
 
         @wraps(function)

@@ -29,16 +29,10 @@ from trioetcd.client import client as trio_client
 from trioetcd.client.background.work import BackgroundJob
 from trioetcd.client.bridge import limits, proxies
 from trioetcd.client.bridge.direct_reads import DIRECT_READS
-from trioetcd.client.bridge.proxies import (
-    Mapped,
-    has_waiting_methods,
-    proxy_class,
-    starts_work,
-    takes_functions,
-    target_of,
-)
+from trioetcd.client.bridge.proxies import Mapped, has_waiting_methods, proxy_class, target_of
 from trioetcd.client.bridge.thread import ENDED, Loop, Portal
 from trioetcd.client.lease import Lease
+from trioetcd.client.proxy_marks import Arguments, arguments_of, is_held_by_lease
 from trioetcd.client.recipes.cache import Cache, open_cache
 from trioetcd.client.recipes.lock import DEFAULT_TTL
 from trioetcd.client.recipes.settings import Settings, open_settings
@@ -258,8 +252,7 @@ def proxy_of(kind: type) -> Callable[[Portal, Any], Any] | None:
         return proxy_class(kind, BlockingStream if is_block else Iteration, method)
     if is_block:
         return partial(Block, blocking)
-    is_ours = str(kind.__module__).startswith("trioetcd.")  # not a program's class of settings
-    if kind is Lease or (is_ours and "lease" in getattr(kind, "__annotations__", ())):
+    if kind is Lease or is_held_by_lease(kind):
         return proxy_class(kind, Leased, method)
     if not has_waiting_methods(kind):
         return None
@@ -285,14 +278,14 @@ def method(function: Callable[..., Any]) -> Callable[..., Any]:
 
 def _caller(function: Callable[..., Any]) -> Callable[..., Any]:
     """A blocking function that takes a portal and the arguments of `function`."""
-    if starts_work(function):
+    if arguments_of(function) is Arguments.JOB:
         return partial(_start_work, function)
-    has_functions = takes_functions(function)
-    plain = _conversion_for(function)
+    has_callback = arguments_of(function) is Arguments.CALLBACK
+    plain = _conversion_for(arguments_of(function))
     as_awaited = partial if inspect.iscoroutinefunction(function) else _at_once
 
     def called(portal: Portal, *arguments: Any, **named: Any) -> Any:
-        for_trio = partial(_for_trio, portal) if has_functions else plain
+        for_trio = partial(_for_trio, portal) if has_callback else plain
         if named:
             named = {name: for_trio(value) for name, value in named.items()}
         return blocking(
@@ -302,12 +295,11 @@ def _caller(function: Callable[..., Any]) -> Callable[..., Any]:
     return called
 
 
-def _conversion_for(function: Callable[..., Any]) -> Callable[[Any], Any]:
-    """What the calling thread does with each argument, according to the parameters' types."""
-    kinds = str([kind for name, kind in function.__annotations__.items() if name != "return"])
-    if "Iterable[Value]" in kinds:
+def _conversion_for(arguments: Arguments) -> Callable[[Any], Any]:
+    """What the calling thread does with each argument."""
+    if arguments is Arguments.STREAMED:
         return _read_ahead
-    return _evaluated if "Sequence[" in kinds or "PathLike[" in kinds else target_of
+    return _evaluated if arguments is Arguments.LAZY else target_of
 
 
 def _read_ahead(value: Any) -> Any:

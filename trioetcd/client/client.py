@@ -22,6 +22,7 @@ import trio
 from trioetcd.client.background.caller import JobFunction
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import shown
+from trioetcd.client.proxy_marks import Arguments, takes
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob, start_scheduled_job
@@ -276,6 +277,7 @@ class Client(BaseClient):
             max_lateness,
         )
 
+    @takes(Arguments.JOB)
     def run_on_schedule(
         self,
         name: Data,
@@ -526,6 +528,7 @@ class Client(BaseClient):
 
         return open_settings(self, prefix, kind, wait=wait, fallback=fallback)
 
+    @takes(Arguments.CALLBACK)
     async def stm(
         self,
         function: Callable[[STM], Awaitable[T]],

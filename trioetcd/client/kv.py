@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Self
 import trio
 
 from trioetcd.client.lease import LeasePool
+from trioetcd.client.proxy_marks import Arguments, takes
 from trioetcd.client.transport.calls import Streaming
 from trioetcd.client.transport.credentials import STALE
 from trioetcd.client.transport.endpoints import LOCAL, READ, WRITE, Endpoints
@@ -288,6 +289,7 @@ class KV:
         )
         return deleted_of(answer)
 
+    @takes(Arguments.LAZY)
     async def txn(
         self,
         when: Sequence[AnyCondition] = (),

@@ -2,7 +2,8 @@
 
 A proxy class has the methods of the Trio client's class, with their signatures and docstrings.
 `trioetcd.aio` and `trioetcd.blocking` say how such a method calls the original.  Plain values are
-returned as they are; other objects get proxies.
+returned as they are; other objects get proxies.  `proxy_marks.py` has the marks of the methods
+whose arguments need special treatment.
 """
 
 from __future__ import annotations
@@ -72,16 +73,6 @@ def proxy_class(
 def _reader(name: str, how: str) -> Callable[[Proxy], Any]:
     """`how` names the proxy's method that reads the attribute."""
     return lambda proxy: proxy._wrap(getattr(proxy, how)(name))
-
-
-def takes_functions(function: Callable[..., Any]) -> bool:
-    """Whether it has parameters for async functions, such as an STM's."""
-    return any("Awaitable[" in str(kind) for kind in function.__annotations__.values())
-
-
-def starts_work(function: Callable[..., Any]) -> bool:
-    """Whether it runs its parameter `function` in the background, as `run_on_schedule` does."""
-    return function.__annotations__.get("function") == "JobFunction"
 
 
 def target_of(value: Any) -> Any:

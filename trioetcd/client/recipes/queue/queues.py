@@ -30,6 +30,7 @@ from trioetcd.client.base import BaseClient
 from trioetcd.client.durations import duration_seconds
 from trioetcd.client.errors import shown
 from trioetcd.client.lease import lease_seconds
+from trioetcd.client.proxy_marks import Arguments, takes
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import Locks, until
 from trioetcd.client.recipes.queue.ids import cancel_item, digest_of
@@ -121,6 +122,7 @@ class _Queue:
         what = f"`take()` of the queue {shown(self._keys.name)!r}"
         return RequiredBlock(what, partial(self._take, to_seconds(ttl), to_seconds(wait)))
 
+    @takes(Arguments.JOB)
     def run_worker(
         self,
         function: JobFunction,
@@ -291,6 +293,7 @@ class Queue(_Queue):
         with self._explained():
             return await self._producer.put([new_item(value, 0, delay, id, remember)])
 
+    @takes(Arguments.STREAMED)
     async def put_many(self, values: Iterable[Value], *, delay: float | timedelta = 0) -> int:
         """Add an item for each value, in their order, and return the number of items.
 
@@ -350,6 +353,7 @@ class PriorityQueue(_Queue):
         with self._explained():
             return await self._producer.put([new_item(value, priority, delay, id, remember)])
 
+    @takes(Arguments.STREAMED)
     async def put_many(
         self, values: Iterable[Value], priority: int = 0, *, delay: float | timedelta = 0
     ) -> int:

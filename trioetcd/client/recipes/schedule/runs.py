@@ -34,6 +34,7 @@ from trioetcd.client.background.work import CutOff
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import LeaseLost, log, shown
 from trioetcd.client.lease import Lease, lease_seconds
+from trioetcd.client.proxy_marks import held_by_lease
 from trioetcd.client.recipes.blocks import BlockSequence, NotBegun
 from trioetcd.client.recipes.causes import describe_failure
 from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
@@ -84,6 +85,7 @@ CANCELLED_SECONDS = 2.0  # for which a last write may delay a cancellation
 Waiting: TypeAlias = Callable[[], AbstractContextManager[object]]
 
 
+@held_by_lease
 @dataclass(frozen=True, slots=True)
 class Run:
     """One run of a scheduled job, which this worker has claimed."""

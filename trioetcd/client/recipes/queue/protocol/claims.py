@@ -6,10 +6,12 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from trioetcd.client.lease import Lease
+from trioetcd.client.proxy_marks import held_by_lease
 from trioetcd.client.recipes.queue.protocol.keys import Attempt, attempt_key, claim_key
 from trioetcd.client.txn import Condition, Operation, key, put
 
 
+@held_by_lease
 @dataclass(frozen=True, slots=True)
 class Job:
     """A queue item that this worker has claimed with `Queue.take` or `Queue.run_worker`."""

@@ -1,0 +1,54 @@
+"""The marks for the proxies agree with the types of the client's public methods and classes."""
+
+from __future__ import annotations
+
+import inspect
+
+import trioetcd.client
+from trioetcd.blocking.client import proxy_of
+from trioetcd.client.proxy_marks import Arguments, arguments_of, is_held_by_lease
+from trioetcd.client.watch import WatchResponses
+from trioetcd.testing import SimulatedCluster
+
+EXPORTED = [getattr(trioetcd.client, name) for name in trioetcd.client.__all__]
+CLASSES = [one for one in EXPORTED if inspect.isclass(one)]
+PROXIED = [*filter(proxy_of, CLASSES), WatchResponses, SimulatedCluster]
+MARK_FOR_TYPE = {  # the first match counts
+    "JobFunction": Arguments.JOB,
+    "Awaitable[": Arguments.CALLBACK,
+    "Coroutine[": Arguments.CALLBACK,
+    "Iterable[Value]": Arguments.STREAMED,
+    "Iterable[": Arguments.LAZY,
+    "Sequence[": Arguments.LAZY,
+    "PathLike[": Arguments.LAZY,
+}
+
+
+def needed_mark(method) -> Arguments:
+    types = str([one.annotation for one in inspect.signature(method).parameters.values()])
+    return next((mark for text, mark in MARK_FOR_TYPE.items() if text in types), Arguments.PLAIN)
+
+
+def wrong_marks(*classes: type) -> list[str]:
+    return [
+        f"{kind.__name__}.{name} needs @takes({needed_mark(method)})"
+        for kind in classes
+        for name, method in inspect.getmembers(kind, inspect.isfunction)
+        if not name.startswith("_") and arguments_of(method) is not needed_mark(method)
+    ]
+
+
+def test_every_method_has_the_mark_that_its_parameters_need():
+    assert {trioetcd.client.Client, trioetcd.client.Queue} <= set(PROXIED)
+    assert wrong_marks(*PROXIED) == []
+
+
+def test_a_forgotten_mark_is_named(monkeypatch):
+    monkeypatch.delattr(trioetcd.client.Client.stm, "_takes")
+    assert wrong_marks(trioetcd.client.Client) == ["Client.stm needs @takes(Arguments.CALLBACK)"]
+
+
+def test_every_class_with_a_lease_is_marked_as_held_by_it():
+    with_lease = {kind for kind in CLASSES if "lease" in inspect.get_annotations(kind)}
+    assert with_lease
+    assert set(filter(is_held_by_lease, CLASSES)) == with_lease, "see @held_by_lease"

@@ -1,0 +1,54 @@
+"""Decorators that tell the asyncio and blocking clients what needs special treatment.
+
+Those clients are proxies of the Trio client (`bridge/proxies.py`), and pass most arguments on as
+they are.  But an argument that contains the program's own code must run in the program's event loop
+or thread, and not in Trio.  The marks change nothing for the Trio client itself.
+
+tests/client/bridge/test_proxy_marks.py names any method or class whose mark was forgotten.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import Enum, auto
+from typing import Any, TypeVar
+
+F = TypeVar("F", bound=Callable[..., Any])
+T = TypeVar("T")
+
+
+class Arguments(Enum):
+    """What a method takes, as far as that matters to a proxy."""
+
+    PLAIN = auto()  # The default, which needs no mark.
+    CALLBACK = auto()  # A function that the method awaits.  It runs in the caller's loop or thread.
+    JOB = auto()  # The parameter `function` runs in the background, through a `JobCaller`.
+    LAZY = auto()  # Sequences or paths, which a blocking caller's thread evaluates beforehand.
+    STREAMED = auto()  # An iterable of any length, which a blocking caller's thread reads in parts.
+
+
+def takes(arguments: Arguments) -> Callable[[F], F]:
+    """Mark a method with the kind of its arguments."""
+
+    def mark(method: F) -> F:
+        method.__dict__["_takes"] = arguments
+        return method
+
+    return mark
+
+
+def arguments_of(method: Callable[..., Any]) -> Arguments:
+    return getattr(method, "_takes", Arguments.PLAIN)
+
+
+_held_by_lease: set[type] = set()
+
+
+def held_by_lease(kind: type[T]) -> type[T]:
+    """Mark a class whose objects are valid as long as their field `lease`, such as a held lock."""
+    _held_by_lease.add(kind)
+    return kind
+
+
+def is_held_by_lease(kind: type) -> bool:
+    return kind in _held_by_lease
