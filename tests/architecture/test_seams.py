@@ -96,7 +96,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/client/durations.py": "the type of a duration handed in",
         "trioetcd/client/values.py": "the type of a duration handed in",
         "trioetcd/client/recipes/schedule/timetable.py": "the local date of a time handed in",
-        "trioetcd/client/recipes/schedule/records.py": "the type of a time zone handed in",
+        "trioetcd/client/recipes/schedule/times.py": "the type of a time zone handed in",
         "trioetcd/client/recipes/schedule/zones.py": "the offsets of a time zone handed in",
         "trioetcd/client/recipes/schedule/runs.py": "the type of a duration handed in",
         "trioetcd/client/recipes/queue/protocol/policy.py": "the type of a duration handed in",

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta, tzinfo
 
 import pytest
 
-from trioetcd.client.recipes.schedule.records import Times
+from trioetcd.client.recipes.schedule.times import Times
 from trioetcd.client.recipes.schedule.timetable import MINUTE, timetable
 
 tz = pytest.importorskip("dateutil.tz")  # it comes with freezegun, which the run on PyPy lacks

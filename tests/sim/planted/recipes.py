@@ -57,7 +57,9 @@ BUGS = [
         "schedule-repeats-an-unfinished-period",
         violations.RepeatedJob,
         _edit(
-            "recipes/schedule/runs.py", "last.due < due)", "last.due < due or not last.finished)"
+            "recipes/schedule/runs.py",
+            "last.due_ms < due)",
+            "last.due_ms < due or not last.finished)",
         ),
         _focus("schedule"),
     ),

@@ -28,7 +28,11 @@ BUGS = [
         LostJob,
         [
             Edit(RUNS, "if claim.record.is_requested or not self._times", "if not self._times"),
-            Edit(RUNS, "= now, before.missed, before.due", "= period, before.missed, before.due"),
+            Edit(
+                RUNS,
+                "= now, before.missed, before.due_ms",
+                "= period, before.missed, before.due_ms",
+            ),
         ],
         FOCUS + "lost-response",
     ),

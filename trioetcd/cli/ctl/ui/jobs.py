@@ -11,7 +11,8 @@ from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, Refusal, key_of, text_field, text_of
 from trioetcd.client import DeadLetter, ScheduleStatus
 from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
-from trioetcd.client.recipes.schedule.records import RUNNING, Times
+from trioetcd.client.recipes.schedule.records import RUNNING
+from trioetcd.client.recipes.schedule.times import Times
 
 SHOWN_LETTERS = 20
 SHOWN_VALUE_BYTES = 400

@@ -8,12 +8,12 @@ from dataclasses import replace
 from trioetcd.client.kv import KV
 from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.schedule.directory import DIRECTORY
+from trioetcd.client.recipes.schedule.last_period import LastPeriod
 from trioetcd.client.recipes.schedule.records import (
     SKIPPED,
     SUCCEEDED,
-    LastPeriod,
-    Moment,
     RunRecord,
+    Timestamp,
     encode,
 )
 from trioetcd.client.recipes.schedule.state import CLEARED, ScheduleState
@@ -53,7 +53,9 @@ class Claim:
         self._client = client
         self._state = state
         self._keys = state.keys
-        self._last = LastPeriod(due, False, claim=f"{lease.id:x}" if state.has_meta else "")
+        self._last = LastPeriod(
+            due, finished=False, claim=f"{lease.id:x}" if state.has_meta else ""
+        )
         self._record_key = b""  # empty if the run is not recorded
         self._records_success = state.has_meta
         self._meta_changes: dict[bytes, bytes | None] = {}  # None deletes a key
@@ -66,7 +68,7 @@ class Claim:
         if (previous := self._state.unrecorded_run()) is not None:
             records.insert(0, previous)
             if previous.outcome == SUCCEEDED:
-                changes[keys.success] = encode(Moment(previous.due))
+                changes[keys.success] = encode(Timestamp(previous.due))
         numbers = self._state.run_numbers()
         for number in numbers[: len(records) - KEPT_RUNS]:
             changes[keys.run(number)] = None
@@ -164,7 +166,7 @@ class Claim:
             assert record.started is not None
             assert record.duration is not None
             ended = round(record.started + record.duration, 3)
-            writes.append(put(keys.success, encode(Moment(ended))))
+            writes.append(put(keys.success, encode(Timestamp(ended))))
         return writes
 
 

@@ -12,9 +12,8 @@ from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
 from trioetcd.client.recipes.schedule.directory import schedule_names
 from trioetcd.client.recipes.schedule.records import (
     SUCCEEDED,
-    Moment,
     RunRecord,
-    Times,
+    Timestamp,
     decode,
 )
 from trioetcd.client.recipes.schedule.state import (
@@ -26,6 +25,7 @@ from trioetcd.client.recipes.schedule.state import (
     read_state,
     read_states,
 )
+from trioetcd.client.recipes.schedule.times import Times
 from trioetcd.client.recipes.settle import call_deadline, settle
 from trioetcd.client.txn import Operation, delete, key, put, txn
 from trioetcd.client.values import Data, to_bytes
@@ -117,15 +117,15 @@ async def list_schedules(client: KV) -> list[ScheduleStatus]:
 def _status(state: ScheduleState, now: float) -> ScheduleStatus:
     keys, runs = state.keys, state.recorded_runs()
     times = decode(Times, state.get(keys.times)) or Times()
-    success = decode(Moment, state.get(keys.success))
+    success = decode(Timestamp, state.get(keys.success))
     next_run = overdue = None
     # One schedule with a damaged key or an unknown time zone must not hide the others in a list.
     with suppress(ValueError):
         if (latest := state.unrecorded_run()) is not None:
             runs.append(latest)
-            success = Moment(latest.due) if latest.outcome == SUCCEEDED else success
+            success = Timestamp(latest.due) if latest.outcome == SUCCEEDED else success
     with suppress(ValueError, OverflowError):
-        overdue = _overdue(times, decode(Moment, state.get(keys.first_due)), success, now)
+        overdue = _overdue(times, decode(Timestamp, state.get(keys.first_due)), success, now)
         next_run = None if state.is_set(keys.paused) else _next_run(state, times, now)
     return ScheduleStatus(
         shown(keys.name),
@@ -142,14 +142,16 @@ def _status(state: ScheduleState, now: float) -> ScheduleStatus:
 def _next_run(state: ScheduleState, times: Times, now: float) -> float:
     table, last = times.timetable(), state.last_period()
     due = table.latest(int(now * MILLISECONDS))
-    if last is not None and last.due >= due:
-        due = table.following(last.due)
+    if last is not None and last.due_ms >= due:
+        due = table.following(last.due_ms)
     elif times.is_too_late(now - due / MILLISECONDS):
         due = table.following(due)
     return due / MILLISECONDS
 
 
-def _overdue(times: Times, first_due: Moment | None, success: Moment | None, now: float) -> float:
+def _overdue(
+    times: Times, first_due: Timestamp | None, success: Timestamp | None, now: float
+) -> float:
     """The seconds since the first due time that no success has followed."""
     table = times.timetable()
     expected = [] if first_due is None else [first_due.time]

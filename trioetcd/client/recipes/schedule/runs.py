@@ -42,16 +42,15 @@ from trioetcd.client.recipes.leased_keys import until_deleted
 from trioetcd.client.recipes.lock import Locks, ends_term
 from trioetcd.client.recipes.schedule.claim import Claim
 from trioetcd.client.recipes.schedule.directory import DirectoryEntry
+from trioetcd.client.recipes.schedule.last_period import LastPeriod
 from trioetcd.client.recipes.schedule.records import (
     FAILED,
     INTERRUPTED,
     RUNNING,
     SKIPPED,
     SUCCEEDED,
-    LastPeriod,
-    Moment,
     RunRecord,
-    Times,
+    Timestamp,
     decode,
     encode,
 )
@@ -61,6 +60,7 @@ from trioetcd.client.recipes.schedule.state import (
     ScheduleState,
     read_state,
 )
+from trioetcd.client.recipes.schedule.times import Times
 from trioetcd.client.recipes.schedule.timetable import timetable
 from trioetcd.client.recipes.settle import settle
 from trioetcd.client.transport.calls import retry_forever
@@ -209,7 +209,7 @@ class Schedule:
             if is_wanted and not state.is_occupied:
                 return state, now
             if last is not None:
-                self._warn_of_clocks(last.due, now)
+                self._warn_of_clocks(last.due_ms, now)
             remaining = (self._timetable.following(now) - now) / MILLISECONDS
             await self._wait_for_change(state, remaining)
 
@@ -219,7 +219,7 @@ class Schedule:
     def _is_open(self, state: ScheduleState, due: int) -> bool:
         """Whether this period still needs a run."""
         last = state.last_period()
-        return (last is None or last.due < due) and not state.is_set(self._keys.paused)
+        return (last is None or last.due_ms < due) and not state.is_set(self._keys.paused)
 
     async def _read(self, has_meta: bool) -> ScheduleState:
         read = partial(read_state, self._client, self._keys, has_meta=has_meta)
@@ -270,7 +270,7 @@ class Schedule:
         first_due = now if runs_at_once else self._timetable.following(now)
         return [
             put(self._keys.times, encode(self._times)),
-            put(self._keys.first_due, encode(Moment(first_due / MILLISECONDS))),
+            put(self._keys.first_due, encode(Timestamp(first_due / MILLISECONDS))),
         ]
 
     async def _try_to_claim(
@@ -310,9 +310,12 @@ class Schedule:
         period = self._timetable.latest(now)
         before = state.last_period() or LastPeriod(period - 1, finished=True, has_run=False)
         if self._is_open(state, period):
-            due, missed = period, before.missed + self._timetable.count_between(before.due, period)
+            due, missed = (
+                period,
+                before.missed + self._timetable.count_between(before.due_ms, period),
+            )
         else:  # an extra run, which uses up no period
-            due, missed, period = now, before.missed, before.due
+            due, missed, period = now, before.missed, before.due_ms
         record = RunRecord(
             due / MILLISECONDS,
             RUNNING,

@@ -24,12 +24,12 @@ from dataclasses import replace
 from trioetcd.client.kv import KV
 from trioetcd.client.recipes.causes import CRASHED
 from trioetcd.client.recipes.clock import MILLISECONDS
+from trioetcd.client.recipes.schedule.last_period import LastPeriod
 from trioetcd.client.recipes.schedule.records import (
     FAILED,
     INTERRUPTED,
     RUNNING,
     SUCCEEDED,
-    LastPeriod,
     RunRecord,
     decode,
 )
@@ -118,7 +118,7 @@ class ScheduleState:
         last = self.last_period()
         if last is None or last.claim or not last.has_run:
             return None
-        due = last.due / MILLISECONDS
+        due = last.due_ms / MILLISECONDS
         if last.finished:
             return RunRecord(due, SUCCEEDED)
         if self.is_occupied:
