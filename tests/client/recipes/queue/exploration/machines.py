@@ -49,6 +49,8 @@ class Machine:
         consumer.notices.clear()
         if consumer.state in WITHOUT_VIEW:
             vars(consumer).pop("_view", None)
+            vars(consumer).pop("_choice", None)
+        if consumer.state not in (State.CLAIMING, State.CLAIMING_AHEAD):
             vars(consumer).pop("_request", None)
         self.shape = shape_of((sorted(vars(consumer).items()), self.request or action, now))
         self._known = known

@@ -11,7 +11,7 @@ import pytest
 
 from tests.client.recipes.queue.exploration.scenarios import TESTED
 from tests.client.recipes.queue.exploration.world import Exploration, Violation
-from trioetcd.client.recipes.queue.protocol.claim_request import ClaimRequest
+from trioetcd.client.recipes.queue.protocol.choice import Choice
 from trioetcd.client.recipes.queue.protocol.consumer import Consumer
 from trioetcd.client.recipes.queue.protocol.outcomes import Acknowledgement, HandBack, Withdrawal
 from trioetcd.client.recipes.queue.protocol.selection import Selection
@@ -19,7 +19,7 @@ from trioetcd.client.recipes.queue.protocol.selection import Selection
 # The method, its text, the replacement, the scenario, and the violation.
 BUGS = {
     "a claim checks only the first item of its batch": (
-        *(ClaimRequest.conditions, "in self.items:", "in self.items[:1]:"),
+        *(Choice.conditions, "in self.items:", "in self.items[:1]:"),
         *("stale-ticket", "a job has no claim|a claim has no item"),
     ),
     "a withdrawal leaves a late claim valid": (

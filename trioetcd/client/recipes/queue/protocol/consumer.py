@@ -42,6 +42,7 @@ from trioetcd.client import op
 from trioetcd.client.errors import LeaseLost, NotAcquired
 from trioetcd.client.recipes.queue.protocol import actions
 from trioetcd.client.recipes.queue.protocol.actions import Action, Now, Reply, Send, Silence
+from trioetcd.client.recipes.queue.protocol.choice import Choice
 from trioetcd.client.recipes.queue.protocol.claim_request import ClaimRequest
 from trioetcd.client.recipes.queue.protocol.claims import Claim
 from trioetcd.client.recipes.queue.protocol.keys import (
@@ -146,7 +147,8 @@ class Consumer:
 
     _now: Now
     _view: View  # the latest
-    _request: ClaimRequest  # the latest
+    _choice: Choice  # the latest
+    _request: ClaimRequest  # the outstanding claim, in the states that wait for one
 
     def __init__(
         self,
@@ -245,7 +247,7 @@ class Consumer:
     def step(self, reply: Reply, now: Now) -> Action:
         """Take the reply to the previous action, and return the next action."""
         self._now = now
-        if self.state in _CLAIMING and self._request.has_suspect:
+        if self.state in _CLAIMING and self._choice.has_suspect:
             self.memory.experience.runs_suspect = False  # unless its job starts in this step
         if isinstance(reply, Txn):
             self.memory.has_responded, self._failed_rounds = True, 0
@@ -272,11 +274,12 @@ class Consumer:
                 self.lease_id = lease_id
                 return self._prepare() if self._kind is Kind.TAKE else self._begin()
             case State.FETCHING, Txn() as done:
-                self.memory.experience.delayed_bytes = self._request.on_fetched(done)
+                self._choice.plan_moves(done)
+                self.memory.experience.delayed_bytes = self._choice.mean_move_bytes
                 return self._claim()
             case State.CLAIMING | State.CLAIMING_AHEAD | State.REMOVING, Txn(succeeded=False):
                 self._outbox.on_not_applied()
-                self._ticket.on_race_lost(self._request.items, now.monotonic)
+                self._ticket.on_race_lost(self._choice.items, now.monotonic)
             case State.CLAIMING | State.CLAIMING_AHEAD, Txn() as done:
                 return self._on_claimed(done)
             case State.REMOVING, Txn() as done:
@@ -368,7 +371,7 @@ class Consumer:
             return self._enter(State.JOINING, actions.GrantLine())
         if not items:
             return self._wait(next_due)
-        self._request = ClaimRequest(self.keys, view, items)
+        self._choice = Choice(self.keys, view, items)
         if ticket.should_renew(view, now):
             return self._enter(State.RENEWING, actions.RenewLine(self.memory.line.lease_id))
         return self._prepare()
@@ -408,32 +411,33 @@ class Consumer:
         if self._is_outdated():
             return self._begin()
         if self._kind is Kind.GET:
-            when = self._request.conditions(is_ordered=self._policy.is_ordered)
-            then = self._request.remove(cleans_up=self._thrift is not Thrift.BARE)
+            when = self._choice.conditions(is_ordered=self._policy.is_ordered)
+            then = self._choice.removal(cleans_up=self._thrift is not Thrift.BARE)
             return self._enter(State.REMOVING, Send(when, then + self._ticket.writes(0)))
         if not self.lease_id:
             return self._enter(State.LEASING, actions.NeedLease())
-        if self._thrift is not Thrift.BARE and (reads := self._request.fetches()):
+        if self._thrift is not Thrift.BARE and (reads := self._choice.reads_for_moves()):
             return self._enter(State.FETCHING, Send([], reads))
         return self._claim()
 
     def _claim(self) -> Action:
-        request, experience = self._request, self.memory.experience
-        is_second_suspect = request.has_suspect and experience.runs_suspect
+        choice, experience = self._choice, self.memory.experience
+        is_second_suspect = choice.has_suspect and experience.runs_suspect
         if self._is_outdated() or not self.lease_id or is_second_suspect:
             return self._begin()
-        experience.runs_suspect |= request.has_suspect
-        when = request.conditions(is_ordered=self._policy.is_ordered)
-        then = request.claim(self.lease_id, self._now.wall)
+        experience.runs_suspect |= choice.has_suspect
+        when = choice.conditions(is_ordered=self._policy.is_ordered)
+        self._request = ClaimRequest(choice, self.lease_id, self._now.wall)
+        then = self._request.writes()
         for acknowledgement in self._outbox.send_with_claim(CLAIM_BATCH):
             when += acknowledgement.conditions()
             then += acknowledgement.removals()
-        then += request.reads()
+        then += self._request.value_reads()
         has_short_jobs, self._job_seconds = self._job_seconds < SHORT_JOB_SECONDS, inf
         if self._thrift is not Thrift.NONE:
             then.append(release_reserve(self.keys))
             self._outbox.restores_reserve = True
-        elif has_short_jobs and len(request.items) == self._wanted:
+        elif has_short_jobs and len(choice.items) == self._wanted:
             then += self._ticket.move_to_end() + self._selection.reads()
             return self._enter(State.CLAIMING_AHEAD, Send(when, then))
         return self._enter(State.CLAIMING, Send(when, then + self._ticket.writes(0)))
@@ -450,13 +454,13 @@ class Consumer:
                 self._outbox.add(HandBack(self.keys, claim))
             return self._begin()
         self.running |= dict.fromkeys(values, self._now.monotonic)
-        self.memory.experience.runs_suspect |= self._request.has_suspect
+        self.memory.experience.runs_suspect |= self._choice.has_suspect
         return self._enter(State.GATHERING if listings else State.READY, actions.Start(values))
 
     def _on_taken(self) -> None:
         self._thrift = Thrift.NONE
         self._ticket.on_removed()
-        for item in self._request.items:
+        for item in self._choice.items:
             self.memory.experience.unrecorded.pop(item.key.removeprefix(self.keys.items), None)
             if text := overlap_warning(self.keys.name, item):
                 self.notices.append(Notice(text))
