@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any
 import trio
 from google.protobuf.message import DecodeError
 
-from trioetcd.client.transport.endpoint import READS
 from trioetcd.client.transport.endpoints import decoded
 from trioetcd.client.transport.namespace import remove_prefix, with_prefix
+from trioetcd.client.transport.remedies import READS
 from trioetcd.grpc_proxy.metadata import forwarded
 from trioetcd.grpc_proxy.upstream import Upstream, send
 from trioetcd.server.api.pipeline.response_sizes import returns, size_of

@@ -16,7 +16,7 @@ BUGS = [
     Bug(
         "probe-is-answered-from-local-state",
         violations.NoFailover,
-        _edit("transport/endpoint.py", "_read(channel, probe)", "_read(channel, LOCAL)"),
+        _edit("transport/prober.py", "self._send(probe)", "self._send(LOCAL)"),
         "--members=3 --recipes=stm --recipe-faults=sick-member",
     ),
     Bug(

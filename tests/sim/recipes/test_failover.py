@@ -13,6 +13,7 @@ from tests.sim.cluster import Cluster, run_scenario
 from tests.sim.recipes.failover import ROUTES, SICKNESSES, check_failover, open_witness
 from trioetcd import NoAnswer, open_client
 from trioetcd.client.transport.endpoint import Endpoint
+from trioetcd.client.transport.prober import Prober
 from trioetcd.client.watch import Watch
 from trioetcd.grpc_proxy.upstream import Member
 from trioetcd.wire.grpc.client.channel import Channel
@@ -143,7 +144,7 @@ def test_a_cluster_without_a_majority_gets_few_connections_and_serves_stale_read
 def test_a_healthy_cluster_gets_probes_only_for_a_quiet_stream(counted):
     async def play(cluster: Cluster) -> None:
         async with open_witness(cluster, "direct", await cluster.leader()) as client:
-            probes = counted(Endpoint, "_probe")
+            probes = counted(Prober, "_probe")
             for _ in range(10):
                 await client.put("a", "")
                 await client.get("a", serializable=True)

@@ -23,7 +23,7 @@ reason for a probe.  Work moves only to an endpoint that has done better in the 
 cluster that is slow or leaderless as a whole it stays where it is.  And no verdict repeats a write:
 an interrupted call fails as if its connection had broken, and `classify` decides the rest.
 
-Pure: callers pass the time.  `endpoint.py` sends the probes and applies the remedies.
+Pure: callers pass the time.  `prober.py` sends the probes, and `endpoint.py` applies the remedies.
 """
 
 from __future__ import annotations
