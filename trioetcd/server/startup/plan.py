@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from enum import Enum
 
 from trioetcd.server.config.node_settings import NodeSettings
@@ -26,6 +26,7 @@ class Plan:
     action: Action
     rule: str  # the row in docs/internals/startup.md
     reason: str  # for WAIT and REFUSE, with what the operator can do about it
+    _: KW_ONLY
     is_warning: bool = False  # an orderly startup never comes to this
     identity: Identity | None = None  # to join or recover under; None if a join has to request it
     lost_log: str = ""  # why RECOVER needs a new log; empty if only the database is damaged

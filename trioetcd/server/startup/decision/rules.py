@@ -97,7 +97,14 @@ def _without_log(settings: NodeSettings, disk: DiskState, survey: Survey) -> Pla
         return _next_to_other_copies(settings, disk, survey)
     identity = disk.identity or next(_listed_identities(settings, survey), None)
     if identity is not None:
-        return Plan(Action.RECOVER, "incomplete-log", problem, True, identity, lost_log=problem)
+        return Plan(
+            Action.RECOVER,
+            "incomplete-log",
+            problem,
+            is_warning=True,
+            identity=identity,
+            lost_log=problem,
+        )
     lost = f"{problem}; no remaining file has the IDs of this member and its cluster"
     remedy = "move its data directory away, and start it with --join URL --replace"
     if not urls_to_ask(settings, disk):

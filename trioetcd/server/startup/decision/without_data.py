@@ -83,7 +83,9 @@ def _recover(settings: NodeSettings, view: ClusterView, own: Member) -> Plan:
     if not settings.auto_repair:
         return Plan(Action.REFUSE, "repair-is-off", without_healing(reason))
     identity = Identity(own.id, view.cluster_id)
-    return Plan(Action.RECOVER, "lost-data", reason, True, identity, lost_log=reason)
+    return Plan(
+        Action.RECOVER, "lost-data", reason, is_warning=True, identity=identity, lost_log=reason
+    )
 
 
 def _join_as(view: ClusterView, own: Member) -> Plan:
