@@ -35,9 +35,9 @@ from trioetcd.server.peer.direct_calls import NoResponse
 from trioetcd.server.peer.protocol import Introduction
 from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.startup.actions import Situation
+from trioetcd.server.startup.decision.initial_member import depends_on_leader
 from trioetcd.server.startup.decision.replica import checks_replica
 from trioetcd.server.startup.decision.rules import decide, urls_to_ask
-from trioetcd.server.startup.decision.without_data import depends_on_leader
 from trioetcd.server.startup.disk_state import Condition
 from trioetcd.server.startup.inspection import replica_standing
 from trioetcd.server.startup.lobby import Lobby

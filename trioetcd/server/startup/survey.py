@@ -13,10 +13,12 @@ from functools import cached_property
 import trio
 
 from trioetcd.actors.cluster.view import ClusterView
+from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.healing.standing import Standing
 from trioetcd.server.peer.dialing.link_settings import LISTEN_SECONDS
 from trioetcd.server.peer.direct_calls import CallerCheck
 from trioetcd.server.peer.links import MAX_CALLERS
+from trioetcd.server.peer.timeouts import PeerTimeouts
 
 MIN_PAUSE, LONGEST_PAUSE = 0.02, 1.0  # seconds between two requests to one URL
 JOIN_URLS = "--join"  # in place of a peer URL: the client URLs of that flag, as one target
@@ -72,6 +74,11 @@ class Survey:
     def error_at(self, url: str) -> str:
         response = self.responses.get(url, Response(error="no response yet"))
         return response.error or "it responds"
+
+
+def has_heard_most(settings: NodeSettings, survey: Survey) -> bool:
+    """Whether every peer has responded or failed, or has had the time that etcd gives it."""
+    return survey.is_complete or survey.seconds >= PeerTimeouts(settings.election_timeout).bootstrap
 
 
 class Surveyor:

@@ -8,10 +8,9 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.urls import share_url
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.peer.direct_calls import CallerCheck
-from trioetcd.server.startup.decision.without_data import has_heard_most
 from trioetcd.server.startup.disk_state import DiskState
 from trioetcd.server.startup.plan import Action, Plan
-from trioetcd.server.startup.survey import JOIN_URLS, Response, Survey
+from trioetcd.server.startup.survey import JOIN_URLS, Response, Survey, has_heard_most
 from trioetcd.wire.replica_ids import is_replica_id
 
 

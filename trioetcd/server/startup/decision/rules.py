@@ -13,19 +13,16 @@ from trioetcd.server.healing.healer import LAST_RESORT, without_healing
 from trioetcd.server.healing.identity import Identity
 from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.startup.decision.earlier_copy import leaves_it_to_a_leader, why_copy_waits
+from trioetcd.server.startup.decision.own_member import started_member
 from trioetcd.server.startup.decision.replica import (
     checks_replica,
     decide_for_replica,
     objection_to_force,
 )
-from trioetcd.server.startup.decision.without_data import (
-    decide_without_data,
-    has_heard_most,
-    started_member,
-)
+from trioetcd.server.startup.decision.without_data import decide_without_data
 from trioetcd.server.startup.disk_state import Condition, DiskState
 from trioetcd.server.startup.plan import Action, Plan, unless_cluster_runs
-from trioetcd.server.startup.survey import JOIN_URLS, Survey
+from trioetcd.server.startup.survey import JOIN_URLS, Survey, has_heard_most
 from trioetcd.server.storage.repair import without_repairs
 
 

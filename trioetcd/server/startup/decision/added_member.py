@@ -1,0 +1,50 @@
+"""The decision of a member without data that has `--initial-cluster-state=existing`.
+
+An operator has run `member add` for it, so it looks for itself in the peers' member lists.  The
+reasons for a refusal are etcd's.  Pure.
+"""
+
+from __future__ import annotations
+
+from trioetcd.actors.cluster.join_checks import differences
+from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.peer.timeouts import PeerTimeouts
+from trioetcd.server.startup.decision.own_member import (
+    ASKING,
+    join_as,
+    recover_as,
+    started_member,
+)
+from trioetcd.server.startup.plan import Action, Plan
+from trioetcd.server.startup.survey import Survey
+
+
+def decide_as_added_member(settings: NodeSettings, survey: Survey) -> Plan:
+    configured, refusal = settings.bootstrap_cluster, ""
+    for view in (view for view in survey.views.values() if view.members):
+        own = started_member(view, settings)
+        difference = differences(view, configured, settings.name)
+        if own is None and not difference:
+            own = view.member_at(configured[settings.name])
+        if own is not None:
+            return recover_as(settings, view, own) if own.has_published else join_as(view, own)
+        # This peer may just not have applied the addition yet, so the other lists still count.
+        refusal = refusal or difference
+    if not survey.is_complete:
+        return ASKING
+    if refusal:
+        return Plan(Action.REFUSE, "cannot-join", refusal)
+    return _without_member_list(settings, survey)
+
+
+def _without_member_list(settings: NodeSettings, survey: Survey) -> Plan:
+    unreachable = (
+        "cannot fetch cluster info from peer urls: could not retrieve cluster information from "
+        "the given URLs"
+    )
+    is_overdue = survey.seconds > PeerTimeouts(settings.election_timeout).join_progress
+    if is_overdue or not survey.responses:
+        return Plan(Action.REFUSE, "cannot-join", unreachable)
+    errors = ", ".join(f"{url} ({survey.error_at(url)})" for url in survey.responses)
+    reason = f"{unreachable}: {errors}; start a member there, or correct --initial-cluster"
+    return Plan(Action.WAIT, "missing-members", reason)

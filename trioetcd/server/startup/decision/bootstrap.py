@@ -1,0 +1,83 @@
+"""Decides whether a member without data begins a new cluster, when no peer reports an existing one.
+
+A silent peer may be new as well, or may be down and have the data.  With `--initial-cluster`, the
+member takes that risk after a moment, as etcd does.  With `--founders`, it waits for every founder.
+A majority of the founders would not do: those that have lost their disks, or have left the cluster,
+could form one while the others are out of reach.
+
+Pure.  Source: etcd server/etcdserver/bootstrap.go (bootstrapNewClusterNoWAL).
+"""
+
+from __future__ import annotations
+
+from trioetcd.actors.cluster.member import Member
+from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.peer.timeouts import PeerTimeouts
+from trioetcd.server.startup.decision.initial_member import InitialCluster
+from trioetcd.server.startup.decision.own_member import (
+    ASKING,
+    join_as,
+)
+from trioetcd.server.startup.disk_state import DiskState
+from trioetcd.server.startup.plan import Action, Plan
+from trioetcd.server.startup.survey import Survey
+
+_BOOTSTRAP = Plan(Action.BOOTSTRAP, "new", "it has no data, and no peer has reported any")
+
+
+def decide_on_bootstrap(settings: NodeSettings, disk: DiskState, survey: Survey) -> Plan:
+    for view in survey.views.values():
+        if view.is_restored and (own := view.member_at(settings.peer_urls)):
+            return join_as(view, own)  # an empty store must not outvote the restore
+    if silent := [url for url, response in survey.responses.items() if response.had_history]:
+        reason = (
+            f"it has no data, and the member at {silent[0]} has data but has stopped responding: "
+            "start that member, or restart this one to bootstrap a new cluster without those data"
+        )
+        return Plan(Action.WAIT, "missing-members", reason)
+    initial = InitialCluster(settings)
+    if initial.others and not settings.founders:
+        return _after_short_wait(settings, initial, survey)
+    return _after_all_consent(settings, initial, disk, survey)
+
+
+def _after_short_wait(settings: NodeSettings, initial: InitialCluster, survey: Survey) -> Plan:
+    """The rule for one of several members in `--initial-cluster`."""
+    have_responded = all(survey.views.keys() & one.peer_urls for one in initial.others.values())
+    has_waited = survey.seconds >= PeerTimeouts(settings.election_timeout).bootstrap
+    return _BOOTSTRAP if have_responded or has_waited else ASKING
+
+
+def _after_all_consent(
+    settings: NodeSettings, initial: InitialCluster, disk: DiskState, survey: Survey
+) -> Plan:
+    """The rule for `--founders`, and for the only member in `--initial-cluster`."""
+    missing = _missing_members(initial, survey)
+    # A blank directory shows that the member has joined a cluster, so one exists.
+    may_bootstrap = initial.own is not None and not disk.is_blank
+    if may_bootstrap and not missing:
+        return _BOOTSTRAP if survey.finds_no_cluster or not settings.has_peers else ASKING
+    shown = ", ".join(f"{name} ({error})" for name, error in missing.items()) or "the founders"
+    reason = (
+        f"it has no data, and cannot tell whether a cluster exists without {shown}: start one "
+        "member that has the data, or all founders with the same list of founders"
+    )
+    return Plan(Action.WAIT, "missing-members", reason)
+
+
+def _missing_members(initial: InitialCluster, survey: Survey) -> dict[str, str]:
+    """The names or URLs of the members that might know of a cluster, with their latest errors."""
+    founders = {
+        name: survey.error_at(founder.peer_urls[0])
+        for name, founder in initial.others.items()
+        if not _consents(founder, initial.id, survey)
+    }
+    # A member that has connected to this one may belong to its former cluster.
+    callers = {url: survey.error_at(url) for url in survey.callers if url not in survey.views}
+    return founders | callers
+
+
+def _consents(founder: Member, new_cluster: int, survey: Survey) -> bool:
+    """Whether a founder has the same list of founders, and knows of no history either."""
+    views = (view for url, view in survey.views.items() if url in founder.peer_urls)
+    return any(view.cluster_id == new_cluster and view.awaits(founder.id) for view in views)
