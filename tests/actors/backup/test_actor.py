@@ -17,6 +17,7 @@ from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.tokens import ANONYMOUS, Principal
 from trioetcd.actors.backup import access, actor, shipping, unshipped
 from trioetcd.actors.backup.destination import DestinationError, FileLocked
+from trioetcd.actors.backup.entry_reader import read_entries
 from trioetcd.actors.backup.layout import LOG, SNAPSHOT
 from trioetcd.actors.snapshot.actor import Retention, Snapshotter
 from trioetcd.cli.errors import CommandFailed
@@ -432,7 +433,7 @@ def test_a_restore_follows_files_that_are_merged_meanwhile(world, tmp_path):
     world.run(17, play, members=1)
     before = World(tmp_path / "before")
     chain, [stretch] = before.chain, before.chain.stretches
-    batches = before.archive.entries(chain, stretch.start, stretch.end.index)
+    batches = read_entries(before.archive, chain, stretch.start, stretch.end.index)
     entries = [entry for _ in range(3) for entry in next(batches)[2]]
     shutil.rmtree(before.directory)
     world.directory.rename(before.directory)
@@ -458,7 +459,7 @@ def test_an_archive_has_no_login_token(world):
     world.run(18, play, members=1)
     secret, index = tokens[0].split(".")
     chain = world.chain
-    batches = world.archive.entries(chain, chain.start, chain.head.index)
+    batches = read_entries(world.archive, chain, chain.start, chain.head.index)
     entries = {entry.index: entry.data for _, _, batch in batches for entry in batch}
     assert int(index) in entries
     assert not any(secret.encode() in data for data in entries.values())

@@ -11,10 +11,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from trioetcd.actors.backup.archive import Archive, BadFile, TimeSearch, open_archive
+from trioetcd.actors.backup.archive import Archive, BadFile, open_archive
 from trioetcd.actors.backup.chain import MAX_COVERAGE_INTERVAL, Chain, Stretch, read_chain
 from trioetcd.actors.backup.destination import BackupError
 from trioetcd.actors.backup.layout import ORIGIN, snapshot_at
+from trioetcd.actors.backup.time_search import TimeSearch
 from trioetcd.actors.mvcc.ranges import NO_LIMIT
 from trioetcd.actors.mvcc.revision_times import AmbiguousTime, Answer, Bounds, UnknownTime
 from trioetcd.cli.errors import CommandFailed

@@ -12,8 +12,9 @@ from functools import partial
 from typing import NamedTuple
 
 from trioetcd.actors.apply.authors import Author
-from trioetcd.actors.backup.archive import TimeSearch, open_archive
+from trioetcd.actors.backup.archive import open_archive
 from trioetcd.actors.backup.destination import BackupError
+from trioetcd.actors.backup.time_search import TimeSearch
 from trioetcd.actors.mvcc.ranges import NO_LIMIT
 from trioetcd.actors.mvcc.rows import parse_row, row_key
 from trioetcd.cli.util.archive_histories import (

@@ -33,6 +33,7 @@ from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.backup.archive import Archive, BadFile
 from trioetcd.actors.backup.chain import Chain, Stretch, read_chain
 from trioetcd.actors.backup.destination import BackupError
+from trioetcd.actors.backup.entry_reader import read_entries
 from trioetcd.actors.backup.layout import SNAPSHOT, File, Position, snapshot_at
 from trioetcd.actors.backup.records import Header
 from trioetcd.actors.backup.state_hash import state_hash
@@ -184,7 +185,7 @@ class Replay:
         if not self._entries_left(target):
             return
         earlier = self._beyond_keys() if start.index == target.same_from else None
-        for file, header, entries in self._archive.entries(self._chain, start, target.index):
+        for file, header, entries in read_entries(self._archive, self._chain, start, target.index):
             offline.state.leases.min_ttl = header.min_ttl
             while entries and (count := self._entries_left(target)):
                 self._apply_some(file, entries[:count])
