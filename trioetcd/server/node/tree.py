@@ -45,7 +45,7 @@ from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.reads import run_long_reads, run_reads
 from trioetcd.server.audit import run_audit
 from trioetcd.server.node.components import Components
-from trioetcd.server.node.duties.compactor import run_compactor
+from trioetcd.server.node.duties.compactor import Compactor
 from trioetcd.server.node.duties.monitor import run_monitor
 from trioetcd.server.node.services import Services
 from trioetcd.server.peer.links import run_links
@@ -181,16 +181,9 @@ def derived(parts: Components) -> list[Child]:
         election_timeout=settings.election_timeout,
         checkpoint_interval=parts.checkpoint_interval,
     )
-
-    def compactor(*, task_status: trio.TaskStatus[None]) -> Awaitable[object]:
-        return run_compactor(
-            parts.compaction_policy(),
-            parts.store,
-            parts.raft.status,
-            parts.proposals,
-            parts.log,
-            task_status=task_status,
-        )
+    compactor = Compactor(
+        parts.compaction_policy, parts.store, parts.raft.status, parts.proposals, parts.log
+    )
 
     def watch_hub(*, task_status: trio.TaskStatus[WatchHub]) -> Awaitable[object]:
         ticks = ProgressSchedule(parts.rng, settings.watch_progress_interval)  # new for each start
@@ -208,7 +201,7 @@ def derived(parts: Components) -> list[Child]:
         Child("watch-hub", watch_hub, inbox=parts.hub.inbox),
         Child("reads", partial(run_reads, parts.reads), inbox=parts.reads.inbox),
         Child("long-reads", partial(run_long_reads, parts.reads), inbox=parts.reads.long_inbox),
-        Child("compactor", compactor),
+        Child("compactor", compactor.run),
         Child("monitor", partial(run_monitor, parts), inbox=parts.monitor.inbox),
         Child("timekeeper", parts.timekeeper.run),
         *([Child("backup", backup.run, stop=backup.stop)] if backup else []),

@@ -12,7 +12,8 @@ Source: etcd server/etcdserver/api/v3compactor (periodic.go, revision.go).
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import Protocol
 
 import trio
@@ -100,28 +101,39 @@ class ByCount:
         self._last = revision
 
 
-async def run_compactor(
-    policy: Policy | None,
-    store: Store,
-    status: RaftStatus,
-    proposals: Proposals,
-    log: Log,
-    *,
-    task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
-) -> None:
-    task_status.started()
-    if policy is None:
-        await trio.sleep_forever()
-        return
-    while True:
-        policy.note(store.revision)
-        await trio.sleep(policy.interval)
-        if status.is_leader:
-            revision = policy.due(store.revision, trio.current_time())
-            if revision and await compact(
-                revision, policy.mode, policy.fields, proposals, log, retry_seconds=policy.interval
-            ):
-                policy.done(revision, trio.current_time())
+@dataclass(eq=False)
+class Compactor:
+    """Proposes the compactions that its policy asks for."""
+
+    new_policy: Callable[[], Policy | None]  # called at each start; None turns compaction off
+    store: Store
+    status: RaftStatus
+    proposals: Proposals
+    log: Log
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        policy = self.new_policy()
+        task_status.started()
+        if policy is None:
+            await trio.sleep_forever()
+            return
+        while True:
+            policy.note(self.store.revision)
+            await trio.sleep(policy.interval)
+            if self.status.is_leader:
+                await self._compact_if_due(policy)
+
+    async def _compact_if_due(self, policy: Policy) -> None:
+        revision = policy.due(self.store.revision, trio.current_time())
+        if revision and await compact(
+            revision,
+            policy.mode,
+            policy.fields,
+            self.proposals,
+            self.log,
+            retry_seconds=policy.interval,
+        ):
+            policy.done(revision, trio.current_time())
 
 
 async def compact(
