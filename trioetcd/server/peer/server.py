@@ -54,7 +54,9 @@ class Members(Protocol):
     def is_removed(self, member: NodeID) -> bool: ...
 
 
-class Links(Protocol):
+class CallerLinks(Protocol):
+    """The part of `Links` that the service needs for the members that call it."""
+
     @property
     def timeouts(self) -> PeerTimeouts: ...
 
@@ -98,7 +100,7 @@ class PeerService:
         cluster_id: int,
         raft: Raft,
         members: Members,
-        links: Links,
+        links: CallerLinks,
         peer_filter: Filter,
         sink: SnapshotTarget,
         executor: Executor,
