@@ -1,18 +1,43 @@
 """The supervision tree of a member, on one page.
 
-    member                    no restarts: an error that gets here ends the member
-    ├─ durable                one_for_all, no restarts: the disk, and acknowledged data
-    │  ├─ wal  log-end  backend  mvcc  raft  snapshotter  repair  healer
-    ├─ derived                one_for_one, 5 in 60 s: rebuilt from the store
-    │  ├─ lessor  watch-hub  reads  long-reads  compactor  monitor  timekeeper  backup
-    ├─ peers                  one_for_one, 10 in 60 s: links to other members
-    │  └─ origins  refusal  arbiter  links  link-ID …
-    ├─ edge                   one_for_one, no restarts: services for clients
-    │  └─ proposals  leases  gate  audit  tracing
-    └─ transport              one_for_one, no restarts: gRPC and HTTP ports (`ports.py`)
-       └─ peer-port  metrics-port  client-port
+    member                  no restarts: an error that gets here ends the member
+    ├─ durable              one_for_all, no restarts: the disk, and acknowledged data
+    │  ├─ wal               WalActor             writes and syncs the log
+    │  ├─ log-end           LogEndRecorder       records how far the log has come
+    │  ├─ backend           BackendActor         commits applied rows to the database
+    │  ├─ mvcc              MvccActor            applies committed entries
+    │  ├─ raft              RaftActor            holds elections and replicates entries
+    │  ├─ snapshotter       Snapshotter          takes snapshots and shortens the log
+    │  ├─ repair            Repair               recovers a damaged database
+    │  └─ healer            Healer               recovers an incomplete log
+    ├─ derived              one_for_one, 5 in 60 s: rebuilt from the store
+    │  ├─ lessor            Lessor               lets leases expire
+    │  ├─ watch-hub         WatchHub             sends events to watchers
+    │  ├─ reads             Reads                waits for read indexes
+    │  ├─ long-reads        _LongReads           reads long lists in slices
+    │  ├─ compactor         Compactor            proposes automatic compactions
+    │  ├─ monitor           Monitor              carries out the disk policy and raises NOSPACE
+    │  ├─ timekeeper        Timekeeper           confirms the recorded times of revisions
+    │  └─ backup            BackupActor          ships entries and snapshots to an archive
+    ├─ peers                one_for_one, 10 in 60 s: links to other members
+    │  ├─ origins           Origins              learns how this member's history began
+    │  ├─ refusal           ClientRefusal        decides when the gate refuses all clients
+    │  ├─ arbiter           Arbiter              carries out the verdicts on peers
+    │  ├─ links             Links                starts a link for each other member
+    │  └─ link-ID           MemberLink           connects to one member
+    ├─ edge                 one_for_one, no restarts: services for clients
+    │  ├─ proposals         ProposalsDispatcher  resumes waiting calls and times out writes
+    │  ├─ leases            LeasesRouter         takes lease queries to the leader's lessor
+    │  ├─ gate              Gate                 refuses calls that the member cannot serve
+    │  ├─ audit             Audit                writes the audit log
+    │  └─ tracing           Tracing              exports spans
+    └─ transport            one_for_one, no restarts: gRPC and HTTP ports (`ports.py`)
+       ├─ peer-port         PortGroup            serves other members
+       ├─ metrics-port      PortGroup            serves metrics and health checks
+       └─ client-port       PortGroup            serves clients
 
-Children start top to bottom and stop bottom to top.
+Each child is shown with its name in `trioetcd ctl actors`, its class and its job.  Children start
+top to bottom and stop bottom to top.
 """
 
 from __future__ import annotations
