@@ -19,7 +19,7 @@ case ${PYTHON##*/} in
 pypy*)
     VENV=.venv-pypy
     PYTHON=python3 ./scripts/pypy.sh
-    export PYPY_GC_NURSERY="${PYPY_GC_NURSERY:-64M}" # see docs/operate/install.md
+    export PYPY_GC_NURSERY="${PYPY_GC_NURSERY:-64M}" # see docs/reference/platforms.md
     ;;
 *)
     if [ ! -x $VENV/bin/trioetcd ]; then

@@ -1,4 +1,4 @@
-"""Parses the location of an archive; docs/operate/backup-destinations.md states the grammar.
+"""Parses the location of an archive; docs/reference/archive.md states the grammar.
 
 Any text is a possible name of a directory, so a mistyped bucket would silently become a backup on
 the member's own disk.  A relative path is therefore accepted only if it looks like nothing else.

@@ -118,7 +118,7 @@ def _measure_round(server: Server, channel: grpc.Channel, keys: int, number: int
 
 
 def measure_sizing(server: Server, options: argparse.Namespace) -> None:
-    """Print a row of the table in docs/operate/sizing.md."""
+    """Print a row of the table in docs/reference/limits.md."""
     keys, file = int(KEYS * options.scale), server.home / "snapshot"
     write_snapshot(file, keys)
     print(f"{keys:,} keys, a snapshot of {file.stat().st_size >> 20:,} MiB", flush=True)

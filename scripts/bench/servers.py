@@ -170,7 +170,7 @@ def find_etcd35() -> str | None:
 def commands(options: argparse.Namespace) -> dict[str, list[str]]:
     """How to start each server; PLAIN only if `--only` names it."""
     ours = [sys.executable, "-m", "trioetcd", "serve"]
-    on_pypy = ["env", "PYPY_GC_NURSERY=64M"]  # as docs/operate/install.md says
+    on_pypy = ["env", "PYPY_GC_NURSERY=64M"]  # as docs/reference/platforms.md says
     found = {
         "go-3.4.23": [options.etcd34] if options.etcd34 else None,
         "go-3.5.1": [options.etcd35] if options.etcd35 else None,

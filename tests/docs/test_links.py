@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.architecture.source import ROOT
+from tests.architecture.source import PACKAGES, ROOT, sources
 
 PAGES = sorted(
     [
@@ -49,6 +49,14 @@ def test_links_lead_somewhere(page: Path):
         target = (page.parent / name).resolve() if name else page
         assert target.exists(), link
         assert not anchor or anchor in anchors(target), link
+
+
+def test_pages_that_the_source_and_the_deployment_files_name_exist():
+    files = [ROOT / path for path in sources(*PACKAGES)]
+    files += [path for path in ROOT.glob("deploy/**/*") if path.is_file() and path.suffix != ".pyc"]
+    for file in files:
+        for name in re.findall(r"(?<![\w/])docs/[\w/-]+\.md", file.read_text(encoding="utf-8")):
+            assert (ROOT / name).exists(), file
 
 
 def test_every_page_is_reached_from_the_readme():

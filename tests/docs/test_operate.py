@@ -22,24 +22,41 @@ from trioetcd.wire import errors
 OPERATE = ROOT / "docs" / "operate"
 UNITS = ROOT / "deploy" / "systemd"
 # Played one after the other on the same machines, which `install.md` has set up.
-SESSIONS = (
-    ("install.md", "../ctl.md", "../reference/ctl.md", "clients.md", "users.md", "backup.md"),
-    year(seed=1),
-    ("install.md", "staging.md"),
-    (
-        "install.md#The program, on each machine",
+SESSIONS = {
+    "backup": (
+        *("install.md", "../ctl.md", "../reference/ctl.md"),
+        "capacity.md#Find the heavy client",
+        "security.md#Enable authentication",
+        "backup.md#Back up continuously",
+        "backup.md#Restore a cluster",
+        "backup.md#Look at the past",
+        "backup.md#Save a snapshot",
+        "backup.md#A snapshot every hour",
+        "backup.md#Restore a snapshot",
+    ),
+    "year": year(seed=1),
+    "clones": ("install.md", "backup.md#Clone a cluster", "../reference/data-directory.md"),
+    "tls": (
+        "install.md#Install the program",
         "install.md#Certificates",
         "../../tests/docs/pages/plain_cluster.md",
-        "tls.md",
+        "security.md#Move a running cluster to TLS",
     ),
-    ("install.md", "../../tests/docs/pages/full_database.md", "space.md"),
-    (
+    "space": (
+        "install.md",
+        "../../tests/docs/pages/full_database.md",
+        "capacity.md#Keep it from filling",
+        "capacity.md#What fills the database",
+        "capacity.md#Writes are refused",
+        "capacity.md#Raise the quota",
+    ),
+    "migration": (
         "install.md",
         "../../tests/docs/pages/etcd_cluster.md",
         "../migration.md",
         "../../tests/docs/pages/rest_of_the_move.md",
     ),
-)
+}
 SECONDS = 600.0  # a minute or two on a machine that has nothing else to do
 NEEDED = ("unshare", "nsenter", "ip", "useradd")
 
@@ -54,8 +71,9 @@ def has_machines() -> bool:
 
 
 def test_every_page_with_commands_is_played():
-    played = {page for session in SESSIONS for page in session}
-    for page in ("../certificates.md", *(path.name for path in OPERATE.glob("*.md"))):
+    played = {page for session in SESSIONS.values() for page in session}
+    elsewhere = ("../compatibility.md", "../migration.md", "../reference/data-directory.md")
+    for page in (*elsewhere, *(path.name for path in OPERATE.glob("*.md"))):
         for block in blocks(OPERATE / page):
             assert page in played or f"{page}#{block.section}" in played, block.where
 
@@ -67,8 +85,8 @@ def test_every_seed_plays_every_procedure():
 
 
 @pytest.mark.timeout(SECONDS + 10)
-@pytest.mark.sweep("backup.md", "end_of_the_year.md", "rest_of_the_move.md")
-@pytest.mark.parametrize("pages", SESSIONS, ids=lambda pages: pages[-1])
+@pytest.mark.sweep("backup", "year", "migration")
+@pytest.mark.parametrize("pages", SESSIONS.values(), ids=list(SESSIONS))
 @pytest.mark.realtime
 def test_the_commands_do_what_the_pages_say(pages: tuple[str, ...]):
     if not has_machines():
@@ -101,8 +119,9 @@ def texts_of_the_source() -> str:
 
 
 def messages() -> list[str]:
-    page = (OPERATE.parent / "troubleshooting.md").read_text(encoding="utf-8")
-    cells = re.findall(r"^\| (`[^|]+) \|", page, re.MULTILINE)
+    pages = (OPERATE / "troubleshooting.md", ROOT / "docs" / "reference" / "messages.md")
+    text = "".join(page.read_text(encoding="utf-8") for page in pages)
+    cells = re.findall(r"^\| (`[^|]+) \|", text, re.MULTILINE)
     return [message for cell in cells for message in re.findall(r"`([^`]+)`", cell)]
 
 

@@ -18,7 +18,7 @@ ADD, REMOVE = "members.md#Add a member", "members.md#Remove a member"
 # These name the machines of a cluster of three.
 FOR_THREE = (
     ADD,
-    "members.md#The majority is lost",
+    "recovery.md#The majority is lost",
     "backup.md#Restore a cluster",
     "backup.md#Restore a snapshot",
 )
@@ -26,15 +26,16 @@ PROCEDURES = (
     *FOR_THREE,
     "members.md#Replace a member",
     "members.md#Change the leader",
-    "../certificates.md#Renew",
-    "../certificates.md#Replace the CA",
+    "security.md#Renew certificates",
+    "security.md#Replace the CA",
     "backup.md#Save a snapshot",
     "backup.md#Look at the past",
-    "space.md#Keep it from filling",
+    "capacity.md#Keep it from filling",
     "upgrade.md",
 )
 FIRST = (
-    *("install.md", "backup.md#Save a snapshot", "backup.md#A snapshot every hour", "users.md"),
+    *("install.md", "backup.md#Save a snapshot", "backup.md#A snapshot every hour"),
+    "security.md#Enable authentication",
     *("backup.md#Back up continuously", "backup.md#Save a snapshot"),
 )
 LAST = "../../tests/docs/pages/end_of_the_year.md"

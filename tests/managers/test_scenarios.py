@@ -37,6 +37,6 @@ def test_the_check_notices_lost_keys():
 
 
 def test_the_manual_links_the_scenarios_of_each_manager():
-    page = (ROOT / "docs/operate/managers.md").read_text()
+    page = (ROOT / "docs/compatibility.md").read_text()
     linked = set(re.findall(r"tests/managers/scenarios/(\w+)\.py", page))
     assert linked == {name.partition(".")[0] for name in SCENARIOS}

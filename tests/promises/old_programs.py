@@ -1,6 +1,6 @@
 """Runs the programs of an earlier release, with that release's expectations, on today's package.
 
-A program that fails here shows a break, unless docs/operate/upgrade.md lists it as deliberate.
+A program that fails here shows a break, unless CHANGELOG.md lists it as deliberate.
 """
 
 from __future__ import annotations

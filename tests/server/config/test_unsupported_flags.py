@@ -8,7 +8,7 @@ from tests.architecture.source import ROOT
 from trioetcd.server.config.checks import GATES_WITHOUT_EFFECT, NO_EFFECT
 from trioetcd.server.config.flags import BY_NAME
 
-DIFFERENCES = (ROOT / "docs" / "coming-from-etcd.md").read_text(encoding="utf-8")
+DIFFERENCES = (ROOT / "docs" / "reference" / "differences.md").read_text(encoding="utf-8")
 
 # What `etcd --help` of 3.4.23, 3.4.45, 3.5.1, 3.6.9 and 3.7.1 tells of, all together.
 ETCDS = """

@@ -146,7 +146,7 @@ PEERS: dict[str, tuple[str, tuple[str, ...]]] = {
     "etcd_network_peer_sent_failures_total": ("counter", ("To",)),
 }
 
-# Each stands among the differences in docs/coming-from-etcd.md.
+# Each stands among the differences in docs/reference/differences.md.
 ABSENT = re.compile(
     r"go_.*|etcd_server_go_version|etcd_grpc_proxy_.*|etcd_debugging_store_.*"
     r"|etcd_debugging_disk_backend_commit_.*|etcd_debugging_snap_save_marshalling_.*"

@@ -80,7 +80,7 @@ async def test_etcds_metrics_have_their_types_and_labels_unless_absent(autojump_
 
 
 def test_absent_metrics_are_documented():
-    text = (ROOT / "docs" / "coming-from-etcd.md").read_text()
+    text = (ROOT / "docs" / "reference" / "differences.md").read_text()
     patterns = re.findall(r"`([a-z0-9_]+\*?)`", text.partition("## Differences")[2])
     left_out = [name for name in ETCD_3_5 if ABSENT.fullmatch(name)]
     assert len(left_out) > 30

@@ -402,7 +402,7 @@ def tls_remarks(given: Given) -> Iterator[Remark]:
 # -- Unsupported flags: rejected, or accepted with a warning.  A flag is ignored silently only if it
 # has no effect in etcd either, or selects an implementation detail (`ignored` in `flags.py`).
 
-# Accepted with a warning that they have no effect: see docs/coming-from-etcd.md.
+# Accepted with a warning that they have no effect: see docs/reference/differences.md.
 NO_EFFECT = (
     "downgrade-check-time",
     "raft-read-timeout",

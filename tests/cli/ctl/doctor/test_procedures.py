@@ -145,7 +145,7 @@ async def test_a_lost_majority_is_started_again_or_else_replaced(operator, autoj
 
     await operator.cluster.stop("member1")
     advice = await operator.advice(what)
-    assert re.search("--force-new-cluster.* docs/operate/members.md, The majority is lost", advice)
+    assert re.search("--force-new-cluster.* docs/operate/recovery.md, The majority is lost", advice)
     await operator.cluster.stop("member0")
     await operator.start("member0", force_new_cluster=True)
     for name in ("member1", "member2"):

@@ -86,7 +86,7 @@ async def test_the_metrics_port_has_no_debug_endpoints(node: Node):
 @pytest.mark.parametrize("path", GONE)
 async def test_missing_http_endpoints_are_documented_differences(node: Node, path: str):
     assert (await node.web.handle(HTTPRequest("GET", path))).status == 404
-    assert f"`{path}`" in (ROOT / "docs" / "coming-from-etcd.md").read_text()
+    assert f"`{path}`" in (ROOT / "docs" / "reference" / "differences.md").read_text()
 
 
 class Broken:

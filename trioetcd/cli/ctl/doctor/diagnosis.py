@@ -277,7 +277,7 @@ def _access(facts: ClusterFacts) -> Iterator[Finding]:
             "neither TLS nor authentication is enabled",
             (
                 "# require certificates with --client-cert-auth; see docs/operate/install.md",
-                "# or require passwords; see docs/operate/users.md, Enable authentication",
+                "# or require passwords; see docs/operate/security.md, Enable authentication",
             ),
         )
 
@@ -285,7 +285,7 @@ def _access(facts: ClusterFacts) -> Iterator[Finding]:
 def _certificates(certificates: list[Certificate], now: datetime.datetime) -> Iterator[Finding]:
     for one in certificates:
         if one.deprecation:
-            fix = "# replace it; for a new CA, see docs/certificates.md, Replace the CA"
+            fix = "# replace it; for a new CA, see docs/operate/security.md, Replace the CA"
             yield one.finding(Severity.WARNING, "is deprecated", one.deprecation, fix)
         left = (one.ends - now).days
         if left < CERTIFICATE_DAYS:

@@ -13,22 +13,22 @@ CHOOSE_A_HISTORY = (
     "# keep the data of every member, and remove none: the old data may exist only once",
     "# a member that is not listed here is shown if --endpoints names it",
     "# to see what a member holds, stop it and run: trioetcd util salvage DATA_DIR --output FILE",
-    "# then choose a history; see docs/operate/damage.md, Two histories",
+    "# then choose a history; see docs/operate/recovery.md, Two histories",
 )
 _WAIT = (
     "# start all other members; its log and /health name the members that it waits for",
     "# keep the data of every member until then",
 )
 _IF_LOST = (
-    "# if there are none, or they are lost: see docs/operate/members.md, The majority is lost"
+    "# if there are none, or they are lost: see docs/operate/recovery.md, The majority is lost"
 )
 _BEGIN_AGAIN = (
     "# too few members have an intact log to elect a leader: keep the data of every member",
-    "# an incomplete log may still have the latest writes; see docs/operate/members.md, "
+    "# an incomplete log may still have the latest writes; see docs/operate/recovery.md, "
     "The majority is lost",
 )
 _RESTORE_GIVEN_UP = (
-    "# to get them back, see docs/operate/damage.md, A copy from before the cluster grew",
+    "# to get them back, see docs/reference/data-directory.md, A copy from before the cluster grew",
     "# delete the file when you no longer need it",
 )
 

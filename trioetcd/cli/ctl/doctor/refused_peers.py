@@ -12,7 +12,7 @@ _STOP = "# stop the process on that machine, and move its data directory away"
 _SEPARATE = (
     "belongs to a separate cluster that began as a copy of this one",
     "# if no cluster needs that machine, stop it, and move its data directory away",
-    "# otherwise correct the peer URLs in its cluster; see docs/operate/staging.md",
+    "# otherwise correct the peer URLs in its cluster; see docs/reference/data-directory.md",
 )
 # For each rule of docs/internals/peers.md, what is wrong with the machine, and the remedy.
 _RULES = {
@@ -27,11 +27,11 @@ _RULES = {
         "has later data than this member's copy, but no leader",
         "# to continue with this member's copy, stop that machine",
         "# to continue with the later data, start the other members of its cluster; if they are "
-        "lost, see docs/operate/members.md, The majority is lost",
+        "lost, see docs/operate/recovery.md, The majority is lost",
     ),
     "twin": (
         "runs as a second process of a member",
-        "# stop that process; if it is a clone, see docs/operate/staging.md",
+        "# stop that process; if it is a clone, see docs/reference/data-directory.md",
     ),
     "unlisted-url": (
         "was left behind by a `member update`",

@@ -26,7 +26,7 @@ from trioetcd.server.startup.disk_state import DiskState
 from trioetcd.server.startup.survey import Response, Survey
 
 _ELECTION = "it waits for an election: keep the other voters running and able to reach each other"
-_FORCE = "use --force-new-cluster as in docs/operate/members.md, The majority is lost"
+_FORCE = "use --force-new-cluster as in docs/operate/recovery.md, The majority is lost"
 
 
 def leaves_it_to_a_leader(survey: Survey, timeouts: PeerTimeouts) -> bool:
