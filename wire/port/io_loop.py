@@ -2,8 +2,8 @@
 
 One task reads from every connection that has input, in one step.  That step is a *batch*:
 
-1. Each connection is given the chunk that was read for it (`Consumer.receive`).
-2. Each of these connections is notified that the batch is complete (`Consumer.end_batch`).  So
+1. Each connection is given the chunk that was read for it (`InputReceiver.receive`).
+2. Each of these connections is notified that the batch is complete (`InputReceiver.end_batch`).  So
    requests that arrive on many connections at the same time can become one raft proposal.
 3. The output that the batch has caused on any connection is written (`flush_soon`).
 
@@ -42,7 +42,7 @@ STORED_CHUNKS = 2  # per connection of `StreamPoller`, which receives while a ch
 _EPOLLRDHUP = 0x2000  # the peer has closed its half; epoll_ctl(2)
 
 
-class Consumer(Protocol):
+class InputReceiver(Protocol):
     """Handles a connection's input without waiting."""
 
     def receive(self, data: bytes) -> bool:
@@ -100,17 +100,17 @@ class IOLoop:
         """Return the input of a new connection, for all calls of `feed`."""
         return self._poller.attach(stream)
 
-    async def feed(self, source: Input, consumer: Consumer, initial: bytes = b"") -> bool:
-        """Pass `initial` and further input to `consumer` until it stops the input.
+    async def feed(self, source: Input, receiver: InputReceiver, initial: bytes = b"") -> bool:
+        """Pass `initial` and further input to `receiver` until it stops the input.
 
         Returns False at the end of the stream.  A cancellation loses no input.  The stream must not
         be closed during the call.
 
         Raises:
             trio.BrokenResourceError: the connection is broken.
-            Exception: `consumer` has raised it.
+            Exception: `receiver` has raised it.
         """
-        subscription = Subscription(source, consumer, self._now)
+        subscription = Subscription(source, receiver, self._now)
         try:
             if (data := initial or source.ahead()) is not None:
                 subscription.read(data)
@@ -183,10 +183,10 @@ class Subscription:
     """One call of `IOLoop.feed`.  It keeps the errors of its connection from all others."""
 
     __slots__ = (
-        "_consumer",
         "_is_in_batch",
         "_limit",
         "_now",
+        "_receiver",
         "error",
         "is_active",
         "is_at_end",
@@ -194,19 +194,19 @@ class Subscription:
         "wake",
     )
 
-    def __init__(self, source: Input, consumer: Consumer, now: Callable[[], float]) -> None:
+    def __init__(self, source: Input, receiver: InputReceiver, now: Callable[[], float]) -> None:
         self.source = source
         self.wake: Callable[[], object] = lambda: None  # set by `Poller.watch`, to end its wait
         self.is_active = True
         self.is_at_end = False
         self.error: Exception | None = None
-        self._consumer = consumer
+        self._receiver = receiver
         self._now = now
         self._limit = READ_BYTES
         self._is_in_batch = False
 
     def read(self, data: bytes | None = None) -> None:
-        """Pass `data`, or else one chunk from the stream, to the consumer."""
+        """Pass `data`, or else one chunk from the stream, to the receiver."""
         source, size, began = self.source, 0, self._now()
         try:
             if data is None:
@@ -214,7 +214,7 @@ class Subscription:
             while data:
                 size += len(data)
                 self._is_in_batch = True
-                if not self._consumer.receive(data):
+                if not self._receiver.receive(data):
                     self._stop()
                     return
                 data = source.ahead()
@@ -238,7 +238,7 @@ class Subscription:
         if self._is_in_batch:
             self._is_in_batch = False
             try:
-                self._consumer.end_batch()
+                self._receiver.end_batch()
             except Exception as error:
                 self._stop(error)
 

@@ -85,7 +85,7 @@ async def send(recorders: list[Recorder], *chunks: bytes) -> None:
 
 
 @pytest.mark.skipif(hasattr(gc, "hooks"), reason="PyPy counts no references")
-async def test_an_error_leaves_no_consumer_to_the_garbage_collector(loop, autojump_clock):
+async def test_an_error_leaves_no_receiver_to_the_garbage_collector(loop, autojump_clock):
     async with connected(loop, 2) as (recorders, _):
         await send(recorders, b"fail")
         failed = weakref.ref(recorders.pop(0))
@@ -153,7 +153,7 @@ async def test_a_chunk_shrinks_to_the_time_of_a_batch_and_grows_again(autojump_c
         assert sizes[-1] == 100_000
 
 
-async def test_a_consumer_pauses_only_its_own_connection(loop, autojump_clock):
+async def test_a_receiver_pauses_only_its_own_connection(loop, autojump_clock):
     async with connected(loop, 3) as (recorders, _):
         await send(recorders, b"pause", b"pause", b"c")
         await send(recorders, b"a", b"b", b"c")

@@ -149,7 +149,7 @@ async def test_a_ports_reader_reads_all_data_that_arrived_with_the_closing_alert
     client, server = makers.ends(near, far)
     loop, heard = IOLoop(poller_for([])), bytearray()
 
-    class Consumer:
+    class InputReceiver:
         def receive(self, data: bytes) -> bool:
             heard.extend(data)
             return True
@@ -162,7 +162,7 @@ async def test_a_ports_reader_reads_all_data_that_arrived_with_the_closing_alert
         await both(client.do_handshake, server.do_handshake)
         await client.send_all(bytes(READ_BYTES + 10_000))
         await client.send_eof()
-        assert not await loop.feed(loop.attach(server), Consumer())
+        assert not await loop.feed(loop.attach(server), InputReceiver())
         nursery.cancel_scope.cancel()
     assert len(heard) == READ_BYTES + 10_000
     near.socket.close()

@@ -106,7 +106,7 @@ async def serve_connection(
 class Connection:
     """One connection, from its client's first call until it closes.
 
-    It is a `Consumer` of the port's I/O loop, and the `Transport` of its protocol.
+    It is an `InputReceiver` of the port's I/O loop, and the `Transport` of its protocol.
     """
 
     def __init__(
@@ -198,7 +198,7 @@ class Connection:
                 await io.feed(source, _Discard())
 
     def receive(self, data: bytes) -> bool:
-        """Handle one chunk; see `Consumer.receive`."""
+        """Handle one chunk; see `InputReceiver.receive`."""
         self.backlog.received += len(data)
         self._protocol.receive(data)
         while self._step():
@@ -429,7 +429,7 @@ class Connection:
 
 
 class _Discard:
-    """A `Consumer` that drops up to LINGER_BYTES, while the peer has yet to read our GOAWAY."""
+    """An `InputReceiver` that drops up to LINGER_BYTES until the peer has read our GOAWAY."""
 
     def __init__(self) -> None:
         self._left = LINGER_BYTES

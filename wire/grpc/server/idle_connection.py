@@ -120,7 +120,7 @@ class FirstCall(NamedTuple):
 
 
 class IdleConnection:
-    """One connection until its client's first call; a `Consumer` of the port's I/O loop."""
+    """One connection until its client's first call; an `InputReceiver` of the I/O loop."""
 
     def __init__(
         self,
@@ -187,7 +187,7 @@ class IdleConnection:
         return self._preface is not None and self._preface.protocol.is_open
 
     def receive(self, data: bytes) -> bool:
-        """Respond to `data` if it is a part of the preface; see `Consumer.receive`."""
+        """Respond to `data` if it is a part of the preface; see `InputReceiver.receive`."""
         self._received_at = trio.current_time()
         before = self._preface
         received = data if before is None else before.received + data

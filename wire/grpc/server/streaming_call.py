@@ -27,28 +27,30 @@ from trioetcd.wire.support.invariant import invariant
 SEND_BUFFER_BYTES = 256 * 1024  # unsent; with as many, `send` waits
 GRANT_BYTES = 256 * 1024  # of window, given back together; a slow sender still sees progress
 
-Consumer = Callable[[bytes], Callable[[], Awaitable[object]] | None]
+OnMessage = Callable[[bytes], Callable[[], Awaitable[object]] | None]
 """Handles a message.  Like an actor's step, it returns a continuation if it has to wait."""
 
 Flush = Callable[[bool], None]
-"""Begins the work that a `Consumer` has gathered, before any other task runs.
+"""Begins the work that an `OnMessage` has gathered, before any other task runs.
 
 Its argument is True at the end of a port's batch, like `BatchHandler.flush`.  It is False in the
 stream's own task, after which the tasks of other streams may bring more.
 """
 
 
-async def consume(stream: ServerStream, consumer: Consumer, flush: Flush = lambda _: None) -> None:
-    """Pass each message to `consumer`, and return after the client's last message.
+async def consume(
+    stream: ServerStream, on_message: OnMessage, flush: Flush = lambda _: None
+) -> None:
+    """Pass each message to `on_message`, and return after the client's last message.
 
     A connection does this in the step that reads the message, which saves a task switch.
-    Continuations run in the caller's task, while further messages wait.  `consumer` may raise an
+    Continuations run in the caller's task, while further messages wait.  `on_message` may raise an
     `EtcdError`, which is raised here; it must raise nothing else.
     """
     if isinstance(stream, StreamingCall):
-        return await stream.consume(consumer, flush)
+        return await stream.consume(on_message, flush)
     while (message := await stream.receive()) is not None:
-        continuation = consumer(message)
+        continuation = on_message(message)
         flush(False)
         if continuation is not None:
             await continuation()
@@ -76,8 +78,8 @@ class StreamingCall(Stream):
         self._owed = 0  # window bytes to give back
         self._fault: EtcdError | None = None
         self._receiver: trio.lowlevel.Task | None = None
-        self._consumer: tuple[Consumer, Flush] | None = None
-        self._continuation: Callable[[], Awaitable[object]] | None = None  # of the consumer
+        self._callbacks: tuple[OnMessage, Flush] | None = None
+        self._continuation: Callable[[], Awaitable[object]] | None = None  # from `on_message`
         self._calls: MessageCalls | None = None  # if the connection submits the messages
         self._scope: trio.CancelScope | None = None  # of the task, if there is one
         self._status = Status.CANCELLED  # for the metrics; else that of `_tail`
@@ -175,12 +177,12 @@ class StreamingCall(Stream):
     def unread(self) -> int:
         return len(self._messages)
 
-    async def consume(self, consumer: Consumer, flush: Flush) -> None:
+    async def consume(self, on_message: OnMessage, flush: Flush) -> None:
         """See the function `consume`."""
-        self._consumer = consumer, flush
+        self._callbacks = on_message, flush
         try:
             while True:
-                self._deliver(consumer)
+                self._deliver(on_message)
                 flush(False)
                 self._give_back()
                 if self._continuation is not None:
@@ -193,12 +195,12 @@ class StreamingCall(Stream):
                 else:
                     await self._wait()
         finally:
-            self._consumer = self._continuation = None
+            self._callbacks = self._continuation = None
 
-    def _deliver(self, consumer: Consumer) -> None:
+    def _deliver(self, on_message: OnMessage) -> None:
         try:
             while self._messages and self._fault is None and self._continuation is None:
-                self._continuation = consumer(self._messages.popleft())
+                self._continuation = on_message(self._messages.popleft())
         except EtcdError as fault:
             self._fault = fault
 
@@ -265,10 +267,10 @@ class StreamingCall(Stream):
             self._request.counts.received += len(messages)
             size = sum(map(len, messages))
             self._streams.registry.received_bytes += size
-            if self._consumer is not None:
-                consumer, flush = self._consumer
+            if self._callbacks is not None:
+                on_message, flush = self._callbacks
                 self._streams.flushes.append(flush)
-                self._deliver(consumer)
+                self._deliver(on_message)
         self._fault = self._fault or fault  # only now, because it stops the delivery
         if self.ended and self._reader.buffered and self._fault is None:
             self._fault = Refused(Status.INTERNAL, "unexpected EOF")

@@ -88,7 +88,7 @@ class Streams:
         )
         self.ready: list[CallBatch] = []  # batches that have calls
         self.has_cancelled = False  # a call was closed that may be in one of them
-        self.flushes: list[Callable[[bool], None]] = []  # of consumers that have got messages
+        self.flushes: list[Callable[[bool], None]] = []  # of streams that have got messages
         self.soonest = math.inf  # no open call has a deadline before this Trio time
         self.output: list[Piece] = []  # frames that wait only for the socket
         self.send_queue = SendQueue(h2, bypass=registry.fast_path)

@@ -572,7 +572,7 @@ def consuming(seen: list[bytes]) -> EchoServer:
     return server
 
 
-async def test_a_consumer_gets_each_message_however_it_comes(autojump_clock):
+async def test_a_callback_gets_each_message_however_it_comes(autojump_clock):
     seen: list[bytes] = []
     parts = message(b"in parts")
     async with attacked(consuming(seen)) as peer:
@@ -595,19 +595,19 @@ async def test_a_consumer_gets_each_message_however_it_comes(autojump_clock):
 
 
 @pytest.mark.parametrize("pause", [0, 0.4, 2])
-async def test_messages_and_the_end_wait_for_a_consumers_continuation(autojump_clock, pause):
+async def test_messages_and_the_end_wait_for_a_callbacks_continuation(autojump_clock, pause):
     seen: list[bytes] = []
 
     async def continuation() -> None:
         await trio.sleep(1)
         seen.append(b"done")
 
-    def consumer(one: bytes):
+    def on_message(one: bytes):
         seen.append(one)
         return continuation if one == b"wait" else None
 
     server = EchoServer()
-    server.registry.stream(CONSUME, lambda stream: consume(stream, consumer), "client_stream")
+    server.registry.stream(CONSUME, lambda stream: consume(stream, on_message), "client_stream")
     async with attacked(server) as peer:
         await peer.hello()
         await peer.send(headers(1, CONSUME))
@@ -622,7 +622,7 @@ async def test_messages_and_the_end_wait_for_a_consumers_continuation(autojump_c
 
 
 @pytest.mark.slow
-async def test_a_consumer_gets_more_messages_than_the_windows_hold(autojump_clock):
+async def test_a_callback_gets_more_messages_than_the_windows_hold(autojump_clock):
     seen: list[bytes] = []
     frame_of_one = message(bytes(16384 - 5))
     count = 2 * Limits().connection_window // len(frame_of_one)

@@ -101,9 +101,9 @@ class Batch:
             self._shared = make, make()
         return self._shared[1]
 
-    def gather(self, consumer: Callable[[list[T]], None], item: T) -> None:
-        """Have `consumer` called once, at the end of the batch, with all of its items."""
-        self.gathered.setdefault(consumer, []).append(item)
+    def gather(self, receiver: Callable[[list[T]], None], item: T) -> None:
+        """Have `receiver` called once, at the end of the batch, with all of its items."""
+        self.gathered.setdefault(receiver, []).append(item)
 
 
 class ProposalsDispatcher:
@@ -186,8 +186,8 @@ class ProposalsDispatcher:
         if batch.entries:
             self._queues.add(batch.entries, batch.writers, client, batch.cost)
         if batch.gathered:
-            for consumer, items in batch.gathered.items():
-                consumer(items)
+            for receiver, items in batch.gathered.items():
+                receiver(items)
 
     def _serve(self, calls: list[UnaryCall], batch: Batch) -> None:
         handlers, is_open = self._handlers, self._gate.is_open
