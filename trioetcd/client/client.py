@@ -26,7 +26,7 @@ from trioetcd.client.proxy_marks import Arguments, takes
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob, start_scheduled_job
-from trioetcd.client.recipes.stm import MAX_ATTEMPTS, STM, Isolation, Turns, run_stm
+from trioetcd.client.recipes.stm import MAX_ATTEMPTS, STM, Isolation, RetryOrder, run_stm
 from trioetcd.client.transport.channels import ServerChannel
 from trioetcd.client.transport.credentials import Credentials, GivenToken
 from trioetcd.client.transport.endpoints import Endpoints, Retry
@@ -79,7 +79,7 @@ class Client(BaseClient):
     def __init__(self, endpoints: Endpoints, nursery: IsolatingNursery) -> None:
         super().__init__(endpoints, nursery)
         self._locks = Locks(endpoints, self, self, nursery)
-        self._turns = Turns()
+        self._retry_order = RetryOrder()
         self._queue_memories: QueueMemories = {}
 
     @cached_property
@@ -551,7 +551,9 @@ class Client(BaseClient):
             Conflict: all `attempts` conflicted with other writers.
             MaybeApplied: it is not known whether the writes were applied.
         """
-        return await run_stm(self, function, isolation, attempts, self._endpoints.rng, self._turns)
+        return await run_stm(
+            self, function, isolation, attempts, self._endpoints.rng, self._retry_order
+        )
 
 
 def with_process(options: ChannelOptions) -> ChannelOptions:

@@ -55,7 +55,7 @@ read-committed         Nothing is checked, so the function never runs again.
 """
 MAX_ATTEMPTS = 1000
 FIRST_PAUSE, MAX_PAUSE = 0.001, 0.2  # seconds at most, before the next attempt
-TURN_SECONDS = 10.0  # to wait for earlier tasks, before trying anyway
+LOCK_WAIT_SECONDS = 10.0  # to wait for earlier tasks, before trying anyway
 T = TypeVar("T")
 
 
@@ -198,7 +198,7 @@ class STM:
         return conditions
 
 
-class Turns:
+class RetryOrder:
     """Lets tasks of one client that had a conflict about a key try again one at a time, in order.
 
     So each needs two or three attempts, however many compete, and none is overtaken.  Conflicts
@@ -206,24 +206,24 @@ class Turns:
     """
 
     def __init__(self) -> None:
-        self._turns: WeakValueDictionary[bytes, trio.Semaphore] = WeakValueDictionary()
+        self._locks: WeakValueDictionary[bytes, trio.Semaphore] = WeakValueDictionary()
 
     @asynccontextmanager
     async def at(self, key: bytes) -> AsyncIterator[bool]:
-        """Wait for the turn, with a limit, since an STM may run inside another.
+        """Wait for the key's lock, with a limit, since an STM may run inside another.
 
         Yields whether another task was waiting.
         """
-        turn = self._turns.setdefault(key, trio.Semaphore(1))
-        is_late, is_ours = not turn.value, False
-        with trio.move_on_after(TURN_SECONDS):
-            await turn.acquire()
+        lock = self._locks.setdefault(key, trio.Semaphore(1))
+        is_late, is_ours = not lock.value, False
+        with trio.move_on_after(LOCK_WAIT_SECONDS):
+            await lock.acquire()
             is_ours = True
         try:
             yield is_late
         finally:
             if is_ours:
-                turn.release()
+                lock.release()
 
 
 def call_async(function: Callable[..., Awaitable[T]], *arguments: object) -> Awaitable[T]:
@@ -240,7 +240,7 @@ async def run_stm(
     isolation: Isolation,
     attempts: int,
     rng: random.Random,
-    turns: Turns,
+    retry_order: RetryOrder,
 ) -> T:
     """See `Client.stm`."""
     if isolation not in get_args(Isolation):
@@ -270,6 +270,6 @@ async def run_stm(
             if attempt:  # a conflict with another client: a random pause spreads the attempts
                 longest = min(FIRST_PAUSE * 2 ** min(attempt, 30), MAX_PAUSE)
                 await trio.sleep(rng.uniform(0, longest))
-            elif await stack.enter_async_context(turns.at(stm.beaten_to(changed))):
+            elif await stack.enter_async_context(retry_order.at(stm.beaten_to(changed))):
                 known = {}  # outdated after the pause
     raise Conflict(attempts)
