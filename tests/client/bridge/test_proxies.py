@@ -164,7 +164,9 @@ async def test_what_a_server_that_goes_away_has_not_looked_at_is_the_next_ones(a
         nursery.start_soon(other.channel.connected)
         going, staying = await one.server.accept(), await other.server.accept()
         await one.settled()
-        endpoints._turns.rotate(endpoints._turns.index(endpoints.endpoints[1]))  # the first is next
+        endpoints._rotation.rotate(
+            endpoints._rotation.index(endpoints.endpoints[1])
+        )  # the first is next
         nursery.start_soon(endpoints.call, METHOD, b"", etcdserverpb.PutResponse, WRITE)
         await going.request()
         await going.say_goodbye(0)

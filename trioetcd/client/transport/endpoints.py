@@ -113,8 +113,8 @@ class Endpoints:
         self.rng = rng
         self.streams_ranges = True  # until a server reports that it lacks RangeStream
         self._credentials = credentials
-        self._turns = deque(self.endpoints)  # the first was used last; shared with the views
-        self._turns.rotate(-rng.randrange(len(channels)))
+        self._rotation = deque(self.endpoints)  # the first was used last; shared with the views
+        self._rotation.rotate(-rng.randrange(len(channels)))
         self.is_quiet = False  # logs no verdicts: for commands, whose stderr has its own format
         self._avoided: set[Server] = set()  # those of which the log has warned
 
@@ -173,8 +173,8 @@ class Endpoints:
         if len(self.endpoints) == 1:
             return self.endpoints[0]
         for _ in self.endpoints:
-            self._turns.rotate(-1)
-            endpoint = self._turns[0]
+            self._rotation.rotate(-1)
+            endpoint = self._rotation[0]
             if not endpoint.health.is_serving:
                 endpoint.want_probe()
                 if endpoint not in self._preferred():
@@ -219,7 +219,7 @@ class Endpoints:
                 for endpoint in candidates:
                     nursery.start_soon(reach, endpoint)
             if reached:
-                self._turns.rotate(-self._turns.index(reached[0]))
+                self._rotation.rotate(-self._rotation.index(reached[0]))
                 return reached[0]
         raise failures[0]
 
