@@ -253,7 +253,7 @@ class GatedRegistry(Registry):
         super().stream(path, gated, kind, long_lived=long_lived, each_message=each_message)
 
     def admit(self, context: Context, abort: Abort) -> bool:
-        """Admit a stream that the filter would let pass; its batch handler checks permissions."""
+        """Admit a stream that the gate would let pass; its batch handler checks permissions."""
         if not self._gate.is_open or not super().admit(context, abort):
             return False
         self._gate.track(context, abort)
