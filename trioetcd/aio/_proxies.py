@@ -24,7 +24,7 @@ from trioetcd.client.bridge.direct_reads import DIRECT_READS, NeedsGeneralPath
 from trioetcd.client.bridge.guest import Answer, has_trio, in_loop, in_trio
 from trioetcd.client.bridge.held_block import HeldBlock, lease_of
 from trioetcd.client.bridge.proxies import Mapped, has_waiting_methods, proxy_class, target_of
-from trioetcd.client.proxy_marks import Arguments, arguments_of
+from trioetcd.client.proxy_decorators import Arguments, arguments_of
 from trioetcd.client.recipes.lock import asking_task
 from trioetcd.client.recipes.stm import call_async
 from trioetcd.client.transport.lifetime import Lifetime

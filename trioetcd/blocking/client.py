@@ -32,7 +32,7 @@ from trioetcd.client.bridge.direct_reads import DIRECT_READS
 from trioetcd.client.bridge.proxies import Mapped, has_waiting_methods, proxy_class, target_of
 from trioetcd.client.bridge.thread import ENDED, Loop, Portal
 from trioetcd.client.lease import Lease
-from trioetcd.client.proxy_marks import Arguments, arguments_of, is_held_by_lease
+from trioetcd.client.proxy_decorators import Arguments, arguments_of, is_held_by_lease
 from trioetcd.client.recipes.cache import Cache, open_cache
 from trioetcd.client.recipes.lock import DEFAULT_TTL
 from trioetcd.client.recipes.settings import Settings, open_settings

@@ -22,7 +22,7 @@ import trio
 from trioetcd.client.background.caller import JobFunction
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import shown
-from trioetcd.client.proxy_marks import Arguments, takes
+from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob, start_scheduled_job

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Self
 import trio
 
 from trioetcd.client.lease import LeasePool
-from trioetcd.client.proxy_marks import Arguments, takes
+from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.transport.calls import Streaming
 from trioetcd.client.transport.credentials import STALE
 from trioetcd.client.transport.endpoints import LOCAL, READ, WRITE, Endpoints

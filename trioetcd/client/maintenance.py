@@ -20,7 +20,7 @@ from typing import Self
 import trio
 
 from trioetcd.client.errors import SnapshotDamaged
-from trioetcd.client.proxy_marks import Arguments, takes
+from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.transport.callers import on_callers_thread
 from trioetcd.client.transport.calls import Calls, call
 from trioetcd.client.transport.endpoints import Endpoints, decoded

@@ -2,7 +2,7 @@
 
 A proxy class has the methods of the Trio client's class, with their signatures and docstrings.
 `trioetcd.aio` and `trioetcd.blocking` say how such a method calls the original.  Plain values are
-returned as they are; other objects get proxies.  `proxy_marks.py` has the marks of the methods
+returned as they are; other objects get proxies.  `proxy_decorators.py` identifies the methods
 whose arguments need special treatment.
 """
 

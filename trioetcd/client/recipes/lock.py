@@ -23,7 +23,7 @@ from trioetcd.client import txn
 from trioetcd.client.errors import LeaseLost, NotAcquired, log, shown
 from trioetcd.client.kv import KV
 from trioetcd.client.lease import Lease, Leases
-from trioetcd.client.proxy_marks import held_by_lease
+from trioetcd.client.proxy_decorators import held_by_lease
 from trioetcd.client.recipes.blocks import BlockSequence, RequiredBlock
 from trioetcd.client.recipes.leased_keys import KEY_IS_GONE, create_key, until_deleted
 from trioetcd.client.transport.calls import retry_forever

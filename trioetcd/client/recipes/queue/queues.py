@@ -30,7 +30,7 @@ from trioetcd.client.base import BaseClient
 from trioetcd.client.durations import duration_seconds
 from trioetcd.client.errors import shown
 from trioetcd.client.lease import lease_seconds
-from trioetcd.client.proxy_marks import Arguments, takes
+from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import Locks, until
 from trioetcd.client.recipes.queue.ids import cancel_item, digest_of

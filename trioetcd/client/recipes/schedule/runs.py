@@ -34,7 +34,7 @@ from trioetcd.client.background.work import CutOff
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import LeaseLost, log, shown
 from trioetcd.client.lease import Lease, lease_seconds
-from trioetcd.client.proxy_marks import held_by_lease
+from trioetcd.client.proxy_decorators import held_by_lease
 from trioetcd.client.recipes.blocks import BlockSequence, NotBegun
 from trioetcd.client.recipes.causes import describe_failure
 from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from trioetcd.client.lease import Lease
-from trioetcd.client.proxy_marks import held_by_lease
+from trioetcd.client.proxy_decorators import held_by_lease
 from trioetcd.client.recipes.queue.protocol.keys import Attempt, attempt_key, claim_key
 from trioetcd.client.txn import Condition, Operation, key, put
 

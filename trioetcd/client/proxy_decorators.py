@@ -2,9 +2,9 @@
 
 Those clients are proxies of the Trio client (`bridge/proxies.py`), and pass most arguments on as
 they are.  But an argument that contains the program's own code must run in the program's event loop
-or thread, and not in Trio.  The marks change nothing for the Trio client itself.
+or thread, and not in Trio.  The decorators change nothing for the Trio client itself.
 
-tests/client/bridge/test_proxy_marks.py names any method or class whose mark was forgotten.
+tests/client/bridge/test_proxy_decorators.py names any method or class that lacks its decorator.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ T = TypeVar("T")
 class Arguments(Enum):
     """What a method takes, as far as that matters to a proxy."""
 
-    PLAIN = auto()  # The default, which needs no mark.
+    PLAIN = auto()  # The default, which needs no decorator.
     CALLBACK = auto()  # A function that the method awaits.  It runs in the caller's loop or thread.
     JOB = auto()  # The parameter `function` runs in the background, through a `JobCaller`.
     LAZY = auto()  # Sequences or paths, which a blocking caller's thread evaluates beforehand.
@@ -30,11 +30,11 @@ class Arguments(Enum):
 def takes(arguments: Arguments) -> Callable[[F], F]:
     """Mark a method with the kind of its arguments."""
 
-    def mark(method: F) -> F:
+    def decorate(method: F) -> F:
         method.__dict__["_takes"] = arguments
         return method
 
-    return mark
+    return decorate
 
 
 def arguments_of(method: Callable[..., Any]) -> Arguments:

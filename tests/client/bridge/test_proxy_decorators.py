@@ -6,7 +6,7 @@ import inspect
 
 import trioetcd.client
 from trioetcd.blocking.client import proxy_of
-from trioetcd.client.proxy_marks import Arguments, arguments_of, is_held_by_lease
+from trioetcd.client.proxy_decorators import Arguments, arguments_of, is_held_by_lease
 from trioetcd.client.watch import WatchResponses
 from trioetcd.testing import SimulatedCluster
 
