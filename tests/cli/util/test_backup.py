@@ -510,7 +510,7 @@ async def test_the_first_moment_of_a_restored_cluster_is_restored(run, world, re
     first = begins(run("backup", "restore", world.directory, f"--data-dir={data}"))
     await archived(NodeSettings(data_dir=data, backup_to=world.directory))
     new = world.archive.chains()[-1]
-    times = next(world.archive.headers(new.history, new.links[0])).times
+    times = next(world.archive.headers(new.history, new.logs_and_gaps[0])).times
     moment = datetime.fromtimestamp(times.taken + times.settings[-1].offset - 1e-5, UTC)
     assert restore(f"--at={moment.isoformat()}") in (first, first + 1)
     assert "the previous history is" in restore(f"--at={format_time(new.start.time - 9)}")
