@@ -69,7 +69,7 @@ def check_bootstrap(
     Raises:
         BadInitialCluster: the member is missing or has other URLs, or a URL is listed twice.
     """
-    check_join(cluster, name)
+    check_initial_members(cluster, name)
     listed = cluster[name]
     unadvertised = _missing(listed, advertised, resolve)
     if unadvertised:
@@ -85,7 +85,7 @@ def check_bootstrap(
         )
 
 
-def check_join(cluster: InitialCluster, name: str) -> None:
+def check_initial_members(cluster: InitialCluster, name: str) -> None:
     """Check that member `name` can join an existing cluster with these members.
 
     Raises:
@@ -109,7 +109,7 @@ def check_founders(founders: InitialCluster, name: str, advertised: Collection[s
     """
     own = set(map(canonical_url, advertised))
     for founder, urls in founders.items():
-        check_join(founders, founder)
+        check_initial_members(founders, founder)
         listed = set(map(canonical_url, urls))
         if listed != own if founder == name else listed & own:
             raise BadInitialCluster(

@@ -7,7 +7,7 @@ import pytest
 from trioetcd.actors.cluster.initial_cluster import (
     BadInitialCluster,
     check_bootstrap,
-    check_join,
+    check_initial_members,
     format_initial_cluster,
     parse_initial_cluster,
 )
@@ -63,9 +63,9 @@ def test_invalid_initial_clusters_are_refused(text: str, advertised: list[str], 
 def test_a_joining_member_need_not_repeat_its_advertised_urls():
     cluster = parse_initial_cluster("a=http://a:1,b=http://b:1")
     check_bootstrap(cluster, "a", ["http://a:1"])
-    check_join(cluster, "b")
+    check_initial_members(cluster, "b")
     with pytest.raises(BadInitialCluster, match="couldn't find local name"):
-        check_join(cluster, "c")
+        check_initial_members(cluster, "c")
 
 
 @pytest.mark.parametrize(
@@ -80,7 +80,7 @@ def test_a_joining_member_need_not_repeat_its_advertised_urls():
 def test_spellings_of_one_address_are_equal_without_a_lookup(listed: str, advertised: str):
     check_bootstrap({"a": (listed,)}, "a", [advertised], resolve=pytest.fail)
     with pytest.raises(BadInitialCluster, match="duplicate url"):
-        check_join({"a": (listed,), "b": (advertised,)}, "a")
+        check_initial_members({"a": (listed,), "b": (advertised,)}, "a")
 
 
 def test_a_host_name_equals_its_address():

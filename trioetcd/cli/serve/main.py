@@ -17,7 +17,11 @@ from pathlib import Path
 
 import trio
 
-from trioetcd.actors.cluster.initial_cluster import BadInitialCluster, check_bootstrap, check_join
+from trioetcd.actors.cluster.initial_cluster import (
+    BadInitialCluster,
+    check_bootstrap,
+    check_initial_members,
+)
 from trioetcd.actors.kernel import ThreadExecutor, describe
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli import hints
@@ -116,7 +120,7 @@ def check_initial_cluster(config: ServerConfig) -> None:
     """Raises BadInitialCluster."""
     node = config.node
     if node.joins or config.cluster.discovery.is_enabled:
-        check_join(node.initial_cluster, node.name)
+        check_initial_members(node.initial_cluster, node.name)
     else:
         check_bootstrap(node.initial_cluster, node.name, node.peer_urls, resolve_blocking)
 

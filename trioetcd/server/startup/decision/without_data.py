@@ -27,7 +27,7 @@ from __future__ import annotations
 from trioetcd.actors.cluster.initial_cluster import (
     BadInitialCluster,
     check_founders,
-    check_join,
+    check_initial_members,
 )
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.startup.decision.added_member import decide_as_added_member
@@ -71,7 +71,7 @@ def _problem_with_settings(settings: NodeSettings) -> str:
         if settings.founders:
             check_founders(settings.founders, settings.name, settings.peer_urls)
         else:
-            check_join(settings.bootstrap_cluster, settings.name)
+            check_initial_members(settings.bootstrap_cluster, settings.name)
     except (BadInitialCluster, BadURL) as error:
         return str(error)
     return ""
