@@ -244,7 +244,7 @@ class Upstream:
     def start_soon(self, task: Callable[[], Awaitable[None]]) -> None:
         self._nursery.start_soon(task)
 
-    def on_verdict(self, endpoint: Endpoint[ServerChannel]) -> None:
+    def on_health_update(self, endpoint: Endpoint[ServerChannel]) -> None:
         """Change to a better member if there is one, and keep probing the current one."""
         old, now = self.current, trio.current_time()
         if better := [one for one in self.endpoints if old.health.is_outdone_by(one.health, now)]:

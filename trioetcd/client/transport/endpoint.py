@@ -50,7 +50,7 @@ class Owner(Protocol):
     def start_soon(self, task: Callable[[], Awaitable[None]], /) -> None:
         """Run a task in the background until the owner is closed."""
 
-    def on_verdict(self, endpoint: Endpoint[ServerChannel]) -> None:
+    def on_health_update(self, endpoint: Endpoint[ServerChannel]) -> None:
         """Called when a probe has updated the endpoint's `health`, before the remedy is applied."""
 
     def on_reconnect(self, endpoint: Endpoint[ServerChannel], reason: str) -> None:
@@ -152,7 +152,7 @@ class Endpoint(Generic[C]):
         if self.health.needs_comparison(self._now()):
             for other in others:
                 other.want_probe()
-        self._owner.on_verdict(self)
+        self._owner.on_health_update(self)
         match self.health.remedy(self._now(), (other.health for other in others)):
             case Remedy.WAIT:
                 pass

@@ -233,7 +233,7 @@ class Endpoints:
         if self.nursery is not None:
             self.nursery.start_soon(task)
 
-    def on_verdict(self, endpoint: Server) -> None:
+    def on_health_update(self, endpoint: Server) -> None:
         if self.is_quiet:
             return
         health, address = endpoint.health, endpoint.channel.address
