@@ -54,7 +54,7 @@ from trioetcd.actors.bolt.snapshot_file import DIGEST_BYTES
 
 
 class BadFile(BackupError):
-    """A file of the archive is damaged as `damage` describes, or else missing."""
+    """A file of the archive is damaged as `damage` describes.  Without `damage`, it is missing."""
 
     def __init__(self, archive: Archive, history: History, file: File, damage: object = "") -> None:
         state = f"damaged: {damage}" if damage else "missing"
@@ -125,7 +125,7 @@ class Archive:
     ) -> Iterator[tuple[Iterable[bytes], Key | None]]:
         """Provide a file's stored bytes in pieces, and the key that decrypts them.
 
-        If the block finds the file missing or damaged, this raises a BadFile that names it.
+        If the `with` body finds the file missing or damaged, this raises a BadFile that names it.
         """
         key = self.key_of(history)
         try:
@@ -143,7 +143,8 @@ class Archive:
     def check_snapshot(self, history: History, file: File) -> Iterator[bool]:
         """Raise BadFile unless a snapshot ends with the SHA-256 of all that precedes it.
 
-        This yields True after each piece, so that the caller can pause or stop during a large file.
+        The check is complete only when this generator is exhausted.  It yields True, for "more to
+        do", after each piece, so that the caller can pause or stop during a large file.
         """
         digest = sha256()
         tail = b""  # the last bytes so far, which are not hashed because they may be the SHA-256

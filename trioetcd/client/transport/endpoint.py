@@ -51,7 +51,7 @@ class Owner(Protocol):
         """Run a task in the background until the owner is closed."""
 
     def on_health_update(self, endpoint: Endpoint[ServerChannel]) -> None:
-        """Called when a probe has updated the endpoint's `health`, before the remedy is applied."""
+        """Called when a probe has ended or is overdue, before the remedy is applied."""
 
     def on_reconnect(self, endpoint: Endpoint[ServerChannel], reason: str) -> None:
         """Called when the endpoint has replaced a connection that did not serve."""
@@ -104,7 +104,7 @@ class Endpoint(Generic[C]):
         return response
 
     def observe(self, stream: ClientStreamingCall) -> None:
-        """Have a new stream call `asked`, `answered` and `ended` from now on."""
+        """Subscribe to a new stream, which then reports through `asked`, `answered` and `ended`."""
         self.health.stream_opened(self._now())
         stream.report_to(self)
         self._reschedule_probe()
@@ -148,7 +148,8 @@ class Endpoint(Generic[C]):
     async def _apply_remedy(self, prober: Prober) -> None:
         """The prober calls this after each probe, and every second while a probe is overdue."""
         others = [one for one in self._owner.endpoints if one is not self]
-        # Leaving helps only if another endpoint does better.  A later remedy uses their results.
+        # Failing the calls helps only if another endpoint serves.  So probe the other endpoints,
+        # whose results count when the next remedy is chosen.
         if self.health.needs_comparison(self._now()):
             for other in others:
                 other.want_probe()

@@ -3,9 +3,9 @@
 The workers of the schedule NAME store each record as a JSON object with the fields of its class:
 
     key                     class       content
-    NAME/~meta/run-NUMBER   RunRecord   one of the last runs
+    NAME/~meta/run-NUMBER   RunRecord   one of the last runs, which are numbered in order
     NAME/~meta/times        Times       the job's interval or cron expression
-    NAME/~meta/first-due    Timestamp   when the first run with these times is expected
+    NAME/~meta/first-due    Timestamp   the first due time since `Times` last changed
     NAME/~meta/success      Timestamp   when the last successful run ended
 
 The records do not decide whether a job runs; `last_period.py` has the key that does.  A damaged
@@ -62,7 +62,7 @@ def decode(kind: type[Record], kv: KeyValue | None) -> Record | None:
     """Read a record of the class `kind` from a key.  Return None if it is missing or damaged.
 
     Every field must be present with its declared type.  Unknown fields are ignored, so that a later
-    release can add some.
+    release can add some.  That release has to accept older records without them.
     """
     if kv is None:
         return None

@@ -19,7 +19,8 @@ The operator's flags say how the member finds its cluster, and each way has its 
     --initial-cluster LIST            The listed members bootstrap, as in etcd.  The default.
 
 This module selects the rules, and does no I/O.  docs/internals/startup.md has a table of them all.
-If a member bootstraps while its peers are down, `enter_history` asks them once they connect.
+A member that bootstraps while its peers are down finds out later whether it has run before, and
+then recovers after all (`enter_history` in healing/decision/histories.py).
 """
 
 from __future__ import annotations
@@ -50,7 +51,8 @@ def decide_without_data(settings: NodeSettings, disk: DiskState, survey: Survey)
         return Plan(Action.REFUSE, "bad-settings", problem)
     if settings.joins:  # --initial-cluster-state=existing
         return decide_as_added_member(settings, survey)
-    # The other two ways may begin a new cluster, unless a peer's cluster has served clients.
+    # The other two ways may begin a new cluster, unless one exists.  A cluster counts as existing
+    # once it has served clients, and `histories` has the responses of such clusters' members.
     has_found_cluster = bool(survey.histories)
     if not has_found_cluster:
         return decide_on_bootstrap(settings, disk, survey)

@@ -12,7 +12,8 @@ moves back to its original key as it is claimed.  Its value was read before, int
 
 The caller sends one transaction, which claims all the items or none:
 
-    if choice.conditions():  request.writes(), request.value_reads(), any reads of its own
+    If     `Choice.conditions`: the items and their attempt records are unchanged, and unclaimed
+    Then   `ClaimRequest.writes`, `ClaimRequest.value_reads`, and any reads of the caller
 
 If that succeeds, `results` has the values for the jobs.  If a condition fails, the caller chooses
 again.  If no response arrives, it sends the `withdrawal`.  This module does no I/O.
@@ -53,7 +54,7 @@ class ClaimRequest:
             number=item.attempts + 1,
             started=now,
             lease_id=lease_id,
-            is_suspect=item.is_suspect,  # of having crashed an earlier worker
+            is_suspect=item.is_suspect,  # the item may have crashed an earlier worker
         )
         return Claim(final_key, attempt)
 
@@ -92,7 +93,7 @@ class ClaimRequest:
     def withdrawal(self) -> Withdrawal:
         """Undo a transaction that got no response, whether it was applied or is still on its way.
 
-        Claims that were written are released.  Otherwise the withdrawal rewrites the first item's
+        Claims that were written are released.  Otherwise the withdrawal writes the first item's
         attempt record, so that the conditions fail if the transaction arrives later.
         """
         first_item = self._choice.items[0]
