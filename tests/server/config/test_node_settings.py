@@ -1,10 +1,15 @@
-"""An embedded member refuses times that cannot work, and says in which unit they are."""
+"""An embedded member refuses what `serve` refuses, or warns if it can run with the value."""
 
 from __future__ import annotations
 
 import pytest
 
-from trioetcd import NodeSettings
+from trioetcd import CompactionSettings, NodeSettings, open_node
+from trioetcd.actors.snapshot.actor import Retention
+from trioetcd.server.config.node_settings import TracingSettings
+from trioetcd.server.config.server import load
+from trioetcd.server.config.sources import ConfigError, UsageError
+from trioetcd.wire.support.log import NullLog
 
 
 @pytest.mark.parametrize(
@@ -12,6 +17,7 @@ from trioetcd import NodeSettings
     [
         {"election_timeout": 1000, "heartbeat_interval": 100},
         {"election_timeout": 1000},
+        {"election_timeout": 500},
         {"election_timeout": 0},
         {"election_timeout": 0.1},
         {"election_timeout": float("nan")},
@@ -25,6 +31,94 @@ def test_a_wrong_time_is_refused_with_its_unit(times):
         NodeSettings(**times)
 
 
-@pytest.mark.parametrize("seconds", [0.3, 50])
+@pytest.mark.parametrize("seconds", [0.3, 50, 60, 300])
 def test_times_that_work_are_accepted(seconds):
     assert NodeSettings(election_timeout=seconds).election_timeout == seconds
+
+
+def assert_serve_refuses(flags: str) -> None:
+    with pytest.raises((ConfigError, UsageError)) as refused:
+        load(flags.split(), {}, lambda path: "")
+    assert "not defined" not in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    ("flags", "kind", "name", "value"),
+    [
+        ("--name=\udc80", NodeSettings, "name", "\udc80"),
+        ("--initial-cluster-token=\udc80", NodeSettings, "cluster_token", "\udc80"),
+        ("--founders=\udc80=http://a:1", NodeSettings, "founders", {"\udc80": ("http://a:1",)}),
+        ("--reported-version=3.5", NodeSettings, "release", "3.5"),
+        ("--max-txn-ops=-1", NodeSettings, "max_txn_ops", -1),
+        ("--max-request-bytes=-1", NodeSettings, "max_request_bytes", -1),
+        ("--max-wals=-1", NodeSettings, "retention", Retention(max_wals=-1)),
+        ("--compact-hash-check-time=-1s", NodeSettings, "compact_hash_check_interval", -1),
+        ("--auto-compaction-retention=-1s", CompactionSettings, "retention", -1),
+        ("--compaction-batch-limit=-1", CompactionSettings, "batch_keys", -1),
+        (
+            "--enable-distributed-tracing --distributed-tracing-sampling-rate=2000000",
+            TracingSettings,
+            "sampling_ratio",
+            2,
+        ),
+    ],
+)
+def test_a_value_that_cannot_work_is_refused_as_by_serve(flags, kind, name, value):
+    assert_serve_refuses(flags)
+    with pytest.raises(ValueError, match=f"`{name}"):
+        kind(**{name: value})
+
+
+async def problems_of(**settings) -> list[str]:
+    """Run a member until it has served a write, and return its warnings about the settings."""
+    problems = []
+
+    class Log(NullLog):
+        def warning(self, message, **fields):
+            if "would refuse" in message:
+                problems.append(fields["problem"])
+
+    async with open_node(NodeSettings(**settings), log=Log()) as node, node.client() as client:
+        await client.put("a", "1")
+    return problems
+
+
+@pytest.mark.parametrize(
+    ("flags", "name", "value"),
+    [
+        ("--election-timeout=60s", "election_timeout", 60),
+        ("--heartbeat-interval=500ms", "heartbeat_interval", 0.5),
+        ("--scrub-interval=-1s", "scrub_interval", -1),
+        ("--max-learners=-1", "max_learners", -1),
+        ("--bcrypt-cost=-1", "bcrypt_cost", -1),
+        ("--bootstrap-defrag-threshold-megabytes=-1", "defrag_threshold_bytes", -1),
+        ("--reported-version=3.8.0", "release", "3.8.0"),
+        ("--audit-log=stdout", "audit_log", "stdout"),
+        ("--join-user=root:secret", "join_user", "root:secret"),
+        ("--advertise-client-urls=localhost:1", "client_urls", ("localhost:1",)),
+        ("--initial-advertise-peer-urls=http://:1", "peer_urls", ("http://:1",)),
+        ("--initial-cluster=default=a", "initial_cluster", {"default": ("a",)}),
+    ],
+)
+async def test_a_value_that_only_serve_refuses_gets_a_warning(
+    flags, name, value, tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    assert_serve_refuses(flags)
+    [problem] = await problems_of(**{name: value})
+    assert f"`{name}`" in problem
+    assert "secret" not in problem
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {},
+        {"election_timeout": 50},
+        {"election_timeout": 0.35, "heartbeat_interval": 0.07},
+        {"client_urls": ("unix:///run/etcd.sock",)},
+        {"corrupt_check_interval": None},
+    ],
+)
+async def test_usual_values_get_no_warning(settings):
+    assert await problems_of(**settings) == []

@@ -10,9 +10,9 @@ import ipaddress
 from collections.abc import Iterator, Mapping
 
 from trioetcd.server.config import feature_gates
+from trioetcd.server.config.embedded_checks import MAX_ELECTION_SECONDS, MIN_HEARTBEATS, NOT_FILES
 from trioetcd.server.config.flag import show_value
 from trioetcd.server.config.flags import BY_NAME
-from trioetcd.server.config.node_settings import MAX_ELECTION_SECONDS
 from trioetcd.server.config.sources import ConfigError, Given, Remark, UsageError
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.go import BadValue, read_duration
@@ -52,7 +52,7 @@ def check(given: Given) -> None:
 
 def _check_audit_log(path: str) -> None:
     """Such a text would silently become a file in the working directory."""
-    if path in ("-", "stdout", "stderr", "default", "true", "false") or "://" in path:
+    if path in NOT_FILES or "://" in path:
         raise ConfigError(
             "--audit-log takes the path of a file; if the file really has this name, prefix it "
             "with ./"
@@ -122,9 +122,9 @@ def _check_times(given: Given) -> None:
     for flag in ("heartbeat-interval", "election-timeout"):
         if given.get(flag) == 0:
             raise ConfigError(f"--{flag} must be >0 (set to 0ms)")
-    if 5 * heartbeat > election:
+    if MIN_HEARTBEATS * heartbeat > election:
         raise ConfigError(
-            f"--election-timeout[{election}ms] should be at least as 5 times as "
+            f"--election-timeout[{election}ms] should be at least as {MIN_HEARTBEATS} times as "
             f"--heartbeat-interval[{heartbeat}ms]"
         )
     if election > MAX_ELECTION_MS:

@@ -7,27 +7,32 @@ field continues that description in the Python reference.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from os import PathLike
 from pathlib import Path
 
 from trioetcd.actors.auth.passwords import DEFAULT_COST, MAX_BYTES
 from trioetcd.actors.auth.simple_tokens import DEFAULT_TTL
 from trioetcd.actors.auth.tokens import JWTSettings
+from trioetcd.actors.cluster.versions import parse_version
 from trioetcd.actors.mvcc.checks import DEFAULT_MAX_TXN_OPS
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.api.observe.slow_requests import APPLY_SECONDS, REQUEST_SECONDS
 from trioetcd.server.api.pipeline.proposals import DEFAULT_MAX_REQUEST_BYTES
 from trioetcd.server.config import flag
 from trioetcd.server.config.feature_gates import all_gates
-from trioetcd.server.config.flag import Flag, set_by
-from trioetcd.wire.go import parse_days
+from trioetcd.server.config.flag import Flag, flags_of, set_by
+from trioetcd.wire.go import parse_days, parse_uint
 from trioetcd.wire.support.paths import expand_data_path
 from trioetcd.wire.tls.settings import TLSSettings
 from trioetcd.wire.version import ETCD_VERSION
 
 DEFAULT_TOKEN = "etcd-cluster"
-MAX_ELECTION_SECONDS = 50  # as in etcd
+# An election timeout of this many seconds was meant in milliseconds: the number is the smallest
+# that etcd's flag accepts with the default heartbeat interval.
+MISTAKEN_ELECTION_SECONDS = 500
+# Counts with which a member runs although they are negative; see `embedded_checks.py`.
+TOLERATED_COUNTS = ("max_learners", "bcrypt_cost", "defrag_threshold_bytes")
 
 
 @dataclass(frozen=True)
@@ -49,6 +54,12 @@ class CompactionSettings:
     retention: float = 0  # How much history to keep. 0 disables automatic compaction.
     batch_keys: int = 0  # The keys in one step of a compaction. 0 selects a few hundred.
     pause: float = 0  # The time between two steps. 0 selects a hundredth of a second.
+
+    def __post_init__(self) -> None:
+        _check_not_negative(
+            "retention", self.retention, "revisions" if self.by_revision else "seconds"
+        )
+        _check_not_negative("batch_keys", self.batch_keys, "keys")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -81,6 +92,10 @@ class TracingSettings:
     )
     sampling_ratio: float = 0.0  # of the calls that are not part of a caller's trace
 
+    def __post_init__(self) -> None:
+        if not 0 <= self.sampling_ratio <= 1:
+            raise ValueError(f"`sampling_ratio` must be from 0 to 1, but is {self.sampling_ratio}")
+
 
 class _OptionalPath:
     """A field that accepts a text or a path, and holds a `Path`; None by default."""
@@ -99,7 +114,11 @@ class _OptionalPath:
 
 @dataclass(frozen=True, kw_only=True)
 class NodeSettings:
-    """The settings of one member.  The defaults are etcd's, and all times are in seconds."""
+    """The settings of one member.  The defaults are etcd's, and all times are in seconds.
+
+    A value that cannot work raises `ValueError`.  If a member can run with a value that `trioetcd
+    serve` would refuse, `open_node` logs a warning.
+    """
 
     # It must be unique in its cluster.
     name: str = set_by(flag.text("name", "default", "Human-readable name for this member."))
@@ -180,7 +199,7 @@ class NodeSettings:
 
     heartbeat_interval: float = 0.1  # The time between the leader's heartbeats.
     # How long a follower waits for a message from the leader before it may start an election.
-    # It must be longer than `heartbeat_interval`, and at most 50 seconds.
+    # It should be at least five times `heartbeat_interval`, and at most 50 seconds.
     election_timeout: float = 1.0
     # A member that returns from a partition then does not disrupt the leader.
     pre_vote: bool = set_by(
@@ -349,14 +368,34 @@ class NodeSettings:
         if self.replica and not (self.join or self.founders):
             raise ValueError("a `replica` needs `join` or `founders`, to find its cluster")
         check_root_password(self.root_password)
+        self._check_texts()
+        self._check_counts()
         self._check_times()
+
+    def _check_texts(self) -> None:
+        for name in ("name", "cluster_token", "founders", "initial_cluster"):
+            if not _is_utf_8("".join(getattr(self, name))):  # of a mapping, the members' names
+                raise ValueError(f"`{name}` is not valid UTF-8")
+        try:
+            parse_version(self.release)
+        except ValueError:
+            raise ValueError(
+                f"`release` must be a version such as {ETCD_VERSION!r}, but is {self.release!r}"
+            ) from None
+
+    def _check_counts(self) -> None:
+        for name, declared in flags_of(NodeSettings).items():
+            if declared.parse is parse_uint and name not in TOLERATED_COUNTS:
+                _check_not_negative(name, getattr(self, name))
+        for name, count in asdict(self.retention).items():
+            _check_not_negative(f"retention.{name}", count)
 
     def _check_times(self) -> None:
         for name in ("heartbeat_interval", "election_timeout"):
-            if not 0 < (seconds := getattr(self, name)) <= MAX_ELECTION_SECONDS:
+            if not 0 < (seconds := getattr(self, name)) < MISTAKEN_ELECTION_SECONDS:
                 raise ValueError(
-                    f"`{name}` must be more than 0 and at most {MAX_ELECTION_SECONDS} seconds, "
-                    f"but is {seconds}: unlike etcd's flag, it is not in milliseconds"
+                    f"`{name}` must be more than 0 and less than {MISTAKEN_ELECTION_SECONDS} "
+                    f"seconds, but is {seconds}: unlike etcd's flag, it is not in milliseconds"
                 )
         if self.election_timeout <= self.heartbeat_interval:
             raise ValueError(
@@ -364,8 +403,7 @@ class NodeSettings:
                 f"`heartbeat_interval` ({self.heartbeat_interval} seconds), best ten times as long"
             )
         for name in ("corrupt_check_interval", "compact_hash_check_interval"):
-            if not (seconds := getattr(self, name)) >= 0:
-                raise ValueError(f"`{name}` is {seconds}: give seconds, or 0 to disable the check")
+            _check_not_negative(name, getattr(self, name), "seconds")
 
     @property
     def request_timeout(self) -> float:
@@ -402,10 +440,20 @@ class NodeSettings:
 
 def check_root_password(password: str) -> None:
     """Raise ValueError for a password that clients could not send, or that bcrypt would cut off."""
-    if any(character == "\0" or "\ud800" <= character <= "\udfff" for character in password):
+    if "\0" in password or not _is_utf_8(password):
         raise ValueError("the root password is not text in UTF-8")
     if len(password.encode()) > MAX_BYTES:
         raise ValueError(f"the root password is longer than the limit of {MAX_BYTES} bytes")
+
+
+def _is_utf_8(text: str) -> bool:
+    return not any("\ud800" <= character <= "\udfff" for character in text)
+
+
+def _check_not_negative(setting: str, value: float | None, unit: str = "") -> None:
+    """None passes, because it turns a feature off as 0 does.  NaN is refused."""
+    if value is not None and not value >= 0:
+        raise ValueError(f"`{setting}` is {value}, but must be 0 or more {unit}".rstrip())
 
 
 def _urls(setting: str, urls: Iterable[str]) -> tuple[str, ...]:

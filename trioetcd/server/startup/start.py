@@ -27,6 +27,7 @@ from trioetcd.actors.auth.tokens import BadTokenOptions
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.kernel import Executor
 from trioetcd.actors.wal.disk import Disk
+from trioetcd.server.config.embedded_checks import log_doubtful_settings
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error
 from trioetcd.server.healing.healer import StartAgain
@@ -124,6 +125,8 @@ async def open_node(
         )
     settings = settings or NodeSettings()
     log = log or StandardLog("trioetcd.node")
+    if serve_early is None:  # `serve` has checked its flags
+        log_doubtful_settings(settings, log)
     network = network or RealNetwork(reuse_port=False, reuse_address=True)
     hooks = StartupHooks(serve_early is None, serve_early, serve_lobby, built)
     certificate = _certificate(tls, log)
