@@ -47,6 +47,11 @@ def cluster_version_of(text: str) -> str:
     return f"{major}.{minor}.0"
 
 
+def storage_version_of(release: str) -> str:
+    """The storage version that a member of this release reports.  Before 3.6, etcd has none."""
+    return "" if is_below(release, "3.6.0") else cluster_version_of(release)
+
+
 def downgrade_version(text: str) -> str:
     """The cluster version named by `3.5`, `3.5.0` or `3.5.4`.
 

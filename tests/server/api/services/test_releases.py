@@ -5,10 +5,13 @@ The expected values are those of etcd 3.5.1, 3.6.14 and 3.7.1.
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from tests.server.node.caller import Caller
 from trioetcd import open_node
+from trioetcd.server.api.pages.endpoints import version_page
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.wire.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
 from trioetcd.wire.pb import etcdserverpb as pb
@@ -93,3 +96,18 @@ async def test_a_put_in_a_transaction_that_lacks_both_key_and_lease(release: str
         request = pb.TxnRequest(success=[put])
         found = await Caller(node).call("/etcdserverpb.KV/Txn", request, pb.TxnResponse)
     assert found == error.text
+
+
+@pytest.mark.parametrize(
+    ("release", "storage"), [("3.5.1", None), ("3.6.14", "3.6.0"), ("3.7.1", "3.7.0")]
+)
+async def test_the_storage_version_follows_the_release_except_in_snapshots(
+    release, storage, tmp_path
+):
+    async with open_node(NodeSettings(release=release)) as node, node.client() as client:
+        path = "/etcdserverpb.Maintenance/Status"
+        status = await Caller(node).call(path, pb.StatusRequest(), pb.StatusResponse)
+        assert status.storageVersion == (storage or "")
+        assert json.loads(version_page(node.parts.membership).body).get("storage") == storage
+        await client.maintenance.save_snapshot(tmp_path / "db")
+    assert b"storageVersion3.6.0" in (tmp_path / "db").read_bytes()  # a key and its value

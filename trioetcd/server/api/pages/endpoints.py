@@ -14,6 +14,7 @@ import trio
 
 from trioetcd.actors.apply.alarms import Alarms
 from trioetcd.actors.cluster.membership import Membership
+from trioetcd.actors.cluster.versions import storage_version_of
 from trioetcd.actors.kernel import TreeNode
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pipeline.admission import Gate
@@ -23,7 +24,6 @@ from trioetcd.wire.http import HTTPRequest, HTTPResponse, not_found
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.pool import word_of
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.version import STORAGE_VERSION
 
 _JSON = [(b"content-type", b"application/json")]
 _TEXT = [(b"content-type", b"text/plain; charset=utf-8")]
@@ -177,8 +177,9 @@ def version_page(membership: Membership) -> HTTPResponse:
     shown = {
         "etcdserver": membership.own_release,
         "etcdcluster": membership.version or "not_decided",
-        "storage": STORAGE_VERSION,
     }
+    if storage := storage_version_of(membership.own_release):
+        shown["storage"] = storage
     return HTTPResponse(200, json.dumps(shown, separators=(",", ":")).encode(), list(_JSON))
 
 

@@ -19,7 +19,12 @@ from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, META, STORAGE
 from trioetcd.actors.backend.engine import Snapshot
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.cluster.membership import Membership
-from trioetcd.actors.cluster.versions import can_downgrade, downgrade_version, is_below
+from trioetcd.actors.cluster.versions import (
+    can_downgrade,
+    downgrade_version,
+    is_below,
+    storage_version_of,
+)
 from trioetcd.actors.mvcc.hash import KVHash, backend_hash, short_hash
 from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.actors.mvcc.store import Hash, Store
@@ -57,7 +62,6 @@ from trioetcd.wire.pb import etcdserverpb, membershippb
 from trioetcd.wire.pb.pool import word_of
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.timing import Histogram, doubling, long_steps
-from trioetcd.wire.version import STORAGE_VERSION as STORAGE_RELEASE
 
 _SERVICE = "/etcdserverpb.Maintenance"
 _NOT_HASHED = {(META, CONSISTENT_INDEX), (META, TERM), (META, STORAGE_VERSION)}
@@ -148,7 +152,7 @@ class MaintenanceService:
             raftTerm=raft.term,
             errors=errors,
             isLearner=me is not None and me.is_learner,
-            storageVersion=STORAGE_RELEASE,
+            storageVersion=storage_version_of(self._membership.own_release),
             downgradeInfo=etcdserverpb.DowngradeInfo(
                 enabled=bool(self._membership.downgrade_target),
                 targetVersion=self._membership.downgrade_target,
