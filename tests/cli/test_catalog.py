@@ -56,7 +56,7 @@ def test_each_word_is_declared_once_and_its_module_has_commands_for_it(catalog):
 def test_every_command_of_a_module_has_an_entry_in_its_catalog():
     declared = [*CTL.all_commands(), *UTIL.all_commands()]
     for path in (ROOT / "trioetcd/cli").glob("*/**/*.py"):
-        for name in re.findall(r"^(\w*COMMANDS) = \[", path.read_text(), re.MULTILINE):
+        for name in re.findall(r"^(\w*COMMANDS)(?:: .+?)? = [\[(]", path.read_text(), re.MULTILINE):
             module = import_module(".".join(path.relative_to(ROOT).with_suffix("").parts))
             for command in getattr(module, name):
                 assert command in declared or not command.run, f"{command.name} needs an Entry"
