@@ -12,8 +12,15 @@ from collections.abc import Iterator
 import pytest
 import trio
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
-pytest_plugins = ["pytester", "tests.prerequisites", "tests.selection", "tests.timing"]
+pytest_plugins = [
+    "pytester",
+    "tests.collection",
+    "tests.prerequisites",
+    "tests.selection",
+    "tests.timing",
+]
 
 # Support modules whose failed assertions show their operands, as those of a test file do.
 pytest.register_assert_rewrite(
@@ -45,6 +52,9 @@ settings.register_profile(
     "steady", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]
 )
 settings.load_profile("steady")
+# Hypothesis would parse every imported module of the project, to use its constants as examples.
+# That takes seconds, and makes a test's examples depend on which other tests were collected.
+providers.is_local_module_file = lambda path: False
 
 
 class OneName:
