@@ -34,7 +34,6 @@ SOAK=(
     "certificates --count 20"
     "client_faults --server trioetcd --cuts 100"
     "client_suites aetcd"
-    "crash --rounds 5"
     "disk_damage --faults 2 --sample 50"
     "join_pauses"
     "leases --seconds 40 --leases 5000 --connections 50"
@@ -42,7 +41,6 @@ SOAK=(
     "move_pauses --kind etcd-3.5.1 --rounds 1"
     "replica_costs further"
     "simulate_raft --seeds 100"
-    "snapshots --keys 5000 --flips 20"
     "stutter .venv/bin/python -m pytest -q tests/wire/tls"
 )
 

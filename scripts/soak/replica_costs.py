@@ -7,6 +7,7 @@ Each figure is the median of three rounds.  `reads` needs h2load.
 
 from __future__ import annotations
 
+import argparse
 import random
 import sys
 import tempfile
@@ -170,7 +171,10 @@ def embedded(cluster: Server) -> None:
 
 def main() -> None:
     parts = {part.__name__: part for part in (watchers, reads, further, embedded)}
-    for name in sys.argv[1:] or parts:
+    parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
+    parser.add_argument("parts", nargs="*", choices=[*parts, "all"], default="all")
+    chosen = parser.parse_args().parts
+    for name in parts if "all" in chosen else chosen:
         with (
             tempfile.TemporaryDirectory() as directory,
             running(Server("voter", SERVE, Path(directory, "cluster"), members=3)) as cluster,

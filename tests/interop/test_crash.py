@@ -1,4 +1,4 @@
-"""kill -9 under eight concurrent writers: the short form of scripts/soak/crash.py."""
+"""kill -9 under eight concurrent writers, with fsync enabled."""
 
 from __future__ import annotations
 
@@ -11,15 +11,16 @@ from tests.interop.differential.history import Change
 from tests.interop.processes import running
 from trioetcd.wire.pb import mvccpb
 
-ROUNDS = 3
 SEED = 4
 PUT = Write(frozenset({(b"a", b"1")}))
 
 
-def test_what_was_acknowledged_survives_kill_9(tmp_path: Path):
+@pytest.mark.sweep(1)
+@pytest.mark.parametrize("rounds", [3, 20])
+def test_what_was_acknowledged_survives_kill_9(rounds: int, tmp_path: Path):
     with running("trioetcd", tmp_path, ["--snapshot-count=500"]) as server:
         crashes = Crashes(server, SEED)
-        for _ in range(ROUNDS):
+        for _ in range(rounds):
             crashes.round()
 
 

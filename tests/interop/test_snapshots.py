@@ -27,7 +27,7 @@ from tests.interop.snapshots import (
     state_of,
 )
 
-FLIPS = 20  # a thousand by scripts/soak/snapshots.py
+FLIPS = 20
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -180,5 +180,4 @@ def test_the_database_of_a_data_directory_is_taken_too(tmp_path: Path):
 @pytest.mark.sweep("trioetcd")
 @pytest.mark.parametrize("kind", ["trioetcd", "etcd-3.4.23"])
 def test_many_keys_are_the_same_everywhere_and_change_alike(kind: str, tmp_path: Path):
-    """The short form of scripts/soak/snapshots.py."""
     round_trip(kind, 8000, 4, tmp_path, print)  # enough for whole pages to be copied
