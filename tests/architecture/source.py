@@ -23,6 +23,12 @@ def tree_of(path: Path) -> ast.Module:
     return ast.parse(path.read_text(encoding="utf-8"))
 
 
+@cache
+def nodes_of(path: Path) -> tuple[ast.AST, ...]:
+    """All nodes of a file's syntax tree. Walking a tree takes longer than parsing the file."""
+    return tuple(ast.walk(tree_of(ROOT / path)))
+
+
 def sources(*packages: str) -> list[Path]:
     """Python files of packages, as paths from the root."""
     found = [path for package in packages for path in (ROOT / package).rglob("*.py")]

@@ -14,12 +14,11 @@ from packaging.version import Version
 from tests.architecture.dependencies import LIMITS, NEEDS, locked_version
 from tests.architecture.source import (
     PACKAGES,
-    ROOT,
     imported_files,
     imports,
     imports_any,
+    nodes_of,
     sources,
-    tree_of,
 )
 from trioetcd.wire.tls import records
 
@@ -52,7 +51,7 @@ def is_self(node: ast.AST) -> bool:
 def defined_in(path: Path) -> set[str]:
     """Names of the functions, variables and own attributes that a file defines."""
     found = set()
-    for node in ast.walk(tree_of(ROOT / path)):
+    for node in nodes_of(path):
         match node:
             case ast.FunctionDef(name=name) | ast.AsyncFunctionDef(name=name):
                 found.add(name)
@@ -66,7 +65,7 @@ def defined_in(path: Path) -> set[str]:
 def foreign_private_names(path: Path) -> set[str]:
     """Private names that a file uses, and that neither it nor our modules it imports define."""
     used = set()
-    for node in ast.walk(tree_of(ROOT / path)):
+    for node in nodes_of(path):
         match node:
             case ast.Attribute(value=owner, attr=name) if not is_self(owner):
                 used.add(name)

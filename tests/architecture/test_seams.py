@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.architecture.source import ROOT, imports, sources, tree_of
+from tests.architecture.source import ROOT, imports, nodes_of, sources
 
 # A module that is a seam, or the outermost edge, and what for.
 ALLOWED: dict[str, dict[str, str]] = {
@@ -186,10 +186,10 @@ def dotted(node: ast.AST) -> str:
     return node.id if isinstance(node, ast.Name) else "?"
 
 
-def annotations(tree: ast.Module) -> set[int]:
+def annotations(path: Path) -> set[int]:
     """Nodes that stand in annotations: naming `random.Random` as a type draws nothing."""
     roots: list[ast.AST] = []
-    for node in ast.walk(tree):
+    for node in nodes_of(path):
         if isinstance(node, ast.AnnAssign) or (
             isinstance(node, ast.arg) and node.annotation is not None
         ):
@@ -202,14 +202,13 @@ def annotations(tree: ast.Module) -> set[int]:
 @cache
 def reached_by(path: Path) -> set[str]:
     """The seams a file reaches through."""
-    tree = tree_of(ROOT / path)
     found = {
         seam
         for seam, modules in MODULES.items()
         if any(name in modules or name.split(".")[0] in modules for name in imports(path))
     }
-    passive = annotations(tree)
-    for node in ast.walk(tree):
+    passive = annotations(path)
+    for node in nodes_of(path):
         if id(node) in passive:
             continue
         if isinstance(node, ast.Attribute):

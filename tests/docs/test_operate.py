@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.architecture.source import ROOT, sources
+from tests.architecture.source import PACKAGES, ROOT, nodes_of, sources
 from tests.docs.machines import OUTER, blocks
 from tests.docs.year import PROCEDURES, year
 from tests.prerequisites import missing, require_program
@@ -106,10 +106,8 @@ def test_the_commands_do_what_the_pages_say(pages: tuple[str, ...]):
 def texts_of_the_source() -> str:
     """Every string of the code; parts of one that are filled in are `…`."""
     found = []
-    package = ROOT / "trioetcd"
-    folders = {folder.resolve() for folder in (package, package / "wire", package / "actors")}
-    for path in {path for folder in folders for path in folder.rglob("*.py")}:
-        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+    for path in sources(*PACKAGES):
+        for node in nodes_of(path):
             if isinstance(node, ast.JoinedStr):
                 parts = (one.value if isinstance(one, ast.Constant) else "…" for one in node.values)
                 found.append("".join(map(str, parts)))

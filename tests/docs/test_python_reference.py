@@ -9,13 +9,18 @@ import pytest
 from scripts.generate import reference as genreference
 
 
-def test_the_pages_are_what_the_script_writes():
+@pytest.fixture(scope="module")
+def pages():
+    return genreference.pages()
+
+
+def test_the_pages_are_what_the_script_writes(pages):
     written = {path: path.read_text() for path in genreference.TARGET.glob("*.md")}
-    assert written == genreference.pages(), "run `python scripts/generate/reference.py`"
+    assert written == pages, "run `python scripts/generate/reference.py`"
 
 
-def test_every_attribute_is_described():
-    rows = [row for page in genreference.pages().values() for row in page.splitlines()]
+def test_every_attribute_is_described(pages):
+    rows = [row for page in pages.values() for row in page.splitlines()]
     assert [row for row in rows if row.startswith("| `") and row.endswith("|  |")] == []
 
 
