@@ -8,6 +8,9 @@ names the cases of a parametrized test that stay in CI, and marks all its other 
 
     @pytest.mark.sweep(3)                   # the first case, the last, and one in the middle
     @pytest.mark.sweep("etcd-3.5", "xfs")   # the cases whose ID contains one of these texts
+
+The marker `quick` takes the same arguments. It names the cases that stay in the quick set, and
+marks the others `slow`.
 """
 
 from collections import Counter, defaultdict
@@ -47,30 +50,33 @@ def pytest_addoption(parser):
 def pytest_collection_modifyitems(config, items):
     """Add the implied markers before `-m` selects, and count what it leaves out."""
     items.sort(key=lambda item: [not item.nodeid.startswith(folder) for folder in LONGEST])
-    _shorten_sweeps(items)
+    _keep_samples(items, "sweep", others="scheduled")
     for item in items:
         if item.nodeid.startswith(REALTIME_FOLDERS):
             item.add_marker("realtime")
         if item.get_closest_marker("realtime") or item.get_closest_marker("scheduled"):
             item.add_marker("slow")
+    quick = [item for item in items if not item.get_closest_marker("slow")]
+    _keep_samples(quick, "quick", others="slow")
     slow = {item for item in items if item.get_closest_marker("slow")}
     yield
     if config.option.markexpr == "not slow":
         config.stash[LEFT_OUT] = dict(Counter(map(_folder, slow)))
 
 
-def _shorten_sweeps(items):
-    sweeps = defaultdict(list)
+def _keep_samples(items, marker, *, others):
+    """Add the marker `others` to the cases that the arguments of `marker` do not name."""
+    tests = defaultdict(list)
     for item in items:
-        if item.get_closest_marker("sweep"):
-            sweeps[item.parent, item.originalname].append(item)
-    for cases in sweeps.values():
-        for case in set(cases) - _sample(cases, *cases[0].get_closest_marker("sweep").args):
-            case.add_marker("scheduled")
+        if item.get_closest_marker(marker):
+            tests[item.parent, item.originalname].append(item)
+    for cases in tests.values():
+        for case in set(cases) - _sample(cases, *cases[0].get_closest_marker(marker).args):
+            case.add_marker(others)
 
 
 def _sample(cases, *wanted):
-    """Return the cases that stay in CI. If no ID matches, all stay, so that none drops out."""
+    """Return the cases that stay. If no ID matches, all stay, so that none drops out."""
     match wanted:
         case [int(count)]:
             step = (len(cases) - 1) / max(count - 1, 1)

@@ -20,7 +20,7 @@ def test_realtime(): assert "realtime" not in FAILING
 @pytest.fixture
 def run(pytester, monkeypatch):
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    pytester.makeini("[pytest]\nmarkers =\n slow\n realtime\n scheduled\n sweep")
+    pytester.makeini("[pytest]\nmarkers =\n slow\n realtime\n scheduled\n sweep\n quick")
 
     def run(source, *arguments):
         pytester.makepyfile(source)
@@ -54,6 +54,18 @@ def test_a_sweep_keeps_some_cases_in_ci_and_schedules_the_others(run, wanted, in
 
     assert letters("not slow") == list(in_ci)
     assert letters("slow and scheduled") == sorted(set("abcde") - set(in_ci))
+
+
+def test_the_cases_outside_a_quick_sample_are_slow_and_stay_in_ci(run):
+    source = """
+        import pytest
+
+        @pytest.mark.quick(2)
+        @pytest.mark.parametrize("letter", [*"abcd", pytest.param("e", marks=pytest.mark.slow)])
+        def test_table(letter): pass
+    """
+    run(source, "-m", "not slow").assert_outcomes(passed=2)
+    run(source, "-m", "slow and not scheduled").assert_outcomes(passed=3)
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,8 @@ import pytest
 
 from tests.architecture.source import PACKAGES, ROOT, module_name, sources
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:

@@ -175,6 +175,7 @@ def test_without_a_majority_nothing_is_acknowledged_and_old_reads_are_answered()
     run_scenario(3, what)
 
 
+@pytest.mark.slow
 def test_a_member_can_be_stopped_while_it_waits_for_a_leader():
     """As its process does: see tests/cli/serve/test_main.py."""
 

@@ -30,6 +30,7 @@ def test_a_cluster_keeps_its_promises_under_faults(seed: int):
     assert outcome.faults.keys() >= set(Scenario().decided(seed).faults)
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("seed", range(8))
 def test_a_single_member_keeps_its_promises_when_it_loses_power(seed: int):
     scenario = Scenario(members=1, faults=("power-loss", "torn-write"), seconds=1.0, pause=0.2)

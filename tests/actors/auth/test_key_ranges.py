@@ -29,6 +29,7 @@ def some(rng: random.Random) -> tuple[bytes, bytes]:
     return key, rng.choice((b"", b"\0", end, end, end))
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("seed", range(10))
 def test_a_request_is_covered_exactly_if_all_its_keys_are_permitted(seed: int):
     """A thousand each: 10,000 in all."""

@@ -82,6 +82,7 @@ def test_the_engine_names_the_file_and_does_not_open_it(database: bytes, tmp_pat
     assert path.read_bytes() == database[: 10 * PAGE]
 
 
+@pytest.mark.quick(30)
 @pytest.mark.parametrize("seed", range(300))
 def test_any_file_is_either_valid_or_refused(database: bytes, seed: int):
     rng = random.Random(seed)

@@ -54,6 +54,7 @@ def test_files_appear_whole_and_can_be_removed(url):
         list(destination.read("a/small"))
 
 
+@pytest.mark.slow
 async def test_what_a_member_ships_can_be_read(url):
     async with open_node(NodeSettings(backup_to=url)) as node, node.client() as client:
         await until(lambda: node.parts.backup.status.archived is not None, 60)

@@ -66,6 +66,7 @@ def test_keys_longer_than_a_page_have_branches_of_two_children():
     assert read(write(buckets)) == buckets
 
 
+@pytest.mark.quick(10)
 @pytest.mark.parametrize("count", range(1, 700, 7))
 def test_no_branch_has_one_child(count: int):
     """bbolt panics when the only child of a branch shrinks."""

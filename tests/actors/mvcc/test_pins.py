@@ -166,6 +166,7 @@ class NoPins(Pins):
         raise AssertionError(revision)
 
 
+@pytest.mark.quick(8)
 @pytest.mark.parametrize("seed", range(40))
 def test_every_response_has_the_state_of_its_first_step(seed: int, monkeypatch: pytest.MonkeyPatch):
     """Puts, deletions, compactions and their removals go on between the steps of many cursors."""

@@ -215,6 +215,7 @@ def test_entries_that_are_archived_after_a_restart_have_no_times():
     assert nearest(cluster.archive(), 40) == ((30, 30), (50, 50))
 
 
+@pytest.mark.quick(4)
 @pytest.mark.parametrize("error", [30 * DAY, -30 * DAY, 60, -60])
 @pytest.mark.parametrize("wrong_runs", [{0}, {1}, {2}, {0, 1}, {1, 2}])
 def test_the_destination_corrects_a_clock_that_was_wrong_from_one_start_to_the_next(

@@ -130,6 +130,7 @@ def seen(store: Store, questions: list[pb.RangeRequest], txn: pb.TxnRequest) -> 
     return heard + [store.leases.keys_of(lease) for lease in LEASES]
 
 
+@pytest.mark.quick(5)
 @pytest.mark.parametrize("seed", range(30))
 def test_incremental_work_has_the_same_result_and_is_unpublished_until_its_end(
     seed: int, monkeypatch: pytest.MonkeyPatch

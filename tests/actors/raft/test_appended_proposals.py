@@ -163,6 +163,7 @@ def test_waiting_callers_are_refused_when_the_fate_is_unknown():
     assert not member.batches.batches
 
 
+@pytest.mark.quick(10)
 @pytest.mark.parametrize("seed", range(100))
 def test_every_caller_gets_one_answer_and_a_true_one(seed: int):
     rng = random.Random(seed)

@@ -11,6 +11,7 @@ from tests.actors.raft.simulation import Schedule, run_schedule
 SEEDS = 60  # per number of voters; about 10 ms each
 
 
+@pytest.mark.quick(8)
 @pytest.mark.parametrize("voters", [1, 2, 3, 5, pytest.param(7, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("first", range(0, SEEDS, 5))
 def test_every_promise_holds_in_random_schedules(voters: int, first: int):

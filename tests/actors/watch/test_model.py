@@ -268,6 +268,7 @@ class Run:
                 assert got == (before if watch.prev_kv else None)
 
 
+@pytest.mark.quick(10)
 @pytest.mark.parametrize(
     "seed",
     [pytest.param(seed, marks=[pytest.mark.slow] * (seed >= QUICK_SEEDS)) for seed in range(150)],

@@ -188,6 +188,7 @@ def test_a_member_with_peers_cannot_prove_that_it_has_the_last_writes(run, origi
     assert "the cluster has 2 members" in done.out
 
 
+@pytest.mark.slow
 def test_the_term_is_shown_since_a_deposed_leader_may_have_the_longest_log(run, original, tmp_path):
     done = run("salvage", original / "whole", "--output", tmp_path / "saved.db")
     assert " of term 3, as " in done.out  # the member has run twice

@@ -27,6 +27,8 @@ from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.errors import EtcdError, NotLeader, Refused, Status
 from trioetcd.wire.replica_ids import replica_id
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def nodes():

@@ -126,6 +126,7 @@ async def test_no_call_fails_while_the_leadership_moves(autojump_clock):
     assert sum(client.made for client in clients) > 500
 
 
+@pytest.mark.slow
 async def test_members_are_added_and_removed_while_the_leadership_moves(autojump_clock):
     async with open_cluster(3, settings=NodeSettings(strict_reconfig_check=False)) as cluster:
         changes: list[object] = []

@@ -255,6 +255,7 @@ async def test_a_snapshot_and_an_empty_log_are_enough(autojump_clock):
         await check_for_good(cluster, learner)
 
 
+@pytest.mark.slow
 async def test_a_member_that_was_sent_no_entry_of_its_own_addition(autojump_clock):
     async with three_members() as cluster:
         await (await cluster.leader()).caller.put(b"kept")

@@ -15,6 +15,7 @@ VALUE_BYTES, PUTS = 100_000, 150
 
 
 @pytest.mark.skipif(sys.implementation.name != "cpython", reason="needs tracemalloc")
+@pytest.mark.slow
 async def test_applied_entries_are_not_loaded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """The log is as earlier releases leave it: much data, and no snapshot."""
     settings = NodeSettings(data_dir=tmp_path, fsync=False)

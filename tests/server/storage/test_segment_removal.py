@@ -2,6 +2,7 @@
 
 import threading
 
+import pytest
 import trio
 
 import trioetcd
@@ -22,6 +23,7 @@ class SlowRemovals(RealDisk):
         super().unlink(path)
 
 
+@pytest.mark.slow
 async def test_writes_continue_while_a_segment_is_removed(tmp_path):
     disk, value = SlowRemovals(), bytes(1 << 20)
     settings = trioetcd.NodeSettings(data_dir=str(tmp_path), retention=Retention(max_wals=1))

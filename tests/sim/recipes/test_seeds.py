@@ -9,6 +9,7 @@ from tests.sim.recipes.simulation import RecipeScenario, simulate_recipes
 from tests.sim.recipes.workloads import RECIPES
 
 
+@pytest.mark.quick(3)
 @pytest.mark.parametrize("recipe", RECIPES)
 def test_a_recipe_keeps_its_guarantee_when_requests_fail(recipe: str):
     scenario = RecipeScenario(members=1, recipes=(recipe,), faults=CONSTANT, asyncio=True)

@@ -35,6 +35,7 @@ def inspect(files: dict[str, bytes], days: int = 1) -> Inspection:
     return Inspection(files, datetime.datetime.now(datetime.UTC), days)
 
 
+@pytest.mark.quick(20)
 @pytest.mark.parametrize(
     "case",
     [case for case in CASES if case.title not in NOT_OF_THE_CERTIFICATE],

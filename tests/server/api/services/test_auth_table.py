@@ -39,6 +39,7 @@ async def test_every_rpc_has_a_row_and_a_rule(node: Node):
     assert {path[1:] for path in registered} <= set(TABLE)
 
 
+@pytest.mark.quick("bob")
 @pytest.mark.parametrize("who", CALLERS)
 @pytest.mark.parametrize("name", sorted(TABLE))
 async def test_each_rpc_admits_the_expected_users(node: Node, name: str, who: str, autojump_clock):

@@ -185,6 +185,7 @@ async def callers():
         yield {name: await log_in(node, name, "secret") for name in ("root", *USERS)}
 
 
+@pytest.mark.quick(8)
 @pytest.mark.parametrize("name", SHAPES)
 async def test_a_request_needs_a_permission_for_its_whole_range(callers, name: str, autojump_clock):
     shape = SHAPES[name]
@@ -198,6 +199,7 @@ async def test_a_request_needs_a_permission_for_its_whole_range(callers, name: s
             assert found == expected(user, shape.needs, keys), (user, kind)
 
 
+@pytest.mark.quick(3)
 @pytest.mark.parametrize("name", LEASE_SHAPES)
 async def test_a_lease_needs_a_permission_for_each_of_its_keys(callers, name: str, autojump_clock):
     (needs, request), root = LEASE_SHAPES[name], callers["root"]

@@ -69,6 +69,7 @@ def running(logs: dict[int, tuple[int, int]], intact: set[int]) -> set[int]:
     return intact | {one for one, plan in plans.items() if plan.action is Action.RESUME}
 
 
+@pytest.mark.quick(1)
 @pytest.mark.parametrize("count", [2, 3, 4, 5])
 def test_a_bare_majority_with_the_latest_log_runs_whichever_member_decides_first(count):
     majority = count // 2 + 1

@@ -127,6 +127,7 @@ def test_an_answer_means_the_same_whole_and_frame_by_frame(name: str):
     assert all((shown == f"answer: {answer!r}") == is_good for shown in found)
 
 
+@pytest.mark.quick(4)
 @pytest.mark.parametrize(
     "seed", [*range(10), *(pytest.param(n, marks=pytest.mark.scheduled) for n in range(10, 100))]
 )

@@ -129,6 +129,7 @@ class BreakingSocket(trio.abc.Stream):
     aclose = wait_send_all_might_not_block = send_all
 
 
+@pytest.mark.quick(1)
 @pytest.mark.parametrize("has_connected", [False, True])
 async def test_every_socket_error(has_connected, autojump_clock):
     class Network(MemoryNetwork):

@@ -62,6 +62,7 @@ def without_collections():
 
 
 @pytest.mark.sweep("stale-ticket", "short-jobs", "network", "sole-worker")
+@pytest.mark.quick(1)
 @pytest.mark.parametrize(
     "name",
     [pytest.param(name, marks=[pytest.mark.slow] * one.max_faults) for name, one in TESTED.items()],
