@@ -12,15 +12,26 @@ cd "$(dirname "$0")/.."
 # Without bytecode, each of the tests' many processes would compile all modules again.
 unset PYTHONDONTWRITEBYTECODE
 
-PYTHON=${PYTHON:-python3}
+# A Python that pyenv has compiled is not optimized. The system's Python of the same version
+# usually is, and runs the tests considerably faster.
+default_python() {
+    local version='import ensurepip, sys; print(sys.version_info[:2])'
+    if [ "$(python3 -c "$version" 2>&1)" = "$(/usr/bin/python3 -c "$version" 2>/dev/null)" ]; then
+        echo /usr/bin/python3
+    else
+        echo python3
+    fi
+}
+
 LOCK=scripts/requirements.txt # exact versions; ./scripts/lock.sh renews them
 
 if [ ! -x .venv/bin/pip ]; then
+    PYTHON=${PYTHON:-$(default_python)}
     "$PYTHON" -c 'import sys; sys.exit(sys.version_info < (3, 11))' || {
         echo "trioetcd needs Python 3.11 or newer: set PYTHON, as in PYTHON=python3.13 $0" >&2
         exit 1
     }
-    echo "== Installing into .venv"
+    echo "== Installing into .venv, with $PYTHON"
     "$PYTHON" -m venv .venv
 fi
 .venv/bin/pip install -q --disable-pip-version-check "$(grep '^uv==' $LOCK)"
@@ -31,20 +42,22 @@ if [ $# -gt 0 ] && [ "$*" != --all ]; then
     exec .venv/bin/pytest -q -m "" "$@"
 fi
 
-echo "== Lint and spelling"
+echo "== Lint"
 .venv/bin/ruff check .
 .venv/bin/ruff format --check .
-.venv/bin/codespell ./*.md actors deploy docs examples scripts tests trioetcd wire
 
-# mypy uses only one core, so it runs concurrently with the tests. Its report follows theirs.
-echo "== Quick tests and types"
-types=$(mktemp)
-trap 'rm -f "$types"' EXIT
-.venv/bin/mypy >"$types" &
+# mypy and codespell use only one core, so they run concurrently with the tests, and report after them.
+echo "== Quick tests, types and spelling"
+report=$(mktemp)
+trap 'rm -f "$report"' EXIT
+{
+    .venv/bin/mypy &&
+        .venv/bin/codespell ./*.md actors deploy docs examples scripts tests trioetcd wire
+} >"$report" &
 status=0
 .venv/bin/pytest -q -n logical --maxprocesses 6 || status=$?
 wait $! || status=$?
-cat "$types"
+cat "$report"
 [ $status = 0 ] || exit $status
 
 if [ $# -gt 0 ]; then
