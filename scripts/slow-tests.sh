@@ -18,11 +18,13 @@ PROGRAMS=(etcd:etcd-server etcdctl:etcd-client h2load:nghttp2-client chromium:ch
 # The same for programs that Debian lacks, with their packages in conda-forge.
 FROM_CONDA_FORGE=(minio:minio-server helm:kubernetes-helm=4 kube-apiserver:kubernetes-server=1.34
     kube-controller-manager:kubernetes-server=1.34 actionlint:actionlint traefik:traefik)
+# Whole members, and what depends on PyPy's garbage collector or on its builds of the libraries.
 ON_PYPY=(tests/cli/serve/test_whole_life.py tests/testing/test_nodes.py tests/client/test_kv.py
-    tests/server/{test_collector,node/test_embedded_node}.py tests/server/api/pipeline/test_gogo_decoding.py
-    tests/actors/backend/test_{actor,cursors,slow_snapshots}.py tests/actors/mvcc/test_store.py
-    tests/actors/raft/test_{raft,thesis}.py tests/actors/wal/test_{disk,log}.py
+    tests/server/test_collector.py tests/server/api/pipeline/test_gogo_decoding.py
+    tests/actors/backend/test_{actor,cursors,slow_snapshots}.py tests/actors/wal/test_disk.py
     tests/wire/pb/test_lenient_parser.py tests/wire/tls/test_engine.py)
+SCHEDULED_ON_PYPY=(tests/server/node/test_embedded_node.py tests/actors/mvcc/test_store.py
+    tests/actors/raft/test_{raft,thesis}.py tests/actors/wal/test_log.py)
 TORCH=torch==2.13.0 # for tests/interop/torchrun; too large for scripts/requirements.txt
 ONLY_REALTIME_FAILED=75 # pytest's exit status; see tests/selection.py
 SOAK_SECONDS=900        # after which a soak script has failed
@@ -50,7 +52,10 @@ case $* in
     SLOW="slow and not scheduled" PYPY="not scheduled" VERSIONS="not slow" PLATFORMS=(win32)
     SOAK=()
     ;;
---sweeps) SLOW=slow PYPY="" VERSIONS="not realtime" PLATFORMS=(darwin win32) ;;
+--sweeps)
+    SLOW=slow PYPY="" VERSIONS="not realtime" PLATFORMS=(darwin win32)
+    ON_PYPY+=("${SCHEDULED_ON_PYPY[@]}")
+    ;;
 *)
     echo "usage: $0 [--sweeps]" >&2
     exit 2

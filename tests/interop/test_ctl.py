@@ -31,6 +31,7 @@ def test_at_gos_server_too(tmp_path: Path):
     )
 
 
+@pytest.mark.scheduled
 def test_what_etcdctl_3_4_does_otherwise_is_known(tmp_path: Path):
     assert not wrong_rows(compare("trioetcd", "3.4", tmp_path, ("simple",), whole=False))
 

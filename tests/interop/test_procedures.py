@@ -25,8 +25,6 @@ def certs(tmp_path_factory) -> Path:
 
 @pytest.mark.sweep(
     "trioetcd-kubeadm.restore_on_the_first_machine-https",
-    "trioetcd-k3s.restart_and_grow-https",
-    "trioetcd-talos.change_address_and_grow-https",
     "trioetcd-gardener.turn_tls_on-http",
     "3.5.1-etcd_guide.take_back_a_mistyped_url-https",
 )

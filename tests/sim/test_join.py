@@ -145,10 +145,13 @@ async def check_quorum(cluster: Cluster, others: list[FaultyMember], member: Fau
     ("size", "fault", "replaces"),
     [(1, "joiner", False), (1, "leader", False), (2, "disk", False), (3, "disk", True)],
 )
-def test_a_join_can_be_repeated_after_a_crash_at_any_step(monkeypatch, size, fault, replaces):
+@pytest.mark.parametrize("stride", [5, pytest.param(1, marks=pytest.mark.scheduled)])
+def test_a_join_can_be_repeated_after_a_crash_at_any_step(
+    monkeypatch, size, fault, replaces, stride
+):
     step = 1
     while join_with_a_crash(monkeypatch, step, size, fault, replaces=replaces):
-        step += 1
+        step += stride
     assert step > 15
 
 

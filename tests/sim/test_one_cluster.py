@@ -186,6 +186,7 @@ def test_an_empty_first_member_decides_nothing_next_to_one_member_without_a_lead
     scenario(play, members=1, **FAST)
 
 
+@pytest.mark.sweep(1)
 @pytest.mark.parametrize("seed", range(4))
 def test_a_former_majority_rejoins_the_cluster_that_has_outgrown_it(seed):
     async def play(cluster: Cluster) -> None:

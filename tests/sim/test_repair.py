@@ -43,6 +43,7 @@ def repairs(member: FaultyMember) -> int:
 
 
 @pytest.mark.slow
+@pytest.mark.sweep(3)
 @pytest.mark.parametrize(
     ("state", "bucket"),
     [
@@ -199,6 +200,7 @@ def test_a_member_under_repair_keeps_the_quorum():
 
 
 @pytest.mark.slow
+@pytest.mark.sweep(2)
 @pytest.mark.parametrize("is_running", [False, True])
 @pytest.mark.parametrize("members", [1, 3])
 def test_members_that_are_all_damaged_rebuild_from_their_logs(members: int, is_running: bool):

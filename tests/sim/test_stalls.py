@@ -62,6 +62,7 @@ def test_a_follower_whose_disk_hangs_renews_leases_and_serves_serializable_reads
 
 
 @pytest.mark.usefixtures("small_buffer")
+@pytest.mark.sweep(1)
 @pytest.mark.parametrize("members", [3, 5])
 def test_a_leader_that_cannot_apply_hands_over(members):
     async def play(cluster: Cluster) -> None:
@@ -115,6 +116,7 @@ def lose_entries(monkeypatch):
     return lose
 
 
+@pytest.mark.sweep(1)
 @pytest.mark.parametrize(("members", "cut_off"), [(3, 2), (5, 3), (5, 4)])
 def test_a_leader_whose_entries_reach_no_quorum_hands_over(members, cut_off, lose_entries):
     async def play(cluster: Cluster) -> None:

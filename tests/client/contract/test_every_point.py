@@ -49,6 +49,7 @@ def test_trio(step):
     compare(TrioHost(), "lock", step, CANCEL, LOSS, BOTH[1])
 
 
+@pytest.mark.sweep(10)
 @pytest.mark.parametrize("canceller", CANCELLERS)
 @pytest.mark.parametrize("block", BLOCKS)
 def test_asyncio_with_a_cancellation(block, canceller):
@@ -72,7 +73,7 @@ def test_asyncio_with_wrapped_calls(wrapper, step):
     compare(AsyncioHost(wrapper), "lease", step, LOSS, CANCEL)
 
 
-@pytest.mark.sweep(11)
+@pytest.mark.sweep(7)
 @pytest.mark.parametrize("canceller", CANCELLERS)
 @pytest.mark.parametrize("step", [put, pause])
 @pytest.mark.parametrize("wrapper", WRAPPERS)

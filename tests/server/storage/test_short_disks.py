@@ -63,6 +63,7 @@ async def assert_whole(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.sweep(2)
 @pytest.mark.parametrize("free", [0, MIB])
 @pytest.mark.parametrize("place", [0, 1], ids=["leader", "follower"])
 async def test_one_member_steps_aside_and_the_others_take_writes(place, free, autojump_clock):

@@ -19,7 +19,7 @@ WORST_ORDER = (1, 2, 0)  # the damaged member, the one that was away, and then t
 PLACES = 10  # of damage that are tried; at some, 0.3.0 has noticed it, too
 
 
-@pytest.mark.sweep(8)
+@pytest.mark.sweep(4)
 @pytest.mark.parametrize(
     "fault",
     [one for one in faults(3) if one.member == 1 and one[1:] != ("volume", "stale")],

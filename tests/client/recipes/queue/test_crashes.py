@@ -23,6 +23,7 @@ def start(way, nursery, queue, work, concurrency):
 
 
 @both_ways
+@pytest.mark.sweep(6)
 @pytest.mark.parametrize("max_attempts", [None, 2, 3, 10])
 @pytest.mark.parametrize("killer", "ad")
 async def test_healthy_items_get_away_from_a_killer_however_long_they_take(
