@@ -21,8 +21,8 @@ NOT_FROM_CLIENTS = {
     "InternalAuthenticateRequest",
     "LeaseCheckpointRequest",
 }
-# The server finds these fields by their numbers.
-DECODED_BY_HAND = {"WatchRequest.cancel_request", "WatchRequest.progress_request"}
+# The server reads whichever field of this `oneof` is set, and decides by its type.
+READ_BY_TYPE = {"WatchRequest.cancel_request", "WatchRequest.progress_request"}
 # The Python client does not offer these fields.
 NOT_IN_CLIENT = {
     "AuthUserAddRequest.hashedPassword",
@@ -61,7 +61,7 @@ def test_the_descriptors_are_those_of_the_proto_files(tmp_path):
 
 def test_the_server_reads_every_field():
     unread = fields_not_in(r'[."](\w+)', "actors", "trioetcd/server")
-    assert unread <= DECODED_BY_HAND, "the server accepts these fields and ignores them"
+    assert unread <= READ_BY_TYPE, "the server accepts these fields and ignores them"
 
 
 def test_the_client_offers_every_field():
