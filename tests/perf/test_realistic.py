@@ -48,8 +48,13 @@ def test_the_table_has_medians_and_the_ratios_of_the_rounds():
     ]
 
 
-def test_the_summary_compares_the_last_server_with_the_first():
-    three = [Server("", [], Path(), figures={"locks rate": [rate]}) for rate in (100, 1, 150)]
-    one = [Server("", [], Path()), Server("", [], Path())]
-    [row] = [row for row in tables.summary([three, one]) if row.startswith("| Locks")]
-    assert re.fullmatch(r"\| Locks: throughput \| 1.50 . \| not measured \|", row)
+def test_the_summary_has_the_rows_that_were_measured():
+    etcd = Server("go", [], Path(), figures={"locks rate": [1000], "ycsb-a@300 cpu": [0.4]})
+    ours = Server("ours", [], Path(), figures={"locks rate": [1500], "ycsb-a@300 cpu": [0.5]})
+    assert list(tables.summary(etcd, ours)) == [
+        "| Figure | go | ours | Ratio |",
+        "|---|---|---|---|",
+        "| CPU time of all members, at 300 calls a second | 40 % of a core | 50 % of a core "
+        "| 1.25 |",
+        "| Locks a second | 1,000 | 1,500 | 1.50 |",
+    ]

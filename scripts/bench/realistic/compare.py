@@ -50,12 +50,11 @@ DEFAULT_LOADS = {  # by the number of members
     ],
 }
 WARM_UP, WARM_UP_SECONDS = Load("ycsb-f"), 0.3
-SETTLE_FACTOR, IDLE_FACTOR = 10, 20  # of `--seconds`; the scrub pauses for 10 s between passes
+SETTLE_SECONDS, IDLE_SECONDS = 10, 20  # the scrub pauses for 10 s between passes
 
 
 def main(arguments: list[str]) -> None:
     options, began = parse_arguments(arguments), time.monotonic()
-    clusters = []
     with scratch_directory(options.directory) as directory:
         scratch = Path(directory)
         driver = Driver.build(scratch, options.keys)
@@ -72,9 +71,8 @@ def main(arguments: list[str]) -> None:
             measure(servers, loads, driver, options)
             print(f"\nMembers: {members}, keys: {options.keys:,}\n")
             print("\n".join(table(servers, loads)), flush=True)
-            clusters.append(servers)
-    if not (options.loads or options.members) and len(found) > 1:
-        print("", *summary(clusters), sep="\n")
+            if members > 1 and len(servers) > 1:
+                print("", *summary(servers[0], servers[-1]), sep="\n", flush=True)
     print(f"\nThe benchmark took {time.monotonic() - began:.0f} s.")
 
 
@@ -115,7 +113,7 @@ def measure(
             server.start()
             driver.fill(server)
         if IDLE in loads:
-            measure_idle(servers, options.seconds)
+            measure_idle(servers)
         for server in servers:
             driver.run(server, WARM_UP, WARM_UP_SECONDS)
         anonymous = [load for load in loads if load != IDLE and not load.has_user]
@@ -132,12 +130,12 @@ def delaying_syncs(milliseconds: float) -> list[str]:
     return ["strace", "-Dfqq", "--seccomp-bpf", "-o/dev/null", "-etrace=fsync,fdatasync", delay]
 
 
-def measure_idle(servers: list[Server], seconds: float) -> None:
+def measure_idle(servers: list[Server]) -> None:
     """Measure all servers at once, since they hardly disturb each other."""
-    time.sleep(SETTLE_FACTOR * seconds)
+    time.sleep(SETTLE_SECONDS)
     with ExitStack() as stack:
         found = [stack.enter_context(measuring_cpu(server)) for server in servers]
-        time.sleep(IDLE_FACTOR * seconds)
+        time.sleep(IDLE_SECONDS)
     for server, figures in zip(servers, found, strict=True):
         note(server, IDLE, figures)
 

@@ -9,30 +9,28 @@ from scripts.bench.compare import ratio
 from scripts.bench.realistic.driver import IDLE, Load
 from scripts.bench.servers import Server
 
-SUMMARY = {  # the title of each row, and its figure
-    "Kubernetes: throughput": "kubernetes rate",
-    "Service discovery: throughput": "discovery rate",
-    "Locks: throughput": "locks rate",
-    "Half gets and half puts (YCSB A): throughput": "ycsb-a rate",
-    "Mostly gets (YCSB B): throughput": "ycsb-b rate",
-    "300 calls a second: median latency of a put": "ycsb-a@300 put median",
-    "300 calls a second: median latency of a get": "ycsb-a@300 get median",
-    "300 calls a second: CPU time": "ycsb-a@300 cpu",
+_MILLISECONDS, _CORES, _RATE = (1000, "{:.1f} ms"), (100, "{:.0f} % of a core"), (1, "{:,.0f}")
+SUMMARY = {  # by the name of each figure: the title of its row, its factor and its format
+    "ycsb-a@300 put median": ("Median latency of a put, at 300 calls a second", *_MILLISECONDS),
+    "ycsb-a@300 get median": ("Median latency of a get, at 300 calls a second", *_MILLISECONDS),
+    "ycsb-a@300 cpu": ("CPU time of all members, at 300 calls a second", *_CORES),
+    "kubernetes rate": ("Kubernetes, operations a second", *_RATE),
+    "discovery rate": ("Service discovery, operations a second", *_RATE),
+    "locks rate": ("Locks a second", *_RATE),
+    "ycsb-a rate": ("Half gets and half puts (YCSB A), calls a second", *_RATE),
+    "ycsb-b rate": ("Mostly gets (YCSB B), calls a second", *_RATE),
 }
 
 
-def summary(clusters: list[list[Server]]) -> Iterator[str]:
-    """Yield the ratios of the last server to the first, for clusters of three and of one."""
-    yield "| Workload | Three members | One member |"
-    yield "|---|---|---|"
-    for title, name in SUMMARY.items():
-        cells = [
-            f"{ratio(ours.figures[name], etcd.figures[name]):.2f} \N{MULTIPLICATION SIGN}"
-            if name in ours.figures
-            else "not measured"
-            for etcd, *_, ours in clusters
-        ]
-        yield f"| {title} | {' | '.join(cells)} |"
+def summary(etcd: Server, ours: Server) -> Iterator[str]:
+    """Yield the README's table, with the rows that were measured."""
+    yield f"| Figure | {etcd.name} | {ours.name} | Ratio |"
+    yield "|---|---|---|---|"
+    for name, (title, factor, form) in SUMMARY.items():
+        if name in ours.figures:
+            theirs, own = etcd.figures[name], ours.figures[name]
+            cells = [form.format(factor * statistics.median(rounds)) for rounds in (theirs, own)]
+            yield f"| {title} | {' | '.join(cells)} | {ratio(own, theirs):.2f} |"
 
 
 def table(servers: list[Server], loads: list[Load]) -> Iterator[str]:
