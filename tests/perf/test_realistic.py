@@ -23,6 +23,12 @@ def test_an_unknown_workload_is_refused(capsys: pytest.CaptureFixture[str]):
     assert "there is no workload ycsb-z" in capsys.readouterr().err
 
 
+def test_too_few_keys_are_refused(capsys: pytest.CaptureFixture[str]):
+    with pytest.raises(SystemExit):
+        compare.parse_arguments(["--keys=5999"])
+    assert "--keys must be at least 6000" in capsys.readouterr().err
+
+
 def test_the_go_program_has_exactly_the_known_workloads():
     source = Path(compare.__file__).with_name("workloads.go").read_text()
     assert set(re.findall(r'^\t"([a-z-]+)": ', source, re.MULTILINE)) == set(compare.KNOWN)

@@ -39,6 +39,7 @@ from scripts.bench.servers import (
 WORKLOADS = ("ycsb-a", "ycsb-b", "ycsb-e", "ycsb-f", "kubernetes", "discovery", "locks")
 WRITES = ("puts", "transactions")
 KNOWN = (*WORKLOADS, "gets", *WRITES)
+MIN_KEYS = 6000  # with fewer, some callers of the Kubernetes workload would have no node
 ORDINARY_RATE = 300  # operations a second
 FULL_SPEED = [Load(name) for name in WORKLOADS]
 DEFAULT_LOADS = {  # by the number of members
@@ -93,6 +94,8 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     add_server_options(parser)
     parser.set_defaults(etcd35=None)  # it responds before its sync
     options = parser.parse_args(arguments)
+    if options.keys < MIN_KEYS:
+        parser.error(f"--keys must be at least {MIN_KEYS}")
     for load in options.loads:
         if load != IDLE and load.workload not in KNOWN:
             parser.error(f"there is no workload {load.workload}")
