@@ -4,7 +4,8 @@
 
 Each chain is tried on the client port, on the peer port, and as a server that the member dials.
 It prints each seed for which trioetcd agrees with no release, and exits with status 1 if there is
-one.  etcd 3.5.1 is always asked.  Without 3.6 or later, their intended differences are printed too.
+one.  etcd 3.5.1 is always asked, and the verdicts of 3.6.14 on the first 100 chains are recorded.
+Beyond these, the intended differences from 3.5.1 are printed too, unless 3.6 or later is given.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
 from tests.wire.certificates.generator import generate  # noqa: E402
-from tests.wire.certificates.verdicts import RELEASES, Verdict, verdicts_of  # noqa: E402
+from tests.wire.certificates.verdicts import ETCD_36, RELEASES, Verdict, verdicts_of  # noqa: E402
 
 BATCH = 200  # chains for one start of each server
 
@@ -37,7 +38,8 @@ def compare(seeds: range) -> int:
         batch = seeds[start : start + BATCH]
         verdicts = ask(["trioetcd", *RELEASES], batch)
         for seed, ours, *theirs in zip(batch, *verdicts.values(), strict=True):
-            if all(mine in others for mine, *others in zip(ours, *theirs, strict=True)):
+            known = theirs + ETCD_36[seed : seed + 1]
+            if all(mine in others for mine, *others in zip(ours, *known, strict=True)):
                 outcomes["accepted" if any(ours) else "rejected"] += 1
             else:
                 outcomes["different"] += 1
@@ -56,7 +58,7 @@ def main() -> int:
     parser.add_argument(
         "--record",
         choices=RELEASES,
-        help="print this release's verdicts, for test_against_etcd.py",
+        help="print this release's verdicts, for tests/wire/certificates/verdicts.py",
     )
     arguments = parser.parse_args()
     seeds = range(arguments.first, arguments.first + arguments.count)

@@ -11,19 +11,11 @@ import pytest
 
 from tests.wire.certificates.cases import CASES
 from tests.wire.certificates.generator import generate
-from tests.wire.certificates.verdicts import RELEASES, Verdict, verdicts_of
+from tests.wire.certificates.verdicts import ETCD_36, RELEASES, Verdict, verdicts_of
 
 pytestmark = pytest.mark.realtime
 
 SEEDS = range(100)
-# The output of `scripts/soak/certificates.py --count 100 --record etcd-3.6.14`.
-ETCD_36 = """
-000 000 000 111 000 000 111 111 000 111 000 000 000 111 000 000 111 000 000 111
-111 000 000 111 111 000 000 000 111 000 111 000 000 111 111 000 000 111 000 000
-000 000 000 000 000 111 111 111 111 000 000 000 000 000 000 000 000 111 000 000
-110 111 000 111 000 000 000 000 111 000 000 111 000 000 000 000 000 000 000 000
-111 000 000 111 000 000 000 000 111 000 000 000 111 110 000 111 000 000 111 000
-"""
 
 
 @pytest.mark.parametrize("kind", ["trioetcd", *RELEASES])
@@ -39,8 +31,7 @@ def test_generated_chains_get_the_verdict_of_an_etcd_release(tmp_path: Path):
     samples = [generate(seed) for seed in SEEDS]
     ours = verdicts_of("trioetcd", samples, tmp_path / "ours")
     etcd_35 = verdicts_of("etcd-3.5.1", samples, tmp_path / "etcd")
-    etcd_36 = [Verdict(*(digit == "1" for digit in word)) for word in ETCD_36.split()]
-    for seed, *verdicts in zip(SEEDS, ours, etcd_35, etcd_36, strict=True):
+    for seed, *verdicts in zip(SEEDS, ours, etcd_35, ETCD_36, strict=True):
         for where, mine, old, new in zip(Verdict._fields, *verdicts, strict=True):
             assert new <= mine <= (old or new), f"seed {seed}, {where}"
     assert len(SEEDS) / 4 < sum(map(all, ours)) < len(SEEDS) * 3 / 4

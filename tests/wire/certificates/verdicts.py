@@ -146,3 +146,15 @@ def is_accepted(connection: socket.socket, engine: TLSEngine, request: bytes = b
     if not data:
         raise ConnectionError
     return True
+
+
+# The output of `scripts/soak/certificates.py --count 100 --record etcd-3.6.14`.
+_RECORDED = """
+000 000 000 111 000 000 111 111 000 111 000 000 000 111 000 000 111 000 000 111
+111 000 000 111 111 000 000 000 111 000 111 000 000 111 111 000 000 111 000 000
+000 000 000 000 000 111 111 111 111 000 000 000 000 000 000 000 000 111 000 000
+110 111 000 111 000 000 000 000 111 000 000 111 000 000 000 000 000 000 000 000
+111 000 000 111 000 000 000 000 111 000 000 000 111 110 000 111 000 000 111 000
+"""
+# The verdicts of etcd 3.6 on the first generated chains, by seed.
+ETCD_36 = [Verdict(*(digit == "1" for digit in word)) for word in _RECORDED.split()]
