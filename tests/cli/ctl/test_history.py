@@ -15,7 +15,7 @@ from tests.cli.ctl.users import ROOT, enable_users
 from tests.client.conftest import SERVERS, open_server
 from trioetcd import NodeSettings, open_client, open_node
 from trioetcd.cli.console import Console
-from trioetcd.cli.ctl.attribution import EXPIRED, HIDDEN, NO_AUTH
+from trioetcd.cli.ctl.attribution import EXPIRED, EXPIRED_OR_HIDDEN, HIDDEN, NO_AUTH
 from trioetcd.cli.ctl.flags import GLOBAL
 from trioetcd.cli.ctl.member_http import UserPages
 from trioetcd.cli.ctl.session import Session
@@ -61,7 +61,7 @@ async def test_root_sees_all_authors_and_a_user_only_their_own_name(autojump_clo
         users = [NO_AUTH, "alice", "alice", ODD, "alice", ODD, EXPIRED]
         causes = [False, False, True, False, False, False, True]
         assert authors(await who(terminal, ROOT)) == list(zip(users, causes, strict=True))
-        users = [name if name in (NO_AUTH, "alice") else HIDDEN for name in users]
+        users = [NO_AUTH, "alice", "alice", HIDDEN, "alice", HIDDEN, EXPIRED_OR_HIDDEN]
         assert authors(await who(terminal, ALICE)) == list(zip(users, causes, strict=True))
         text = await say(terminal, ROOT, "history", "app/k", "--who")
         assert text.count('  "b ob\\x1b[2J\\n"  version 1') == 2

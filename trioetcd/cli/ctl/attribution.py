@@ -23,6 +23,7 @@ ASKED_REVISIONS = 500  # at a time; members return no more
 NO_AUTH = "authentication was off"
 HIDDEN = "only root sees the names of other users"
 EXPIRED = "the lease expired, or root revoked it"
+EXPIRED_OR_HIDDEN = "the lease expired, or a user revoked it whose name only root sees"
 
 
 @dataclass(frozen=True)
@@ -52,6 +53,8 @@ class Attribution:
         why = HIDDEN if user is None else "" if user else NO_AUTH
         if ended_lease and user == "root":  # in whose name a leader revokes expired leases
             why = EXPIRED
+        elif ended_lease and user is None:  # the hidden name may be root
+            why = EXPIRED_OR_HIDDEN
         return replace(self, user=None if why else user, why_no_user=why, ended_lease=ended_lease)
 
     def completed_by(self, other: Attribution) -> Attribution:
