@@ -94,6 +94,57 @@ def test_the_rules_select_the_job_of_the_monitor(tmp_path):
     run(require_program("promtool"), "check", "rules", tmp_path / "rules.yaml")
 
 
+# What Prometheus sees of a pod: `up`, `etcd_server_is_learner`, and whether the other members are
+# connected to it.  A series that is "stale" does not exist.
+POD_STATES = {
+    "P": ("stale", "stale", "stale"),  # Pending, and not a member
+    "S": ("0", "stale", "stale"),  # starting, and not a member
+    "L": ("1", "1", "1"),  # a learner
+    "V": ("1", "0", "1"),  # a voter
+    "M": ("stale", "stale", "0"),  # a member whose pod is missing or Pending
+}
+# Each pod's state in each minute, of which the last one stays, and all alerts that ever fire.
+POD_HISTORIES = {
+    "installation": (["SV", "SV", "SV", "SSLV", "PPSSLV"], []),
+    "scale-up that waits for nodes": (["V", "V", "V", "PPPPPSLV", "PPPPPPPPPSSLLV"], []),
+    "slow rollout": (["VVVV" * turn + "MMMMV" for turn in range(5)], []),
+    "scale-down": (["V"] * 5 + ["VVVSP"], []),
+    "pod that is never scheduled": (["V"] * 4 + ["P"], ["EtcdPodNotJoined"]),
+    "pod that is never promoted": (["V"] * 4 + ["PSL"], ["EtcdPodNotJoined"]),
+    "pod whose join fails": (["V"] * 4 + ["PS"], ["EtcdMemberDown"]),
+    "member that is not scheduled again": (["V"] * 4 + ["VM"], ["EtcdMemberUnreachable"]),
+}
+
+
+def promtool_test(name: str, pods: list[str], alerts: list[str], minutes: int = 30) -> dict:
+    inputs = []
+    for number, states in enumerate(pods):
+        own = f'{{job="shop/etcd",instance="etcd-{number}"}}'
+        peer = f'{{job="shop/etcd",Remote="{number}"}}'
+        series = f"up{own}", f"etcd_server_is_learner{own}", f"etcd_network_active_peers{peer}"
+        samples = [POD_STATES[state] for state in states.ljust(minutes + 1, states[-1])]
+        for one, *values in zip(series, *samples, strict=True):
+            inputs.append({"series": one, "values": " ".join(values)})
+    check = {
+        "expr": f'max by (alertname) (max_over_time(ALERTS{{alertstate="firing"}}[{minutes}m]))',
+        "eval_time": f"{minutes}m",
+        "exp_samples": [{"labels": f'{{alertname="{one}"}}', "value": 1} for one in alerts],
+    }
+    return {"name": name, "interval": "1m", "input_series": inputs, "promql_expr_test": [check]}
+
+
+@pytest.mark.slow
+def test_a_pod_that_never_joins_raises_one_alert_and_ordinary_changes_raise_none(tmp_path):
+    found = render(
+        "metrics.podMonitor.enabled=true,metrics.prometheusRule.enabled=true,replicaCount=5"
+    )
+    (tmp_path / "rules.yaml").write_text(yaml.safe_dump(found["PrometheusRule/etcd"]["spec"]))
+    tests = [promtool_test(name, *history) for name, history in POD_HISTORIES.items()]
+    suite = {"rule_files": ["rules.yaml"], "tests": tests}
+    (tmp_path / "tests.yaml").write_text(yaml.safe_dump(suite))
+    run(require_program("promtool"), "test", "rules", tmp_path / "tests.yaml")
+
+
 @pytest.mark.slow
 def test_a_bucket_is_the_destination_of_the_members_and_the_source_of_a_restore():
     values = "backup.bucket=s3://bucket/a,backup.credentialsSecret=aws,auth.enabled=false"

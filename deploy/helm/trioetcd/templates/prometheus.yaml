@@ -18,6 +18,9 @@ spec:
 {{- if .Values.metrics.prometheusRule.enabled }}
 {{- /* The file is a copy of deploy/monitoring/alerts.yaml, since a chart can read only its own files. */}}
 {{- $alerts := .Files.Get "files/alerts.yaml" | replace `job="etcd"` (printf "job=%q" $job) | fromYaml }}
+{{- $notJoined := include "trioetcd.podNotJoined" (dict "job" $job "pods" .Values.replicaCount) | fromYaml }}
+{{- $group := first $alerts.groups }}
+{{- $_ := set $group "rules" (append $group.rules $notJoined) }}
 {{- range $alerts.groups }}
 {{- range .rules }}
 {{- $_ := merge .labels (dict "job" $job "namespace" $.Release.Namespace) }}
