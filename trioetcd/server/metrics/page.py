@@ -69,6 +69,7 @@ class MetricsPage:
     def _member(self) -> Iterator[Family]:
         parts, status = self._parts, self._parts.raft.status
         yield from member.identity(parts.member_id, parts.settings, parts.membership)
+        yield peers.advertised_urls(parts.settings.peer_urls)
         yield from member.admission(parts.quota.limit_bytes, parts.auth.revision, parts.alarms)
         yield from member.raft(
             status, parts.rows.applied_index, parts.dispatcher, parts.proposals, parts.reads

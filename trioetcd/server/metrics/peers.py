@@ -43,6 +43,12 @@ def families(member_id: int, membership: Membership, links: Links) -> Iterator[F
     )
 
 
+def advertised_urls(urls: tuple[str, ...]) -> Family:
+    """After a move these differ from the member list, and `doctor` names them."""
+    family = gauge("trioetcd_peer_urls_info", "The peer URLs in this member's settings; 1.")
+    return family.add(1, urls=",".join(urls))
+
+
 def _presence(member_id: int, membership: Membership, links: Links) -> Iterator[Family]:
     local = f"{member_id:x}"
     active = gauge(f"{_NETWORK}_active_peers", "Whether a member is connected.")

@@ -2,48 +2,47 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from itertools import product
 
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, name_of
+from trioetcd.cli.ctl.doctor.replicas import is_of_other_cluster
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.wire.errors import LogIncomplete, OtherHistory
 from trioetcd.wire.net.network import DialStep
 
 _REFUSES_PEERS = (LogIncomplete.text, OtherHistory.text)  # such members have their own findings
-_AFTER_UPDATE = (
-    "# after `member update`: restart the member with that URL in its settings, or, if the URL is "
-    "wrong, update it again before any restart",
-    "# if the member has a new address: trioetcd ctl member update ID --peer-urls=URL",
-)
+_DEFAULT_URL = "http://localhost:2380"
 # For each step, what has happened and what to check.
 _STEPS = {
     DialStep.LOOKUP: (
         "the DNS lookup fails",
-        "check the DNS record of the peer URL, and /etc/resolv.conf of the members that dial it",
+        "# check the DNS record of the peer URL, and /etc/resolv.conf of the members that dial it",
     ),
     DialStep.CONNECTION: (
         "the connection fails",
-        "check that the member runs, that DNS has its current address, and the firewall",
+        "# check that the member runs, that DNS has its current address, and the firewall",
     ),
     DialStep.TLS: (
         "the TLS handshake fails",
-        "check the peer certificates and CAs on both sides; the members' logs have the error",
+        "# check the peer certificates and CAs on both sides; the members' logs have the error",
     ),
     DialStep.RESPONSE: (
         "there is no response",
-        "check whether the member is frozen or overloaded, or another program has its port",
+        "# check whether the member is frozen or overloaded, or another program has its port",
     ),
     DialStep.ADMISSION: (
         "the process there rejects the call",
-        "the log of the dialing member has the reason, in `prober detected unhealthy status`",
+        "# the log of the dialing member has the reason, in `prober detected unhealthy status`",
     ),
 }
 
 
 def findings(facts: ClusterFacts) -> Iterator[Finding]:
     """One finding for each unreachable member and failing step."""
-    running = [*facts.members, *facts.replicas]
+    replicas = (one for one in facts.replicas if not is_of_other_cluster(one, facts))
+    running = [*facts.members, *replicas]
     unstarted = [
         MemberFacts(f"{one.ID:x}", one.ID, one.name, one.isLearner, tuple(one.peerURLs))
         for one in facts.unstarted
@@ -57,12 +56,12 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
         evidence, advice = _STEPS[step]
         if peer.peer_urls:
             evidence = f"{', '.join(peer.peer_urls)}: {evidence}"
-        fix: tuple[str, ...] = (f"# {advice}",)
+        fix: tuple[str, ...] = (advice,)
         if all(_reports(one, "etcd_network_active_peers", peer) for one in callers):
             evidence += (
                 f"; messages use connections that {name_of(peer)} has opened, or its former URL"
             )
-            fix += _AFTER_UPDATE
+            fix += _after_move(peer)
         names = ", ".join(sorted(map(name_of, callers)))
         is_expected = peer.is_learner and peer in unstarted
         yield Finding(
@@ -71,6 +70,30 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
             evidence,
             fix,
         )
+
+
+def _after_move(peer: MemberFacts) -> tuple[str, ...]:
+    """How to reconcile a member's settings with its listed URLs; empty if they agree."""
+    advertised = _advertised_urls(peer)
+    if set(advertised) == set(peer.peer_urls):
+        return ()
+    update = f"trioetcd ctl member update {peer.member_id:x} --peer-urls="
+    listed = ",".join(peer.peer_urls)
+    restart = f"# to finish a move to {listed}, restart the member with that URL in its settings"
+    if not advertised:
+        return restart, f"# if it runs at another URL, list that before any restart: {update}URL"
+    urls = shlex.quote(",".join(advertised))
+    return restart, f"# if its settings are right, run this before any restart: {update}{urls}"
+
+
+def _advertised_urls(peer: MemberFacts) -> list[str]:
+    """The peer URLs in a member's settings; empty if unknown, as for etcd and releases before 0.8.
+
+    Cluster managers often leave the setting out, and its default names no machine.
+    """
+    samples = peer.metrics.values.get("trioetcd_peer_urls_info", {}) if peer.metrics else {}
+    urls = [url for labels in samples for url in dict(labels).get("urls", "").split(",")]
+    return [] if urls == [_DEFAULT_URL] else urls
 
 
 def _reports(member: MemberFacts, gauge: str, peer: MemberFacts, **labels: str) -> bool:

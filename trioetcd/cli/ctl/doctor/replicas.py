@@ -26,8 +26,7 @@ def _trouble(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
     """What is wrong, the evidence, and the lines of the fix; empty if all is well."""
     seconds = one.metrics.number("trioetcd_replica_lag_seconds") if one.metrics else 0.0
     lag = lag_of(one) + (f", {seconds:.1f} s" if seconds else "")
-    cluster_ids = {other.status.header.cluster_id for other in facts.members if other.status}
-    if one.status and cluster_ids and one.status.header.cluster_id not in cluster_ids:
+    if one.status and is_of_other_cluster(one, facts):
         return (
             "belongs to another cluster",
             f"its cluster id is {one.status.header.cluster_id:x}, as after --force-new-cluster",
@@ -61,6 +60,11 @@ def _trouble(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
         fix_data = "# stop it, and start it without data"
         return "has data that differs from the voters'", f"at revision {own[1]}", fix_data
     return ()
+
+
+def is_of_other_cluster(replica: MemberFacts, facts: ClusterFacts) -> bool:
+    ids = {one.status.header.cluster_id for one in facts.members if one.status}
+    return bool(replica.status and ids and replica.status.header.cluster_id not in ids)
 
 
 def lag_of(replica: MemberFacts) -> str:

@@ -195,7 +195,9 @@ async def _member_list(session: Session, facts: ClusterFacts) -> list[MemberFact
         if Member.from_message(member).is_replica:
             endpoint = named.get(member.ID, next(iter(member.clientURLs), ""))
             name = member.name or ", ".join(member.peerURLs)
-            facts.replicas.append(MemberFacts(endpoint, member.ID, name, is_learner=True))
+            replica = MemberFacts(endpoint, member.ID, name, is_learner=True)
+            replica.peer_urls = tuple(member.peerURLs)
+            facts.replicas.append(replica)
             continue
         if not member.clientURLs:
             facts.unstarted.append(member)
