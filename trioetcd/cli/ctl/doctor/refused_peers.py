@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -12,7 +13,8 @@ _STOP = "# stop the process on that machine, and move its data directory away"
 _SEPARATE = (
     "belongs to a separate cluster that began as a copy of this one",
     "# if no cluster needs that machine, stop it, and move its data directory away",
-    "# otherwise correct the peer URLs in its cluster; see docs/reference/data-directory.md",
+    "# otherwise correct the peer URLs in its cluster, and restart its members; "
+    "see docs/reference/data-directory.md",
 )
 # For each rule of docs/internals/peers.md, what is wrong with the machine, and the remedy.
 _RULES = {
@@ -36,7 +38,9 @@ _RULES = {
     "unlisted-url": (
         "was left behind by a `member update`",
         _STOP,
-        "# if the member has not moved, see docs/operate/members.md, Move a member to another "
+        "# if the member has not moved, keep it running instead: trioetcd ctl member update "
+        "{id} --peer-urls={urls}",
+        "# if that fails without a quorum, see docs/operate/members.md, Move a member to another "
         "address",
     ),
     "outdated": (
@@ -67,6 +71,7 @@ def refusals(facts: ClusterFacts) -> dict[Refusal, list[str]]:
     A listed member with another history is left out, because no side is the stray one then.
     """
     listed = {f"{one.member_id:x}" for one in facts.members}
+    listed |= {f"{one.ID:x}" for one in facts.unstarted}  # if the others have bootstrapped again
     found: dict[tuple[str, str], tuple[Refusal, list[str]]] = {}
     for one in facts.members:
         samples = one.metrics.values.get("trioetcd_refused_peer", {}) if one.metrics else {}
@@ -93,5 +98,5 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
             Severity.CRITICAL if stops_clients else Severity.WARNING,
             f"the machine at {refusal.urls} {what}",
             "; ".join(evidence),
-            tuple(fix),
+            tuple(line.format(id=refusal.id, urls=shlex.quote(refusal.urls)) for line in fix),
         )
