@@ -21,7 +21,13 @@ from trioetcd.cli.ctl.doctor import (
     replicas,
 )
 from trioetcd.cli.ctl.doctor.availability import MAY_BE_OLDER
-from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, name_of
+from trioetcd.cli.ctl.doctor.findings import (
+    RESTART_TO_CLEAR,
+    Finding,
+    Severity,
+    answering_members,
+    name_of,
+)
 from trioetcd.cli.ctl.doctor.mixed_cluster import mixed, runs_only_trioetcd
 from trioetcd.cli.ctl.monitor.cluster_facts import (
     ClusterFacts,
@@ -38,6 +44,10 @@ CLOCK_SECONDS = 3.0  # members report their time in whole seconds
 _KEEP_ALL_DATA = (
     "# keep the data of every member: any of them may be the only good copy",
     "# to check a single member, stop it and run: trioetcd util verify DATA_DIR",
+)
+_CHOOSE = (
+    "# if all members respond, then choose the member whose data is right, and recover from it; "
+    "see docs/operate/recovery.md, The majority is lost"
 )
 _VERIFY = "# first restart the other members one at a time, to verify their own checksums"
 _STOP = "# if this member still differs, stop it and move its data away; then:"
@@ -94,7 +104,11 @@ def _damaged(facts: ClusterFacts) -> Iterator[Finding]:
                 Severity.WARNING,
                 ("", name_of(one), " has repaired a damaged database"),
                 f"repairs since it started: {repairs:.0f}",
-                (check_disk, "# then delete member/snap/db.lmdb.damaged in its data directory"),
+                (
+                    check_disk,
+                    "# then delete member/snap/db.lmdb.damaged in its data directory",
+                    RESTART_TO_CLEAR,
+                ),
             )
 
 
@@ -125,7 +139,8 @@ def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
         )
         if right is None or facts.list_error:  # without the list, the voters are unknown
             what = f"members hold different data at revision {revision}, and no majority agrees"
-            yield Finding(Severity.CRITICAL, what, shown, (*_KEEP_ALL_DATA, *disarm))
+            choose = () if facts.list_error else (_CHOOSE,)
+            yield Finding(Severity.CRITICAL, what, shown, (*_KEEP_ALL_DATA, *choose, *disarm))
             continue
         for one, value in group:
             if value != right:
@@ -319,11 +334,9 @@ def _promote(one: MemberFacts, facts: ClusterFacts) -> str:
 
 
 def _replace_steps(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
-    """How a member with wrong data gets the others' data."""
+    """How a voter with wrong data gets the others' data.  Learners send no hash."""
     if not runs_only_trioetcd(facts):
         return availability.etcd_replacement(one)
-    if one.is_learner:  # --join would make it a voter
-        return ("#   start it with its usual settings and an empty data directory",)
     return (
         "#   start it with an empty data directory, --join and --replace; see "
         "docs/operate/members.md, Replace a member",

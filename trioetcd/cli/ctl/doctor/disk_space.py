@@ -296,13 +296,15 @@ def _disk_fix(facts: ClusterFacts) -> tuple[str, ...]:
     fix = ways_to_free_a_disk(facts)
     if _frees_a_disk(facts):
         return *fix, RECLAIM
+    if DELETE_KEYS in fix:
+        fix = *fix, f"# deleted keys take space until you run: {RECLAIM}"
     shrinks = any(is_fragmented(one) and has_room_for_copy(one) for one, _ in _tight_data(facts))
     return (*fix, KEEP_HISTORY) if shrinks else fix
 
 
 def ways_to_free_a_disk(facts: ClusterFacts) -> tuple[str, ...]:
     """Deleting keys helps only the database's disk, and only if they take what it lacks."""
-    helps = any(size_of(one) > disk.missing for one, disk in _tight_data(facts))
+    helps = any(_frees(disk, one, used_of(one)) for one, disk in _tight_data(facts))
     return (FULL_DISK, DELETE_KEYS) if helps else (FULL_DISK,)
 
 

@@ -10,6 +10,8 @@ from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.cli.formatting import one_line
 from trioetcd.wire.pb import etcdserverpb
 
+RESTART_TO_CLEAR = "# afterwards, restart it to clear this warning"
+
 
 class Severity(IntEnum):
     """The severity of a finding, which is also the exit status of `doctor`."""

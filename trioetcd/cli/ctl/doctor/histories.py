@@ -5,7 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from trioetcd.cli.ctl.doctor import refused_peers
-from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, name_of
+from trioetcd.cli.ctl.doctor.findings import (
+    RESTART_TO_CLEAR,
+    Finding,
+    Severity,
+    answering_members,
+    name_of,
+)
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.wire.errors import LogIncomplete, OtherHistory
 
@@ -75,7 +81,10 @@ def _incomplete_logs(facts: ClusterFacts) -> Iterator[Finding]:
         elif one.metrics and (count := one.metrics.number("trioetcd_log_healings_total")):
             what = "", name_of(one), " has recovered lost log entries from a peer"
             yield Finding.about(
-                Severity.WARNING, what, f"recoveries since it started: {count:.0f}", (check_disk,)
+                Severity.WARNING,
+                what,
+                f"recoveries since it started: {count:.0f}",
+                (check_disk, RESTART_TO_CLEAR),
             )
 
 

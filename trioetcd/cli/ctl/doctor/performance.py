@@ -159,7 +159,11 @@ def _slow_peers(facts: ClusterFacts) -> Iterator[Finding]:
                 Severity.WARNING,
                 ("", name_of(one), " has a high latency to other members"),
                 f"99th percentile of a round trip {seconds * 1000:.0f} ms",
-                ("# raise --heartbeat-interval and --election-timeout on all members",),
+                (
+                    "# repair the network, or move the members closer together",
+                    "# if the latency has to stay, so does this warning: raise "
+                    "--heartbeat-interval and --election-timeout on all members to avoid elections",
+                ),
             )
 
 
