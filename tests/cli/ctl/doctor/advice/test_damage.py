@@ -1,0 +1,172 @@
+"""Advice on damaged databases, incomplete logs and different data."""
+
+import pytest
+import trio
+
+from tests.cli.ctl.doctor.advice.operator import JOIN, Operator, operate
+from tests.polling import until
+from tests.sim.damage.healing import damage
+from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.wal.disk import Space
+from trioetcd.wire.pb import etcdserverpb
+
+pytestmark = pytest.mark.slow
+
+
+def test_a_damaged_database_is_repaired_once_it_has_space():
+    async def play(operator: Operator) -> None:
+        await trio.sleep(2)
+        operator["m3"].disk.space = lambda _: Space(0, 1 << 30, 0)
+        assert operator["m3"].flip_bit(KEY)
+        await operator.expect(
+            "the database of m3 is damaged",
+            "the disk of m3 is too full for its repair",
+            advice=[
+                "wait; if this persists",
+                "keep its data directory",
+                "the repair continues automatically",
+            ],
+        )
+        del operator["m3"].disk.space
+        await operator.expect(
+            "m3 has repaired a damaged database",
+            advice=[
+                "check its disk and its memory",
+                "then delete member/snap/db.lmdb.damaged",
+                "restart it to clear this warning",
+            ],
+        )
+        await operator.restart("m3")
+        await operator.expect_health()
+        await operator.expect_value("value", "m3")
+
+    operate(play)
+
+
+@pytest.mark.sweep("False")
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_a_member_with_an_incomplete_log_gets_a_leader(is_lost: bool):
+    async def play(operator: Operator) -> None:
+        await trio.sleep(2)
+        await operator.stop("m2")
+        await damage(operator["m3"], "log")
+        operator.start("m3")
+        await operator.expect(
+            "m2 does not answer",
+            "the log of m3 is incomplete",
+            advice=[
+                "start all other members",
+                "every member until then",
+                "if there are none, or they are lost",
+            ],
+        )
+        if is_lost:
+            await operator.recover_from("m1", "m2", "m3")
+            await operator.expect_health()
+        else:
+            operator.start("m2")
+            await operator.expect("m3 has recovered lost log entries")
+        await operator.expect_value("value", "m3")
+
+    operate(play)
+
+
+def test_a_majority_with_incomplete_logs_is_replaced():
+    async def play(operator: Operator) -> None:
+        await trio.sleep(2)
+        for name in ("m2", "m3"):
+            await damage(operator[name], "log")
+        await trio.sleep(3)
+        operator.start("m2", "m3")
+        await operator.expect(
+            "the log of m2, m3 is incomplete",
+            advice=["too few members have an intact log", "may still have the latest writes"],
+        )
+        await operator.recover_from("m1", "m2", "m3")
+        await operator.expect_health()
+        await operator.expect_value("value", "m2", "m3")
+
+    operate(play)
+
+
+@pytest.mark.sweep("True")
+@pytest.mark.parametrize("has_alarm", [False, True])
+def test_a_member_with_other_data_is_replaced(has_alarm: bool):
+    async def play(operator: Operator) -> None:
+        await operator.falsify("m3")
+        if has_alarm:
+            await until(lambda: operator.ctl("alarm list"), interval=2)
+        await operator.expect(
+            "the data of m3 differs from that of the other members",
+            advice=[
+                "first restart the other members",
+                "if this member still differs",
+                "--join and --replace",
+            ],
+        )
+        await operator.restart("m2", "m1")
+        await operator.expect("the data of m3 differs")
+        await operator.wipe("m3")
+        operator.start("m3", join=JOIN, replace=True)
+        await operator.expect_health()
+        await operator.expect_value("value", "m3")
+
+    operate(play, corrupt_check_interval=5.0 if has_alarm else 0.0)
+
+
+def test_one_of_several_different_databases_is_chosen():
+    async def play(operator: Operator) -> None:
+        await operator.falsify("m2", b"other")
+        await operator.falsify("m3")
+        await operator.expect(
+            "members hold different data at revision 2, and no majority agrees",
+            advice=[
+                "may be the only good copy",
+                "then choose the member",
+            ],
+        )
+        await operator.recover_from("m1", "m2", "m3")
+        await operator.expect_health()
+        await operator.expect_value("value", "m2", "m3")
+
+    operate(play)
+
+
+def test_a_corruption_alarm_without_a_cause_is_disarmed():
+    async def play(operator: Operator) -> None:
+        member = operator["m1"]
+        async with operator.cluster.connect(member) as connection:
+            for alarm in (etcdserverpb.NOSPACE, etcdserverpb.CORRUPT):
+                await connection.call(
+                    "Maintenance/Alarm", action=1, memberID=member.node.member_id, alarm=alarm
+                )
+        await operator.expect(
+            "a corruption alarm is active, but all members have the same hash",
+            "an alarm is still active although its cause is gone: writes are refused",
+            advice=[
+                "to check a single member",
+                "if the alarm stays",
+                "once all members hold the same data: ",
+            ],
+        )
+        await operator.stop("m1")
+        assert operator.run_advised_util("verify", DATA_DIR=operator.data_dir("m1")) == 0
+        await operator.restart("m1")
+        await operator.run_advised("alarm disarm")
+        await operator.run_advised("reclaim")
+        await operator.expect_health()
+
+    operate(play, 1, real_storage=True)
+
+
+def test_a_comparison_that_a_compaction_has_prevented_is_repeated():
+    async def play(operator: Operator) -> None:
+        await operator.ctl("put key later")
+        await operator.expect_value("later", "m3")
+        operator.network.cut(["m1"], ["m3"])
+        await operator.ctl("compact 2")
+        await operator.expect("the members' data could not be compared", advice=["try again"])
+        operator.network.heal()
+        await operator.expect_health()
+
+    operate(play)
