@@ -31,14 +31,14 @@ def takes(arguments: Arguments) -> Callable[[F], F]:
     """Mark a method with the kind of its arguments."""
 
     def decorate(method: F) -> F:
-        method.__dict__["_takes"] = arguments
+        method.__dict__["proxy_arguments"] = arguments
         return method
 
     return decorate
 
 
 def arguments_of(method: Callable[..., Any]) -> Arguments:
-    return getattr(method, "_takes", Arguments.PLAIN)
+    return getattr(method, "proxy_arguments", Arguments.PLAIN)
 
 
 _held_by_lease: set[type] = set()

@@ -44,7 +44,7 @@ def test_every_method_has_the_mark_that_its_parameters_need():
 
 
 def test_a_forgotten_mark_is_named(monkeypatch):
-    monkeypatch.delattr(trioetcd.client.Client.stm, "_takes")
+    monkeypatch.delattr(trioetcd.client.Client.stm, "proxy_arguments")
     assert wrong_marks(trioetcd.client.Client) == ["Client.stm needs @takes(Arguments.CALLBACK)"]
 
 
