@@ -79,11 +79,14 @@ def _after_move(peer: MemberFacts) -> tuple[str, ...]:
         return ()
     update = f"trioetcd ctl member update {peer.member_id:x} --peer-urls="
     listed = ",".join(peer.peer_urls)
-    restart = f"# to finish a move to {listed}, restart the member with that URL in its settings"
+    restart = f"# if it should run at {listed}, restart the member with that URL in its settings"
     if not advertised:
         return restart, f"# if it runs at another URL, list that before any restart: {update}URL"
     urls = shlex.quote(",".join(advertised))
-    return restart, f"# if its settings are right, run this before any restart: {update}{urls}"
+    return (
+        f"# if its settings are right, run this before any restart: {update}{urls}",
+        restart,
+    )
 
 
 def _advertised_urls(peer: MemberFacts) -> list[str]:
