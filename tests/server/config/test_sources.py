@@ -94,7 +94,7 @@ def test_a_32_bit_flag_has_etcds_own_error_message(argument: str, why: str):
         (
             "--reported-version=3.8.0",
             'invalid value "3.8.0" for flag -reported-version: '
-            "must be a release of etcd from 3.4.0 to 3.7.99",
+            "must be a release of etcd from 3.4.0 to 3.7.99, written as in 3.5.21",
         ),
         (
             "--feature-gates=LeaseCheckpoint",

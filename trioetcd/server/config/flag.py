@@ -156,7 +156,7 @@ def parse_choice(*allowed: str) -> Parser:
 def parse_release(text: str) -> str:
     """A release of etcd that this server can report as its own."""
     if not re.fullmatch(r"3\.[4-7]\.[0-9]{1,2}", text):
-        raise BadValue("must be a release of etcd from 3.4.0 to 3.7.99")
+        raise BadValue("must be a release of etcd from 3.4.0 to 3.7.99, written as in 3.5.21")
     return text
 
 
