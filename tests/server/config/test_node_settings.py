@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 import pytest
 
 from trioetcd import CompactionSettings, NodeSettings, open_node
@@ -122,3 +124,27 @@ async def test_a_value_that_only_serve_refuses_gets_a_warning(
 )
 async def test_usual_values_get_no_warning(settings):
     assert await problems_of(**settings) == []
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "value"),
+    [
+        (NodeSettings, "election_timeout", "2s"),
+        (NodeSettings, "election_timeout", timedelta(seconds=2)),
+        (NodeSettings, "quota_bytes", "8GB"),
+        (NodeSettings, "name", None),
+        (NodeSettings, "root_password", None),
+        (NodeSettings, "retention", 3600),
+        (NodeSettings, "compaction", 3600),
+        (CompactionSettings, "retention", "1h"),
+    ],
+)
+def test_a_value_of_the_wrong_type_is_refused_with_its_field(kind, name, value):
+    with pytest.raises(TypeError, match=f"`{name}` must be"):
+        kind(**{name: value})
+
+
+async def test_a_switch_that_is_given_as_text_causes_a_warning():
+    assert await problems_of(auto_reclaim="false") == [
+        "`auto_reclaim` should be True or False: the text 'false' counts as True"
+    ]

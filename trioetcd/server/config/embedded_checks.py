@@ -6,6 +6,7 @@ Programs may rely on such values, so `NodeSettings` accepts them.  It refuses on
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import fields
 from itertools import chain
 
 from trioetcd.actors.cluster.urls import check_urls
@@ -45,6 +46,10 @@ def _texts(settings: NodeSettings) -> Iterator[str]:
         parse_release(settings.release)
     except BadValue as error:
         yield f"`release` {error}"
+    for one in fields(settings):
+        value = getattr(settings, one.name)
+        if isinstance(one.default, bool) and isinstance(value, str) and value:
+            yield f"`{one.name}` should be True or False: the text {value!r} counts as True"
     if str(settings.audit_log) in NOT_FILES:
         yield f"`audit_log` is a path, so the member writes to a file named {settings.audit_log}"
     if ":" in (settings.join_user or "") or any("@" in url for url in settings.join):

@@ -7,7 +7,8 @@ field continues that description in the Python reference.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, fields
+from datetime import timedelta
 from os import PathLike
 from pathlib import Path
 
@@ -56,6 +57,7 @@ class CompactionSettings:
     pause: float = 0  # The time between two steps. 0 selects a hundredth of a second.
 
     def __post_init__(self) -> None:
+        _check_numbers(self)
         _check_not_negative(
             "retention", self.retention, "revisions" if self.by_revision else "seconds"
         )
@@ -116,8 +118,8 @@ class _OptionalPath:
 class NodeSettings:
     """The settings of one member.  The defaults are etcd's, and all times are in seconds.
 
-    A value that cannot work raises `ValueError`.  If a member can run with a value that `trioetcd
-    serve` would refuse, `open_node` logs a warning.
+    A value that cannot work raises `ValueError` or `TypeError`.  If a member can run with a value
+    that `trioetcd serve` would refuse, `open_node` logs a warning.
     """
 
     # It must be unique in its cluster.
@@ -367,10 +369,18 @@ class NodeSettings:
             raise ValueError("a `replica` does not vote: it cannot be a founder, or use `replace`")
         if self.replica and not (self.join or self.founders):
             raise ValueError("a `replica` needs `join` or `founders`, to find its cluster")
+        self._check_types()
         check_root_password(self.root_password)
         self._check_texts()
         self._check_counts()
         self._check_times()
+
+    def _check_types(self) -> None:
+        _check_numbers(self)
+        for name in ("name", "cluster_token", "release", "root_password"):
+            _check_type(name, getattr(self, name), str)
+        _check_type("retention", self.retention, Retention)
+        _check_type("compaction", self.compaction, CompactionSettings)
 
     def _check_texts(self) -> None:
         for name in ("name", "cluster_token", "founders", "initial_cluster"):
@@ -448,6 +458,22 @@ def check_root_password(password: str) -> None:
 
 def _is_utf_8(text: str) -> bool:
     return not any("\ud800" <= character <= "\udfff" for character in text)
+
+
+def _check_type(setting: str, value: object, kind: type) -> None:
+    if not isinstance(value, kind):
+        raise TypeError(f"`{setting}` must be a {kind.__name__}, not {type(value).__name__}")
+
+
+def _check_numbers(settings: NodeSettings | CompactionSettings) -> None:
+    """Refuse the forms with a unit that flags and the client accept, such as "2s"."""
+    for one in fields(settings):
+        value = getattr(settings, one.name)
+        if type(one.default) in (int, float) and isinstance(value, str | timedelta):
+            raise TypeError(
+                f"`{one.name}` must be a number, but is {value!r}: give times in seconds, and "
+                "sizes in bytes"
+            )
 
 
 def _check_not_negative(setting: str, value: float | None, unit: str = "") -> None:
