@@ -50,7 +50,7 @@ configuration file, with every key.
    `conflicting environment variable "ETCD_NAME" is shadowed by corresponding command-line flag`.
 3. What is not given has its default.
 
-The log warns of unknown keys of a file and names the nearest one. Numbers may be written `8e9`.
+The log warns of unknown keys of a file and names the nearest one. In a file, `8e9` is a number.
 
 A flag given twice has its last value. An older name together with the current one is refused.
 
