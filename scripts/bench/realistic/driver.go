@@ -62,13 +62,13 @@ func main() {
 	}
 	callers := newCallers(workload.callers, workload.clients)
 	operate := workload.prepare(callers)
+	arrivals := make(chan time.Time, 1<<20) // large, so it is allocated before the clock starts
 	fmt.Println("ready")
 	_, err := bufio.NewReader(os.Stdin).ReadString('\n')
 	check(err)
 
 	began := time.Now()
 	end := began.Add(time.Duration(*seconds * float64(time.Second)))
-	arrivals := make(chan time.Time, 1<<20)
 	go arrive(arrivals, end)
 	concurrently(callers, func(c *caller) {
 		if *rate == 0 {
