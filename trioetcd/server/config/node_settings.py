@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field, fields
-from datetime import timedelta
+from numbers import Number
 from os import PathLike
 from pathlib import Path
 
@@ -466,10 +466,14 @@ def _check_type(setting: str, value: object, kind: type) -> None:
 
 
 def _check_numbers(settings: NodeSettings | CompactionSettings) -> None:
-    """Refuse the forms with a unit that flags and the client accept, such as "2s"."""
+    """Refuse the forms with a unit that flags and the client accept, such as "2s".
+
+    The backup checks its own settings at startup, and only if it is turned on.
+    """
     for one in fields(settings):
         value = getattr(settings, one.name)
-        if type(one.default) in (int, float) and isinstance(value, str | timedelta):
+        is_checked = type(one.default) in (int, float) and not one.name.startswith("backup_")
+        if is_checked and not isinstance(value, Number | None):
             raise TypeError(
                 f"`{one.name}` must be a number, but is {value!r}: give times in seconds, and "
                 "sizes in bytes"
