@@ -29,6 +29,7 @@ class Size(IntEnum):
     SMALL = 1
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize(
     ("value", "text"), [(5, "5"), (-(10**20), f"-1{'0' * 20}"), (0.5, "0.5"), (Size.SMALL, "1")]
 )
@@ -96,6 +97,7 @@ async def test_a_listing_is_a_sequence(client, autojump_clock):
         listing[3]
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("page_keys", [1, 2, 5, 9])
 async def test_pages_say_how_many_keys_there_are(client, page_keys, autojump_clock):
     for number in range(5):

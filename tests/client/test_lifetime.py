@@ -72,6 +72,7 @@ BLOCKS = {
 }
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("kind", BLOCKS)
 async def test_a_block_whose_client_outlives_its_node_ends_with_an_error(kind, autojump_clock):
     async def use(node):

@@ -65,6 +65,7 @@ async def test_what_comes_in_a_list_says_so(client):
     assert len((await client.txn(then=(put(name, "1") for name in "ab"))).results) == 2
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("ttl", [0, -1, 0.5, "10"])
 async def test_a_block_needs_a_lease_that_lasts(client, ttl):
     """A server would take no time for its own least, and the program would never know."""

@@ -38,6 +38,7 @@ def test_results_have_the_shapes_of_python_etcd3(client):
     assert client.status().leader.id == next(client.members).id
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize(
     ("options", "expected"),
     [
@@ -128,6 +129,7 @@ def test_message_limits_take_effect(server, client):
                 call()
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize(
     ("use", "alternative"),
     [

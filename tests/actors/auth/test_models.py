@@ -65,6 +65,7 @@ def needed_rights(method: str, request, **options) -> set[str]:
     return needed
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize(
     ("kind", "fields", "rights"),
     [

@@ -130,6 +130,7 @@ class UnixClock(Clock):
     now = 1.7e9
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("method", METHODS)
 def test_a_signed_token_identifies_its_user_until_it_expires(method: str):
     clock = UnixClock()
@@ -142,6 +143,7 @@ def test_a_signed_token_identifies_its_user_until_it_expires(method: str):
     assert tokens.identify(token, 3) is None
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("method", [each for each in METHODS if not each.startswith("HS")])
 def test_a_public_key_alone_can_verify_but_not_sign(method: str):
     clock = UnixClock()

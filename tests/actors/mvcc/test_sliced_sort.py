@@ -23,6 +23,7 @@ def test_slices_are_in_order_and_follow_each_other(descending: bool):
         assert max(map(len, shares)) < 2000
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("limit", [0, 1, 1500, 5000])
 @pytest.mark.parametrize("descending", [False, True])
 def test_many_rows_are_sorted_in_slices(limit: int, descending: bool):

@@ -11,6 +11,7 @@ from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter
 
 
+@pytest.mark.quick(3)
 @pytest.mark.parametrize("seed", range(20))
 def test_exactly_the_committed_entries_are_read_whatever_was_replaced(seed, monkeypatch):
     rng, disk = random.Random(seed), MemoryDisk()

@@ -7,6 +7,7 @@ import pytest
 from trioetcd.actors.watch.shared_pieces import PIECE_BYTES, SharedPieces
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("seed", range(10))
 def test_the_pieces_of_any_selection_have_exactly_its_events(seed):
     rng, shared = random.Random(seed), SharedPieces()

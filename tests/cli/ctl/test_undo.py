@@ -77,6 +77,7 @@ async def test_a_prefix_is_put_back_in_one_revision_after_a_yes():
         assert await contents(client) == {}
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize(
     ("words", "status", "text"),
     [

@@ -101,6 +101,7 @@ def test_certificates_are_shown_checked_and_renewed(certs):
     assert certs("check").status == 0
 
 
+@pytest.mark.quick(3)
 @pytest.mark.parametrize(
     ("words", "said"),
     [

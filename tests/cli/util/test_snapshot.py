@@ -163,6 +163,7 @@ async def test_the_status_is_shown_in_etcdutls_formats(
     assert "|   HASH   | REVISION | TOTAL KEYS | TOTAL SIZE | VERSION |" in capsys.readouterr().out
 
 
+@pytest.mark.quick(3)
 @pytest.mark.parametrize(
     ("words", "status", "message"),
     [

@@ -428,6 +428,7 @@ def raising(error):
     return plain
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize(
     ("function", "error"),
     [

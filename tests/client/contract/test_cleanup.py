@@ -70,6 +70,7 @@ NESTINGS = [bare, wait_for, task_group, gather, subtask, generator, foreign_awai
 PAIRS = [(bare, one) for one in WRAPPERS] + [(one, wait_for) for one in NESTINGS[1:]]
 
 
+@pytest.mark.quick(4)
 @pytest.mark.parametrize("is_refused", [False, True])
 @pytest.mark.parametrize(("nesting", "wrapper"), PAIRS)
 def test_a_finally_clause_waits_and_calls(nesting, wrapper, is_refused):
@@ -95,6 +96,7 @@ def test_a_finally_clause_waits_and_calls(nesting, wrapper, is_refused):
     run(program)
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize(("nesting", "wrapper"), PAIRS)
 def test_a_body_that_retries_is_refused_and_then_cancelled(nesting, wrapper):
     async def program(client):
@@ -117,6 +119,7 @@ def test_a_body_that_retries_is_refused_and_then_cancelled(nesting, wrapper):
     run(program)
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("nesting", NESTINGS)
 def test_a_body_without_calls_is_cancelled_until_it_stops(nesting):
     async def work():
@@ -262,6 +265,7 @@ def test_of_two_lost_blocks_the_outer_one_reports():
     run(program)
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("wrapper", [one for one in WRAPPERS if one is not shield])
 def test_no_call_follows_a_blocked_loop(wrapper):
     async def program(client):
@@ -274,6 +278,7 @@ def test_no_call_follows_a_blocked_loop(wrapper):
     run(program)
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("cause", ["loss", "time limit"])
 @pytest.mark.parametrize("does_call", [False, True])
 def test_a_job_that_drops_its_cancellation_is_stopped(cause, does_call):

@@ -146,6 +146,7 @@ def test_every_type_is_read_in_every_way_of_storing_it(make, hint, expected, tex
         assert (found.inner.value, found.listed[0].value) == (expected, expected)
 
 
+@pytest.mark.quick(2)
 @each_kind
 @pytest.mark.parametrize("hint", [str, str | None, Any])
 def test_text_loses_only_what_an_editor_adds(make, hint):
@@ -175,6 +176,7 @@ def test_bytes_stay_as_they_are(make):
     assert_read_everywhere(config_with(make, bytes), b"\xff\n", b"\xff\n")
 
 
+@pytest.mark.quick(9)
 @each_kind
 @pytest.mark.parametrize(
     ("hint", "stored", "cause"),

@@ -90,6 +90,7 @@ def ways_to_store(make, hint):
     return kind, {"plain": str, "validated": str, "union": lambda text: json.dumps([text])}
 
 
+@pytest.mark.quick(3)
 @each_kind
 @pytest.mark.parametrize("hint", READ)
 def test_a_value_is_read_as_its_writer_meant_it(make, hint):
@@ -100,6 +101,7 @@ def test_a_value_is_read_as_its_writer_meant_it(make, hint):
             assert (found.plain, found.validated, *found.union) == (value,) * 3, text
 
 
+@pytest.mark.quick(3)
 @each_kind
 @pytest.mark.parametrize("hint", REFUSED)
 def test_a_value_with_several_meanings_is_refused(make, hint):

@@ -109,6 +109,7 @@ OPERATIONS = {
 }
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("lag", [0.01, 0.5])
 @pytest.mark.parametrize("operation", sorted(OPERATIONS.keys() - {"snapshot"}))
 async def test_a_new_token_is_tried_until_the_member_knows_it(

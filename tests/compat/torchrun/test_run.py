@@ -46,6 +46,7 @@ def increment(run):
     return int(run.update("n", lambda old: b"%d" % (int(old or 0) + 1)))
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize(
     ("order", "result"),
     [("", 1), ("ours", 1), ("theirs", 2), ("ours theirs", 1), ("theirs ours", 2)],

@@ -160,6 +160,7 @@ async def test_a_single_member_that_keeps_only_its_log_replays_it(settings, is_f
     assert await run(replace(settings, force_new_cluster=is_forced), "c") == "abc"
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("is_forced", [False, True])
 @pytest.mark.parametrize("keeps_small_files", [False, True])
 async def test_a_log_that_began_with_a_restore_is_not_replayed_on_an_empty_database(

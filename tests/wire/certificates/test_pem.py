@@ -141,6 +141,7 @@ def test_keys_are_accepted_in_both_forms(tmp_path: Path, kind: str, form: str, a
     assert trio.run(presented_certificate, settings) == certificate
 
 
+@pytest.mark.quick(8)
 @pytest.mark.parametrize(("change", "flaw"), FLAWED.values(), ids=FLAWED)
 @pytest.mark.parametrize("field", ["cert_file", "key_file", "trusted_ca_file"])
 def test_the_error_names_the_file_and_its_flaw(

@@ -21,6 +21,7 @@ from trioetcd.wire.certificates.verification import (
 )
 
 
+@pytest.mark.quick(10)
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.title)
 def test_the_certificate_table_holds_and_only_what_etcd_36_rejects_is_deprecated(case: Case):
     sample = case.make()

@@ -115,6 +115,7 @@ CONNECTION_ERRORS = [
 ]
 
 
+@pytest.mark.quick(10)
 @pytest.mark.parametrize("broken", CONNECTION_ERRORS, ids=lambda broken: broken.name)
 async def test_a_connection_error_is_answered_with_goaway(broken, autojump_clock):
     async with attacked() as peer:
@@ -148,6 +149,7 @@ STREAM_RULES = [
 ]
 
 
+@pytest.mark.quick(6)
 @pytest.mark.parametrize("path", [HELD, STREAM])
 @pytest.mark.parametrize(
     ("name", "frames", "codes"), STREAM_RULES, ids=[r[0] for r in STREAM_RULES]
@@ -231,6 +233,7 @@ BAD_REQUESTS = {
 }
 
 
+@pytest.mark.quick(9)
 @pytest.mark.parametrize("fields", BAD_REQUESTS.values(), ids=BAD_REQUESTS.keys())
 @pytest.mark.parametrize("path", [ECHO, STREAM])
 async def test_a_malformed_request_is_never_executed(fields, path, autojump_clock):

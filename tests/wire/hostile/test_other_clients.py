@@ -94,6 +94,7 @@ async def beside_a_watch(**options: Any) -> AsyncIterator[RawPeer]:
         assert peer.responses[1].reset is None
 
 
+@pytest.mark.quick(5)
 @PATHS
 @pytest.mark.parametrize("fields", TAKEN.values(), ids=TAKEN.keys())
 async def test_requests_that_etcd_accepts_are_accepted(fields, path, autojump_clock):
@@ -161,6 +162,7 @@ class Listening(Log):
     debug = info = warning = error = _note
 
 
+@pytest.mark.quick(9)
 @PATHS
 @pytest.mark.parametrize("fields", REFUSED.values(), ids=REFUSED.keys())
 async def test_a_malformed_request_loses_its_stream_alone(fields, path, autojump_clock):

@@ -207,6 +207,7 @@ async def test_the_client_names_a_proxy_that_hangs(autojump_clock, response, lim
             assert said.count("NO_PROXY") == 1
 
 
+@pytest.mark.quick(2)
 @HANGS
 @pytest.mark.parametrize("command", ["get a", "endpoint health", "doctor", "actors"])
 async def test_ctl_names_a_proxy_that_hangs(autojump_clock, response, command: str):

@@ -78,6 +78,7 @@ async def test_cluster_data_needs_the_session_cookie(browser: Browser):
     assert (await browser.ask("/")).status == 200  # the page itself, which then says so
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize(
     "other",
     [

@@ -73,6 +73,7 @@ async def test_cancel_finds_an_item_that_an_older_worker_has_moved(local, autoju
     assert (await queue.cancel("a"), await queue.length()) == (True, 0)
 
 
+@pytest.mark.quick(2)
 @both_kinds
 @pytest.mark.parametrize("end", [finish, fail, lambda one: one.get(), lambda one: one.cancel(1)])
 async def test_an_id_is_remembered_however_its_item_ends(local, autojump_clock, kind, end):

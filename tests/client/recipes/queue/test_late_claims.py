@@ -42,6 +42,7 @@ class DelayedClaim:
         return (await self._send(*self._delayed)).succeeded
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("delay", [0, 0.1])
 @pytest.mark.parametrize("refusal", REFUSALS)
 async def test_the_item_of_a_late_claim_runs_as_its_first_attempt(

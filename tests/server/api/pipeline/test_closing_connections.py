@@ -15,6 +15,7 @@ from trioetcd.wire.pb import etcdserverpb
 GOAWAY, PING_ON_A_STREAM = raw(7, 0, 0, bytes(8)), raw(6, 0, 1, bytes(8))
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("count", [1, 600])  # in one step of the connection, or in several
 @pytest.mark.parametrize("ending", [b"", GOAWAY, PING_ON_A_STREAM], ids=["eof", "goaway", "fault"])
 async def test_a_write_is_proposed_at_once_or_never(count: int, ending: bytes, tmp_path: Path):

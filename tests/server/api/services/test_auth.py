@@ -129,6 +129,7 @@ async def test_tokens_may_come_as_bearers(node: Node):
         assert not isinstance(await Caller(node, {"authorization": (value,)}).put(b"a"), str)
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("token", ["", "a.b", "a.1.2", "a", ".", "a.-1", "a.١", "\xff.1"])
 async def test_a_malformed_token_is_rejected(node: Node, token: str):
     caller = Caller(node, {"token": (token.encode("utf-8", "replace"),)})

@@ -86,6 +86,7 @@ def keys_in_chunks(sizes: list[int], limit: int = 0, target: int = REQUEST_BYTES
     return counts or [0]
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("count", [0, 1, 10, 11, 30, 31, 1500])
 async def test_chunks_have_as_many_keys_as_in_etcd(caller: Caller, count: int):
     await fill(caller, [1] * count)
@@ -127,6 +128,7 @@ async def test_a_value_above_the_limit_travels_alone():
         assert [len(chunk.kvs) for chunk in keys_only] == [5]
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize(
     "fields",
     [
@@ -264,6 +266,7 @@ async def kubernetes_page(
     return keys, keys[-1] + b"\0", revision, count - limit
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("limit", [1, 7, 10, 20, 30, 50, 500])
 async def test_kubernetes_pages_tell_how_many_remain(caller: Caller, limit: int):
     await fill(caller, [500] * 120)

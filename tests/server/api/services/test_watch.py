@@ -245,6 +245,7 @@ async def test_a_watch_waits_for_permissions_that_the_leader_has_committed(membe
         assert [(await client.response()).canceled for _ in range(2)] == [True, False]
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize(("streams", "each"), [(1, 3 * BATCH_REQUESTS), (2 * BATCH_REQUESTS, 2)])
 @pytest.mark.parametrize("inbox_calls", [1, 256])
 async def test_bursts_on_a_connection_are_answered_in_order(

@@ -35,6 +35,8 @@ from trioetcd.server.startup.disk_state import Condition, DiskState
 from trioetcd.server.startup.plan import Action, Plan
 from trioetcd.server.startup.survey import JOIN_URLS, Response, Survey
 
+pytestmark = pytest.mark.quick(0)  # enumerating the cases takes several seconds
+
 FLAGS = [{}, {"force_new_cluster": True}, {"auto_repair": False}]
 
 

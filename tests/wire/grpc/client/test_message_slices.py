@@ -29,6 +29,7 @@ def response(sizes: list[int]) -> etcdserverpb.WatchResponse:
     return Response(header=header, watch_id=300, events=events)
 
 
+@pytest.mark.quick(3)
 @pytest.mark.parametrize("seed", range(10))
 def test_slices_add_up_to_the_messages(seed: int):
     rng = random.Random(seed)

@@ -113,6 +113,7 @@ async def test_the_goaway_for_a_bad_header_block_includes_earlier_streams(path, 
         assert goaways == [(9, 1)]  # COMPRESSION_ERROR
 
 
+@pytest.mark.quick(7)
 @pytest.mark.parametrize("fast_path", [False, True])
 @pytest.mark.parametrize("is_flood", [False, True])
 @pytest.mark.parametrize("kind", range(11))

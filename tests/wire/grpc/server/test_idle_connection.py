@@ -160,6 +160,7 @@ async def test_an_idle_client_costs_one_task_and_no_h2_connection(
         assert tasks() == before
 
 
+@pytest.mark.quick(2)
 @pytest.mark.parametrize("said", [b"", PREFACE[:9], HELLO, HELLO + call(1)])
 async def test_connections_that_close_together_close_a_few_at_a_time(said: bytes):
     async with served(http2_alone(EchoServer())) as (port, address):
