@@ -190,6 +190,27 @@ def test_an_update_to_the_address_of_a_stopped_clone_can_be_taken_back():
 # -- Data that a member gives up
 
 
+def test_a_copy_keeps_its_data_if_the_second_voter_cannot_prove_that_it_has_them():
+    """After a restore, a new member's log begins with a snapshot, and lacks the earlier writes."""
+
+    async def play(operator, site):
+        await operator.restore(site)
+        await site.check()
+        [first], copy = site.voters, Image.of(site.machines[0].member)
+        [second] = await grow(operator, site, 1)
+        await roll_back({first: copy})
+        first.start()
+        await trio.sleep(10)
+        assert "this one keeps its data" in first.member.node.parts.gate.damage
+
+        await stop(first, second)  # the message's remedy for continuing with the later data
+        site.machines = [second]
+        await operator.start_forced(second)
+        await site.check()
+
+    run_story(play, 1)
+
+
 @pytest.mark.parametrize("obstacle", ["none", "restart", "full disk", "replica"])
 def test_the_writes_of_an_outgrown_copy_can_be_restored(obstacle: str):
     async def play(operator, site):
