@@ -52,6 +52,8 @@ DEFAULT_LOADS = {  # by the number of members
 }
 WARM_UP, WARM_UP_SECONDS = Load("ycsb-f"), 0.3
 SETTLE_SECONDS, IDLE_SECONDS = 10, 20  # the scrub pauses for 10 s between passes
+# A member commits its database up to a second after a write, which must not slow the next server.
+COMMIT_SECONDS = 1.5
 
 
 def main(arguments: list[str]) -> None:
@@ -147,8 +149,9 @@ def measure_in_turn(
     servers: list[Server], loads: list[Load], driver: Driver, options: argparse.Namespace
 ) -> None:
     for load in loads:
-        for _ in range(options.rounds):
-            for server in servers:
+        for number in range(options.rounds):
+            for server in servers[::-1] if number % 2 else servers:
+                time.sleep(COMMIT_SECONDS)
                 note(server, load, driver.run(server, load, options.seconds))
 
 
