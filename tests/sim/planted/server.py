@@ -495,6 +495,7 @@ OPERATORS = [
             ),
             # Otherwise the new member looks for the clone at the original's address, in vain.
             Edit("trioetcd/server/peer/protocol.py", "self.listed_urls or self.urls", "self.urls"),
+            Edit(f"{VERDICTS}/facts.py", "self.listed_urls + self.urls", "self.urls"),
         ],
         "--operators=clone,add --members=1",
     ),
