@@ -230,7 +230,7 @@ RAFT = [
     ),
     _bug(
         "follower-commits-unchecked-entries",
-        Divergence,
+        LostWrite,
         f"{CORE}/follower.py",
         "min(message.commit, reply.index)",
         "min(message.commit, log.last_index)",
