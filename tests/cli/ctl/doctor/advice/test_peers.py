@@ -68,9 +68,7 @@ def test_a_move_is_finished_once_another_program_has_left_the_port():
             advice=["another program has its port", "restart the member with that URL"],
         )
         await silent.aclose()
-        await operator.restart(
-            "m3", peer_urls=tuple(re.findall(r"move to (\S+),", operator.advice))
-        )
+        await operator.restart("m3", peer_urls=tuple(re.findall(r"run at (\S+),", operator.advice)))
         await operator.expect_health()
 
     operate(play)
