@@ -20,7 +20,7 @@ PYTHON = re.compile(
     r"trioetcd\.[a-z]+\.\w|client\.[a-z]+\."
 )
 # Checks of the arguments of Python's functions; flags are checked before they get there.
-FOR_PROGRAMS = ("embedded_node.py", "node_settings.py")
+FOR_PROGRAMS = ("embedded_checks.py", "embedded_node.py", "node_settings.py")
 EXCEPTIONS = ("a node runs in Trio", "backup_retention must be a number of seconds")
 
 
