@@ -190,6 +190,25 @@ def test_a_copy_gives_way_without_a_leader_only_to_a_second_voter_with_all_its_w
         assert why_to_refuse_clients(replace(me, connected={2}), {2: verdict}, is_led=True)
 
 
+@pytest.mark.parametrize(
+    ("voters", "has_own_data", "action", "question"),
+    [
+        ((1, 2), None, Action.STOP_SERVING, Question.DATA),
+        ((1, 2), True, Action.GIVE_WAY, None),
+        ((1, 2), False, Action.STOP_SERVING, None),
+        ((1, 2, 3), None, Action.STOP_SERVING, None),
+        ((1, 2, 3), True, Action.STOP_SERVING, None),
+    ],
+)
+def test_a_copy_refuses_clients_while_it_compares_its_data_with_a_second_voter(
+    voters, has_own_data, action, question
+):
+    me = own((1,), says={"last_entry": (2, 9)}, active_leader=1, diverged={2: frozenset(voters)})
+    caller = peer(2, voters, view=view(member(1)), has_own_data=has_own_data)
+    verdict = judge(me, caller, Occasion.STREAM)
+    assert (verdict.action, verdict.question) == (action, question)
+
+
 def test_a_restored_or_forced_member_refuses_clients_only_next_to_a_leader():
     marker = first_of_next_era(Membership(None, CLUSTER))
     restored, forced = own((1,), says={"origin": RESTORED}), own((1,), removed=[marker])

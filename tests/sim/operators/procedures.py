@@ -195,19 +195,16 @@ class Operator:
         """Give the first machine its volume from before the cluster grew.
 
         If all later members run, the first one must get their data.  If only one of several runs,
-        the first member must serve the reverted data once that one is stopped.  The same holds for
-        a second voter whose log begins with a snapshot: it has no leader, and cannot prove that it
-        has the first member's writes.
+        the first member must serve the reverted data once that one is stopped.
         """
         assert site.before_growth is not None
         first, image, _, acknowledged = site.before_growth
         later = [one for one in site.machines if one is not first]
         stopped = self.rng.sample(later, len(later) - 1) if self._chance(0.7) else []
-        lacks_proof = len(later) == 1 and later[0].member.node.parts.core.log.offset > 0
         await self._stop_strays()
         for machine in (first, *stopped):
             await machine.stop(gracefully=False)
-        if stopped or lacks_proof:
+        if stopped:
             self._retire(site, *later)
             site.acknowledged, site.is_reverted = set(acknowledged), True
         image.install(first.member)

@@ -190,16 +190,47 @@ def test_an_update_to_the_address_of_a_stopped_clone_can_be_taken_back():
 # -- Data that a member gives up
 
 
-def test_a_copy_keeps_its_data_if_the_second_voter_cannot_prove_that_it_has_them():
+async def grow_to_two_by_a_snapshot(operator, site):
     """After a restore, a new member's log begins with a snapshot, and lacks the earlier writes."""
+    await operator.restore(site)
+    await site.check()
+    [first], copy = site.voters, Image.of(site.machines[0].member)
+    [second] = await grow(operator, site, 1)
+    for _ in range(10):  # its log must be longer than the copy's
+        await site.require_write(first)
+    return first, second, copy
 
+
+def test_a_copy_rejoins_a_second_voter_whose_log_begins_with_a_snapshot():
     async def play(operator, site):
-        await operator.restore(site)
-        await site.check()
-        [first], copy = site.voters, Image.of(site.machines[0].member)
-        [second] = await grow(operator, site, 1)
+        first, _, copy = await grow_to_two_by_a_snapshot(operator, site)
         await roll_back({first: copy})
         first.start()
+        await trio.sleep(5)
+        await site.check()
+
+    run_story(play, 1)
+
+
+@pytest.mark.parametrize("difference", ["key", "role", "compaction"])
+def test_a_copy_keeps_its_data_if_the_second_voter_cannot_prove_that_it_has_them(difference):
+    async def play(operator, site):
+        async def change(method, **fields):
+            assert not isinstance(await site.call(first, method, **fields), Exception)
+
+        first, second, copy = await grow_to_two_by_a_snapshot(operator, site)
+        if difference == "compaction":
+            await change("KV/Compact", revision=first.member.node.parts.store.revision)
+            await trio.sleep(1)
+        await second.stop()
+        await roll_back({first: copy})
+        first.start()
+        await trio.sleep(3)
+        if difference == "key":
+            await change("KV/Put", key=b"alone")
+        elif difference == "role":
+            await change("Auth/RoleAdd", name="alone")
+        second.start()
         await trio.sleep(10)
         assert "this one keeps its data" in first.member.node.parts.gate.damage
 

@@ -503,7 +503,7 @@ OPERATORS = [
         "copy-gives-way-without-leader",
         NeedlessSurrender,
         f"{VERDICTS}/voters.py",
-        "if peer.has_leader or _rejoins_without_loss(own, peer):",
+        "if peer.has_leader or (can_heal and loses_nothing):",
         "if True:",
         "--operators=join,revert --members=1",
     ),

@@ -229,6 +229,8 @@ class Arbiter:
                 return replace(peer, testimony=await inquiries.testimony(peer, suffices))
             case Question.VIEW:
                 return await inquiries.with_view(peer)
+            case Question.DATA:
+                return replace(peer, has_own_data=await inquiries.has_own_data(peer))
             case Question.DIVERGENCE:
                 await inquiries.until_voters_are_current()
                 if self.own().misses_any(peer.standing.voters):

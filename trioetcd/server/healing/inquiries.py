@@ -21,9 +21,12 @@ from trioetcd.wire.support.fan_out import ask_all
 if TYPE_CHECKING:
     from trioetcd.actors.raft.actor import RaftActor
     from trioetcd.actors.raft.core.raft import Raft
+    from trioetcd.server.healing.data_digests import DataDigests
     from trioetcd.server.healing.request_digests import RequestDigests
     from trioetcd.server.peer.direct_calls import DirectCalls
     from trioetcd.server.peer.links import Links
+
+DIGEST_SECONDS = 300.0  # for a peer to read its whole database
 
 
 class Inquiries:
@@ -35,6 +38,7 @@ class Inquiries:
         calls: DirectCalls,
         cluster_id: int,
         digests: RequestDigests,
+        data: DataDigests,
         catch_up: Callable[[], Awaitable[object]],
     ) -> None:
         """`catch_up` waits as a linearizable read does, or raises EtcdError."""
@@ -44,6 +48,7 @@ class Inquiries:
         self._calls = replace(calls, seconds=links.timeouts.identify)
         self._cluster_id = cluster_id
         self._digests = digests
+        self._data = data
         self._catch_up = catch_up
         self._first_testimony_at = math.inf
 
@@ -139,6 +144,18 @@ class Inquiries:
             and write == self._last_write(),
         )
 
+    async def has_own_data(self, peer: Peer) -> bool | None:
+        """Whether the peer's database has all of this member's data; None if it is not known."""
+        write, revision = self._last_write(), self._data.revision
+        if write is None or write[0] > self._core.log.applied:
+            return None
+        confirmed = await self._confirmed_standing(peer, Confirmation(revision=revision))
+        if confirmed is None:
+            return None
+        theirs = confirmed.data_digest
+        is_equal = theirs != 0 and theirs == await self._data.at(revision)
+        return is_equal and write == self._last_write()
+
     def _last_write(self) -> tuple[int, int] | None:
         """None unless this member is the only voter; otherwise its log may lack a write."""
         is_alone = self._core.configuration.is_alone(self._core.id)
@@ -147,8 +164,9 @@ class Inquiries:
     async def _confirmed_standing(self, peer: Peer, confirmation: Confirmation) -> Standing | None:
         # In the peer's own name, because it may refuse this member as removed.
         caller = Introduction(self._cluster_id, peer.id, peer.id)
+        seconds = DIGEST_SECONDS if confirmation.revision else self._links.timeouts.request
         for calls, url in self._links.routes(peer.addresses, peer.id):
-            with suppress(Refused), trio.move_on_after(self._links.timeouts.request):
+            with suppress(Refused), trio.move_on_after(seconds):
                 _, response = await calls.ask_standing(url, caller, confirmation.encode())
                 standing = Standing.decode(response)
                 if peer.standing.process in (0, standing.process):

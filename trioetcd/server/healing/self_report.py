@@ -18,6 +18,7 @@ from trioetcd.wire.replica_ids import is_replica_id
 if TYPE_CHECKING:
     from trioetcd.actors.cluster.membership import Membership
     from trioetcd.actors.raft.core.raft import Raft
+    from trioetcd.server.healing.data_digests import DataDigests
     from trioetcd.server.healing.identity import Identity
     from trioetcd.server.healing.origins import Origins
     from trioetcd.server.healing.own_address import OwnAddress
@@ -34,6 +35,7 @@ class SelfReport:
         membership: Membership,
         links: Links,
         digests: RequestDigests,
+        data: DataDigests,
         address: OwnAddress,
         catch_up: Callable[[], Awaitable[object]],
         *,
@@ -47,6 +49,7 @@ class SelfReport:
         self._membership = membership
         self._links = links
         self._digests = digests
+        self._data = data
         self._address = address
         self._catch_up = catch_up
         self.process = process  # see `Standing`
@@ -80,11 +83,12 @@ class SelfReport:
 
     async def _confirm(self, confirmation: Confirmation) -> Standing:
         has_write, leader = await self._digests.has_committed(*confirmation.write), 0
+        data_digest = await self._data.at(confirmation.revision) if confirmation.revision else 0
         if self._core.leader:
             with suppress(EtcdError), trio.move_on_after(self._links.timeouts.identify):
                 await self._catch_up()
                 leader = self._core.leader
-        return self.standing()._replace(leader=leader, has_write=has_write)
+        return self.standing()._replace(leader=leader, has_write=has_write, data_digest=data_digest)
 
     def facts(self) -> Own:
         """The present state, without what earlier verdicts have established."""

@@ -38,6 +38,7 @@ class Standing(NamedTuple):
     is_moving: bool = False  # `member update` has changed its peer URLs while this process served
     former_urls: tuple[str, ...] = ()  # see `OwnAddress.former`
     has_write: bool = False  # only in response to a `Confirmation`
+    data_digest: int = 0  # likewise
 
     def encode(self) -> bytes:
         lists = {
@@ -75,6 +76,7 @@ class Standing(NamedTuple):
                 bool(fields.get("is_moving")),
                 tuple(map(str, fields.get("former_urls", ())))[:MAX_FORMER_URLS],
                 bool(fields.get("has_write")),
+                int(fields.get("data_digest", 0)),
             )
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
             raise Refused(Status.INVALID_ARGUMENT, "not the standing of a member") from None
@@ -85,22 +87,23 @@ class Confirmation(NamedTuple):
 
     A member names its leader for a second or two after that leader has died.  In its response to
     this request, it names a leader only if a quorum has just confirmed that leader.  It also says
-    whether it has committed `write`.
+    whether it has committed `write`, and gives the digest of its data at `revision`.
     """
 
     write: tuple[int, int] = (0, 0)  # see `RequestDigests.last_write`
+    revision: int = 0  # see `DataDigests.at`; 0 asks for no digest
 
     def encode(self) -> bytes:
-        return b"%x %x" % self.write
+        return b"%x %x %x" % (*self.write, self.revision)
 
     @classmethod
     def decode(cls, data: bytes) -> Confirmation:
         """Raises Refused."""
         try:
-            index, digest = (int(word, 16) for word in data.split())
+            index, digest, revision = (int(word, 16) for word in data.split())
         except ValueError:
-            raise Refused(Status.INVALID_ARGUMENT, "not an index and a digest") from None
-        return cls((index, digest))
+            raise Refused(Status.INVALID_ARGUMENT, "not a request for proofs") from None
+        return cls((index, digest), revision)
 
 
 async def ask_standing(links: Links, peer: NodeID, *, may_tunnel: bool = True) -> Standing:

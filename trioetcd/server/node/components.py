@@ -49,6 +49,7 @@ from trioetcd.server.healing.arbiter import Arbiter
 from trioetcd.server.healing.beginning import first_in_log
 from trioetcd.server.healing.client_refusal import ClientRefusal
 from trioetcd.server.healing.clone_check import CloneCheck
+from trioetcd.server.healing.data_digests import DataDigests
 from trioetcd.server.healing.given_up import GivenUpData
 from trioetcd.server.healing.healer import Healer
 from trioetcd.server.healing.identity import IdentityFile
@@ -378,6 +379,7 @@ class Components:
         file = IdentityFile(identity, disk, storage.paths.identity, self.file_executor, log)
         origins = Origins(file, core, membership, links, partial(first_in_log, disk, wal))
         digests = RequestDigests(core.log, identity, disk, wal, self.backend_executor)
+        data = DataDigests(self.store, self.mvcc, self.reads.clients.own)
         report = SelfReport(
             identity,
             origins,
@@ -385,6 +387,7 @@ class Components:
             membership,
             links,
             digests,
+            data,
             self.own_address,
             self.reads.current,
             process=process,
@@ -392,7 +395,7 @@ class Components:
         )
         calls = self.seams.direct_calls(self.settings)
         inquiries = Inquiries(
-            raft, core, links, calls, self.cluster_id, digests, self.reads.current
+            raft, core, links, calls, self.cluster_id, digests, data, self.reads.current
         )
         self.identity_file, self.origins, self.self_report = file, origins, report
         self.clone_check = CloneCheck(report, inquiries, listens=self.settings.has_peers)

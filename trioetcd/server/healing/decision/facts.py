@@ -95,6 +95,7 @@ class Peer:
     responders: frozenset[int] | None = None
     is_at_former_url: bool = False  # comes with `responders`
     testimony: Testimony | None = None
+    has_own_data: bool | None = None
     view: ClusterView | None = None
     # These two come with `view`.  A quorum on the peer's side has just confirmed its leader:
     has_leader: bool = False

@@ -29,6 +29,7 @@ class Question(Enum):
     TESTIMONY = auto()  # have the voters seen this member run?
     DIVERGENCE = auto()  # does the peer still know more voters after a linearizable read here?
     VIEW = auto()  # which members does the peer list, and does its side have a leader now?
+    DATA = auto()  # does the peer's database have all of this member's data?
 
 
 @dataclass(frozen=True)

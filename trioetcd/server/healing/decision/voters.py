@@ -81,7 +81,9 @@ def _against_diverged(own: Own, peer: Peer) -> Verdict:
         "its data are an earlier copy, from before its cluster grew "
         f"(member {peer.id:x} at {','.join(peer.shown_urls)} knows more voters)"
     )
-    if peer.has_leader or _rejoins_without_loss(own, peer):
+    can_heal = is_only_source(own, peer.id, peer.standing)
+    loses_nothing = peer.has_own_writes or peer.has_own_data
+    if peer.has_leader or (can_heal and loses_nothing):
         effect = (
             "recovery sets aside the writes that it has accepted since it started from that copy"
         )
@@ -93,12 +95,10 @@ def _against_diverged(own: Own, peer: Peer) -> Verdict:
         "the later data, start the other members or, if there are none, restart that member with "
         "--force-new-cluster, and let this one join it with an empty data directory"
     )
-    return Verdict(Action.STOP_SERVING, "outgrown", reason, Refused(Status.UNAVAILABLE, _NO_LEADER))
-
-
-def _rejoins_without_loss(own: Own, peer: Peer) -> bool:
-    """Whether the other one of two voters can heal this member, and has all of its writes."""
-    return peer.has_own_writes and is_only_source(own, peer.id, peer.standing)
+    # Comparing the databases takes long, so clients are refused meanwhile.
+    question = Question.DATA if can_heal and peer.has_own_data is None else None
+    error = Refused(Status.UNAVAILABLE, _NO_LEADER)
+    return Verdict(Action.STOP_SERVING, "outgrown", reason, error, question)
 
 
 def is_only_source(own: Own, peer: NodeID, theirs: Standing) -> bool:
