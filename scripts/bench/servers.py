@@ -47,8 +47,7 @@ class Server:
         """Start it and return the seconds until it answered a range."""
         began = time.perf_counter()
         self.processes = [self._start(number) for number in range(self.members)]
-        for port, _ in self._ports:
-            self._wait(port, began)
+        self.wait_until_ready()
         took = time.perf_counter() - began
         self.leader = 0 if self.join_url else self._find_leader()
         self.port, _ = self._ports[(self.leader + self.is_asked_at_follower) % self.members]
@@ -81,6 +80,12 @@ class Server:
         ]
         with open(self.home / "log", "ab") as log:
             return subprocess.Popen([*self.command, *flags], stdout=log, stderr=log, cwd=ROOT)
+
+    def wait_until_ready(self) -> None:
+        """Wait until every member answers a linearizable read."""
+        began = time.perf_counter()
+        for port, _ in self._ports:
+            self._wait(port, began)
 
     def _wait(self, port: int, began: float) -> None:
         while True:
@@ -130,9 +135,20 @@ class Server:
         for data in self.home.glob("data-*"):
             shutil.rmtree(data)
 
-    def stop(self) -> None:
+    def suspend(self) -> None:
+        """Keep the members from using the CPU while another server is measured."""
+        self._signal(signal.SIGSTOP)
+
+    def resume(self) -> None:
+        self._signal(signal.SIGCONT)
+
+    def _signal(self, number: int) -> None:
         for process in self.processes:
-            process.send_signal(signal.SIGTERM)
+            process.send_signal(number)
+
+    def stop(self) -> None:
+        self._signal(signal.SIGTERM)
+        self.resume()
         for process in self.processes:
             try:
                 process.wait(20)

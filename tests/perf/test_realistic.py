@@ -64,3 +64,9 @@ def test_the_summary_has_the_rows_that_were_measured():
         "| 1.25 |",
         "| Locks a second | 1,000 | 1,500 | 1.50 |",
     ]
+
+
+def test_loads_with_and_without_a_user_run_in_the_same_rounds():
+    loads = [Load.parse(text) for text in ("idle", "puts", "puts@10", "locks", "puts:user")]
+    groups = [[str(load) for load in group] for group in compare.side_by_side(loads)]
+    assert groups == [["puts", "puts:user"], ["puts@10"], ["locks"]]

@@ -6,8 +6,8 @@
     python scripts/bench.py realistic --sync-delay 2 ycsb-a@300     # as on a cloud disk
 
 A load is a workload of workloads.go, or `idle`.  It runs at full speed, unless `@RATE` gives the
-operations a second.  With `:user`, the client has logged in.  All servers run at the same time,
-and get each load in turn.
+operations a second.  With `:user`, the client has logged in.  The servers get each load in turn,
+and the others are suspended meanwhile, because their background work would take CPU time.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ from __future__ import annotations
 import argparse
 import compileall
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
+from dataclasses import replace
 from pathlib import Path
 
 from scripts.bench.realistic.driver import (
@@ -23,7 +24,8 @@ from scripts.bench.realistic.driver import (
     Driver,
     Figures,
     Load,
-    enable_authentication,
+    add_user,
+    authenticating,
     measuring_cpu,
 )
 from scripts.bench.realistic.tables import summary, table
@@ -121,12 +123,19 @@ def measure(
             measure_idle(servers)
         for server in servers:
             driver.run(server, WARM_UP, WARM_UP_SECONDS)
-        anonymous = [load for load in loads if load != IDLE and not load.has_user]
-        measure_in_turn(servers, anonymous, driver, options)
-        if with_user := [load for load in loads if load.has_user]:
-            for server in servers:
-                enable_authentication(server)
-            measure_in_turn(servers, with_user, driver, options)
+            if any(load.has_user for load in loads):
+                add_user(server)
+        for compared_loads in side_by_side(loads):
+            measure_in_turn(servers, compared_loads, driver, options)
+
+
+def side_by_side(loads: list[Load]) -> list[list[Load]]:
+    """Group the loads that differ only in the user, so that they run in the same rounds."""
+    groups: dict[Load, list[Load]] = {}
+    for load in loads:
+        if load != IDLE:
+            groups.setdefault(replace(load, has_user=False), []).append(load)
+    return list(groups.values())
 
 
 def delaying_syncs(milliseconds: float) -> list[str]:
@@ -148,11 +157,22 @@ def measure_idle(servers: list[Server]) -> None:
 def measure_in_turn(
     servers: list[Server], loads: list[Load], driver: Driver, options: argparse.Namespace
 ) -> None:
-    for load in loads:
-        for number in range(options.rounds):
-            for server in servers[::-1] if number % 2 else servers:
-                time.sleep(COMMIT_SECONDS)
+    runs = [(server, load) for server in servers for load in loads]
+    for number in range(options.rounds):
+        for server, load in runs[::-1] if number % 2 else runs:
+            switch_to(server, servers)
+            with authenticating(server) if load.has_user else nullcontext():
                 note(server, load, driver.run(server, load, options.seconds))
+
+
+def switch_to(server: Server, servers: list[Server]) -> None:
+    """Let only this server run.  It may need an election after it was suspended."""
+    server.resume()
+    time.sleep(COMMIT_SECONDS)
+    for other in servers:
+        if other is not server:
+            other.suspend()
+    server.wait_until_ready()
 
 
 def note(server: Server, load: Load, figures: Figures) -> None:

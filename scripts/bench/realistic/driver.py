@@ -17,7 +17,7 @@ from scripts.bench.servers import Server, etcdctl
 from scripts.bench.tls import processor_seconds
 
 DEBIAN_GOPATH = Path("/usr/share/gocode")
-USER = "bench:secret"
+USER, ROOT_USER = "bench:secret", "root:secret"
 
 Figures = dict[str, float]
 """A run's `rate`, its `cpu` in cores, and latencies in seconds, such as `put median`."""
@@ -108,15 +108,22 @@ def measuring_cpu(server: Server) -> Iterator[Figures]:
     figures["cpu"] = (used() - before) / (time.monotonic() - began)
 
 
-def enable_authentication(server: Server) -> None:
+def add_user(server: Server) -> None:
     """Add USER, who is not root and may read and write all keys."""
     name, _, _ = USER.partition(":")
     for command in (
-        "user add root:secret",
+        f"user add {ROOT_USER}",
         f"user add {USER}",
         "role add writer",
         "role grant-permission writer readwrite / --from-key",
         f"user grant-role {name} writer",
-        "auth enable",
     ):
         etcdctl(server.port, *command.split(), by=server.security)
+
+
+@contextmanager
+def authenticating(server: Server) -> Iterator[None]:
+    """Require a login during the block.  `add_user` comes first."""
+    etcdctl(server.port, "auth", "enable", by=server.security)
+    yield
+    etcdctl(server.port, "auth", "disable", f"--user={ROOT_USER}", by=server.security)
