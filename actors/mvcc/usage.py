@@ -18,6 +18,8 @@ from typing import NamedTuple
 
 # What a row takes besides key and value: its revision, the other fields, and its slot in a page.
 ROW_OVERHEAD_BYTES = 42
+# What a database may use however few rows it has: its headers, and the first page of each table.
+FIXED_OVERHEAD_BYTES = 64 << 10
 
 
 class KeyUsage(NamedTuple):
@@ -167,5 +169,6 @@ def freed_by_compaction(tally: Tally, database: DatabaseFile | None) -> int:
     total = tally.total
     if tally.prefix or database is None:
         return total.stored_history
+    in_pages = round(total.history_share * (database.in_use - FIXED_OVERHEAD_BYTES))
     # Rows leave at most half of their pages empty; the rest belongs to leases, users and the like.
-    return min(round(total.history_share * database.in_use), 2 * total.stored_history)
+    return min(max(in_pages, total.stored_history), 2 * total.stored_history)

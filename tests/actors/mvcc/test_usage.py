@@ -57,3 +57,10 @@ def test_a_database_of_leases_is_not_taken_for_history():
     tally = Tally()
     tally.add([KeyUsage(b"a", 0, 2, 100)])
     assert freed_by_compaction(tally, DatabaseFile(1 << 30, 1 << 30)) < 1000
+
+
+@pytest.mark.parametrize("in_use", [0, 20_480, 61_440])  # 0: the rows are not committed yet
+def test_the_pages_of_an_empty_database_are_not_taken_for_history(in_use):
+    tally = Tally()
+    tally.add([KeyUsage(b"a", 10, 2, 20)])
+    assert freed_by_compaction(tally, DatabaseFile(in_use, in_use)) == tally.total.stored_history

@@ -122,6 +122,14 @@ async def test_a_full_database_frees_what_was_predicted(url):
         assert (await du(url))["compaction_frees"] == 0
 
 
+async def test_a_small_store_has_the_same_estimate_as_its_only_prefix(url):
+    async with open_client(url) as client:
+        for turn in range(10):
+            await client.put("app/a", turn)
+    whole, prefix = await du(url), await du(url, "app/")
+    assert whole["compaction_frees"] == prefix["compaction_frees"] > 0
+
+
 async def test_a_frozen_member_costs_only_the_dial_timeout(monkeypatch):
     monkeypatch.setattr(measure, "PAGE_SECONDS", 3600)
     async with open_node(listen=["http://127.0.0.1:0"]) as node, node.client() as client:
