@@ -52,6 +52,22 @@ async def test_every_version_of_a_key_is_shown(terminal):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("flags", [(), ("--who",)])
+async def test_an_empty_history_is_explained_on_standard_error(terminal, flags):
+    await fill(terminal)
+    for words, reason in (
+        (["nothing"], "it has never existed, or was deleted before the last compaction"),
+        (["c/1", "--to-rev=3"], "in the requested revisions"),
+    ):
+        done = await terminal.run("history", *words, *flags)
+        assert (done.status, done.out) == (0, "")
+        assert reason in done.err
+    as_json = await terminal.run("history", "nothing", "-w", "json", *flags)
+    assert (json.loads(as_json.out), as_json.err) == ([], "")
+    assert (await terminal.run("history", "a", *flags)).err == ""
+
+
+@pytest.mark.slow
 async def test_a_value_does_not_steer_the_terminal(terminal):
     for value in ("one", "\x1b[2Jtwo"):
         await say(terminal, "put", "a", value)

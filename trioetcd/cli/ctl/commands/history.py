@@ -44,6 +44,8 @@ async def history(invocation: Invocation) -> None:
     if not (parsed.is_on("who") or parsed.text("from")):
         text = "".join(f"{one.revision:>10}  {_what(one)}\n" for one in found)
         session.show(own_answer(text, lambda: [_version_json(one) for one in found]))
+        if not found:
+            _explain_no_versions(invocation, key)
         return
     if parsed.text("history"):  # it may be another cluster's, whose revisions mean other changes
         found = []
@@ -61,6 +63,21 @@ async def history(invocation: Invocation) -> None:
             lambda: [_version_json(version) | who.to_json() for version, who in changes],
         )
     )
+    if not changes:
+        _explain_no_versions(invocation, key)
+
+
+def _explain_no_versions(invocation: Invocation, key: bytes) -> None:
+    """Scripts rely on the empty output and on status 0, so this goes to standard error."""
+    parsed = invocation.parsed
+    if parsed.text("write-out") == "json":
+        return  # an empty list is clear enough
+    message = f"found no version of the key {go_quote(key)}"
+    if parsed.number("from-rev") or parsed.number("to-rev"):
+        message += " in the requested revisions"
+    elif not parsed.text("from"):
+        message += ": it has never existed, or was deleted before the last compaction"
+    invocation.session.console.complain(message)
 
 
 async def _archived(invocation: Invocation, key: bytes) -> list[Change]:
