@@ -98,6 +98,7 @@ class Prober:
         """
         local_responses = 0
 
+        @trio.lowlevel.enable_ki_protection
         async def read_locally() -> None:
             nonlocal local_responses
             while not isinstance(error := await self._send(LOCAL), NoLeader):
