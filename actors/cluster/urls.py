@@ -12,6 +12,8 @@ from collections.abc import Callable, Iterable
 
 from trioetcd.wire.errors import BadURL
 
+DEFAULT_PEER_URL = "http://localhost:2380"  # etcd's
+
 _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*):(.*)", re.DOTALL)
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _HOST_PORT = re.compile(r"(?:\[[^\[\]]*\]|[^:\[\]]*):[0-9]+")

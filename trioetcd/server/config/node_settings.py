@@ -15,6 +15,7 @@ from pathlib import Path
 from trioetcd.actors.auth.passwords import DEFAULT_COST, MAX_BYTES
 from trioetcd.actors.auth.simple_tokens import DEFAULT_TTL
 from trioetcd.actors.auth.tokens import JWTSettings
+from trioetcd.actors.cluster.urls import DEFAULT_PEER_URL
 from trioetcd.actors.cluster.versions import parse_version
 from trioetcd.actors.mvcc.checks import DEFAULT_MAX_TXN_OPS
 from trioetcd.actors.snapshot.actor import Retention
@@ -140,7 +141,7 @@ class NodeSettings:
     # The other members reach this member there.  For a founder, the default is its entry in
     # `founders`.
     peer_urls: tuple[str, ...] = set_by(
-        flag.urls("initial-advertise-peer-urls", "http://localhost:2380", "Peer URLs to advertise.")
+        flag.urls("initial-advertise-peer-urls", DEFAULT_PEER_URL, "Peer URLs to advertise.")
     )
     # If `open_node` is given `listen`, those URLs are the default.
     client_urls: tuple[str, ...] = set_by(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from trioetcd.actors.cluster.urls import DEFAULT_PEER_URL
 from trioetcd.server.config import flag
 from trioetcd.server.config.flag import Flag, set_by
 from trioetcd.wire.http2.limits import KeepAlive, Limits
@@ -22,9 +23,7 @@ class ListenSettings:
         flag.urls("listen-client-http-urls", "", "URLs to listen on for HTTP requests only.")
     )
     peer_urls: tuple[str, ...] = set_by(
-        flag.urls(
-            "listen-peer-urls", "http://localhost:2380", "URLs to listen on for other members."
-        )
+        flag.urls("listen-peer-urls", DEFAULT_PEER_URL, "URLs to listen on for other members.")
     )
     metrics_urls: tuple[str, ...] = set_by(
         flag.urls("listen-metrics-urls", "", "More URLs to serve metrics and health on.")

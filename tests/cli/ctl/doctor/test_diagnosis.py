@@ -72,6 +72,20 @@ def test_a_member_of_etcd_that_has_lost_its_data_is_removed_and_added():
     assert "usual settings" not in found
 
 
+@pytest.mark.parametrize(
+    ("advertised", "offered"),
+    [("http://new:2380", "http://new:2380"), ("http://localhost:2380", "URL"), ("", "URL")],
+)
+def test_the_update_after_a_move_has_the_advertised_url_or_a_placeholder(advertised, offered):
+    failing = (
+        'trioetcd_peer_dial_failing{Remote="3",step="connection"} 1\n'
+        'etcd_network_active_peers{Remote="3"} 1'
+    )
+    moved = member(3, f'{GOOD}trioetcd_peer_urls_info{{urls="{advertised}"}} 1')
+    members = [member(1, GOOD + failing), member(2), replace(moved, peer_urls=("http://m3:2380",))]
+    assert f"member update 3 --peer-urls={offered}" in said_of(ClusterFacts(members))
+
+
 def test_a_silent_member_of_the_majority_is_reported_as_unreachable():
     """As behind a forwarded port, where the members' own URLs lead nowhere."""
     others = said_of(cluster(down(), down()))

@@ -6,6 +6,7 @@ import shlex
 from collections.abc import Iterator
 from itertools import product
 
+from trioetcd.actors.cluster.urls import DEFAULT_PEER_URL
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, name_of
 from trioetcd.cli.ctl.doctor.replicas import is_of_other_cluster
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
@@ -13,7 +14,6 @@ from trioetcd.wire.errors import LogIncomplete, OtherHistory
 from trioetcd.wire.net.network import DialStep
 
 _REFUSES_PEERS = (LogIncomplete.text, OtherHistory.text)  # such members have their own findings
-_DEFAULT_URL = "http://localhost:2380"
 # For each step, what has happened and what to check.
 _STEPS = {
     DialStep.LOOKUP: (
@@ -95,8 +95,8 @@ def _advertised_urls(peer: MemberFacts) -> list[str]:
     Cluster managers often leave the setting out, and its default names no machine.
     """
     samples = peer.metrics.values.get("trioetcd_peer_urls_info", {}) if peer.metrics else {}
-    urls = [url for labels in samples for url in dict(labels).get("urls", "").split(",")]
-    return [] if urls == [_DEFAULT_URL] else urls
+    urls = [url for labels in samples for url in dict(labels).get("urls", "").split(",") if url]
+    return [] if urls == [DEFAULT_PEER_URL] else urls
 
 
 def _reports(member: MemberFacts, gauge: str, peer: MemberFacts, **labels: str) -> bool:

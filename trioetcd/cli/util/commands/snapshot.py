@@ -16,6 +16,7 @@ from trioetcd.actors.backend.lmdb_engine import NewDatabase
 from trioetcd.actors.bolt.reader import BoltCorrupt
 from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, Status, status_of
 from trioetcd.actors.cluster.initial_cluster import BadInitialCluster
+from trioetcd.actors.cluster.urls import DEFAULT_PEER_URL
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import Table
 from trioetcd.cli.log_output import LineLog
@@ -33,13 +34,13 @@ RESTORE = {
     "data-dir": Flag("", "Path to the output data directory (default: that of --name, NAME.etcd)"),
     "wal-dir": Flag("", "Path to the WAL directory (use --data-dir if none given)"),
     "initial-cluster": Flag(
-        "default=http://localhost:2380", "Initial cluster configuration for restore bootstrap"
+        f"default={DEFAULT_PEER_URL}", "Initial cluster configuration for restore bootstrap"
     ),
     "initial-cluster-token": Flag(
         "etcd-cluster", "Initial cluster token for the etcd cluster during restore bootstrap"
     ),
     "initial-advertise-peer-urls": Flag(
-        "http://localhost:2380",
+        DEFAULT_PEER_URL,
         "List of this member's peer URLs to advertise to the rest of the cluster",
     ),
     "name": Flag("default", "Human-readable name for this member"),
