@@ -23,6 +23,8 @@ if not os.path.isdir(os.path.join(__path__[0], "wire")):
 TYPE_CHECKING = False  # not from `typing`, whose import takes as long as Python's startup
 if TYPE_CHECKING:
     from trioetcd import aio, blocking, client, errors, op, testing
+    from trioetcd.actors.auth.tokens import JWTSettings
+    from trioetcd.actors.snapshot.actor import Retention
     from trioetcd.client import (
         STM,
         Client,
@@ -37,7 +39,12 @@ if TYPE_CHECKING:
         open_client,
     )
     from trioetcd.process.signals import leave_signals_alone
-    from trioetcd.server.config.node_settings import CompactionSettings, NodeSettings
+    from trioetcd.server.config.node_settings import (
+        CompactionSettings,
+        NodeSettings,
+        SimpleTokenSettings,
+        TracingSettings,
+    )
     from trioetcd.server.errors import StartError
     from trioetcd.server.node.embedded_node import NodeStopped
     from trioetcd.server.node.running_node import Node
@@ -58,7 +65,12 @@ _HOMES = {
     "NodeStopped": "trioetcd.server.node.embedded_node",
     "open_node": "trioetcd.embedding.trio_node",
     "StartError": "trioetcd.server.errors",
-    **dict.fromkeys(("CompactionSettings", "NodeSettings"), "trioetcd.server.config.node_settings"),
+    "JWTSettings": "trioetcd.actors.auth.tokens",
+    "Retention": "trioetcd.actors.snapshot.actor",
+    **dict.fromkeys(
+        ("CompactionSettings", "NodeSettings", "SimpleTokenSettings", "TracingSettings"),
+        "trioetcd.server.config.node_settings",
+    ),
 }
 _MODULES = {"aio", "blocking", "client", "errors", "op", "testing"}
 
@@ -68,6 +80,7 @@ __all__ = [
     "Compacted",
     "CompactionSettings",
     "EtcdError",
+    "JWTSettings",
     "LeaseLost",
     "MaybeApplied",
     "NoAnswer",
@@ -76,8 +89,11 @@ __all__ = [
     "NodeStopped",
     "NotAcquired",
     "NotApplied",
+    "Retention",
+    "SimpleTokenSettings",
     "StartError",
     "TLSSettings",
+    "TracingSettings",
     "aio",
     "blocking",
     "client",

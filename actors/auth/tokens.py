@@ -7,7 +7,7 @@ Source: etcd server/auth/store.go (TokenProvider, invalidateUser).
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
 from trioetcd.wire.errors import AuthFailed, AuthOldRevision
@@ -38,12 +38,14 @@ class BadTokenOptions(Exception):
 
 @dataclass(frozen=True)
 class JWTSettings:
-    """Settings of JSON Web Tokens.  The keys are contents of PEM files, or empty."""
+    """Signed JSON Web Tokens, for `NodeSettings.tokens`.  Give all members the same keys."""
 
-    method: str
+    method: str  # The signature algorithm, such as `HS256`, `RS256`, `PS256`, `ES256` or `EdDSA`.
+    # The contents of a PEM file.  A member that has only this key verifies tokens, but issues none.
     public_key: bytes = b""
-    private_key: bytes = b""
-    ttl: float = DEFAULT_TTL
+    # The contents of a PEM file, or the shared secret if the method begins with `HS`.
+    private_key: bytes = field(default=b"", repr=False)
+    ttl: float = DEFAULT_TTL  # The seconds after the login at which a token expires.
 
 
 class StatelessTokens:

@@ -44,12 +44,15 @@ class AppliedThrough(Notice):
 
 @dataclass(frozen=True)
 class Retention:
-    """When a snapshot is made and what is kept: etcd's flags and defaults."""
+    """How much of its Raft log a member keeps, for `NodeSettings.retention`.
 
-    snapshot_count: int = 10_000  # entries between snapshots, at most
-    catchup_entries: int = 5_000  # kept in memory for followers that are a little behind
-    max_snapshots: int = 5  # files; 0: all
-    max_wals: int = 5  # segments; 0: all
+    The defaults are etcd's.  To limit the history of keys, use `CompactionSettings` instead.
+    """
+
+    snapshot_count: int = 10_000  # The largest number of log entries between two snapshots.
+    catchup_entries: int = 5_000  # The entries to keep in memory for followers that lag.
+    max_snapshots: int = 5  # The snapshot files to keep. 0 keeps all of them.
+    max_wals: int = 5  # The log segments to keep. 0 keeps all of them.
 
 
 class Snapshotter:

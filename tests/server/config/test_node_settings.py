@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import is_dataclass
 from datetime import timedelta
+from typing import get_args, get_type_hints
 
 import pytest
 
+import trioetcd
 from trioetcd import CompactionSettings, NodeSettings, open_node
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.config.node_settings import TracingSettings
@@ -148,3 +151,16 @@ async def test_a_switch_that_is_given_as_text_causes_a_warning():
     assert await problems_of(auto_reclaim="false") == [
         "`auto_reclaim` should be True or False: the text 'false' counts as True"
     ]
+
+
+def test_the_class_of_every_setting_is_public():
+    kinds = {
+        kind for hint in get_type_hints(NodeSettings).values() for kind in (hint, *get_args(hint))
+    }
+    public = {getattr(trioetcd, name) for name in trioetcd.__all__}
+    assert set(filter(is_dataclass, kinds)) - public == set()
+
+
+def test_the_settings_do_not_show_the_key_that_signs_tokens():
+    tokens = trioetcd.JWTSettings("HS256", private_key=b"sesame")
+    assert "sesame" not in repr(NodeSettings(tokens=tokens))

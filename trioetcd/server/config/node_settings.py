@@ -39,13 +39,9 @@ TOLERATED_COUNTS = ("max_learners", "bcrypt_cost", "defrag_threshold_bytes")
 
 @dataclass(frozen=True)
 class SimpleTokenSettings:
-    """Random tokens, replicated through the log, for users who log in with a password."""
+    """Random tokens for users who log in, which are the default of `NodeSettings.tokens`."""
 
-    ttl: float = DEFAULT_TTL  # seconds after its last use
-
-
-TokenSettings = SimpleTokenSettings | JWTSettings | None
-"""None: no tokens are issued."""
+    ttl: float = DEFAULT_TTL  # The seconds after its last use at which a token expires.
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -67,7 +63,7 @@ class CompactionSettings:
 
 @dataclass(frozen=True, kw_only=True)
 class TracingSettings:
-    """Export of spans to an OTLP collector."""
+    """Export of spans to an OTLP collector, for `NodeSettings.tracing`."""
 
     address: str = set_by(
         flag.text(
@@ -93,7 +89,8 @@ class TracingSettings:
             flag.experimental("distributed-tracing-instance-id"),
         )
     )
-    sampling_ratio: float = 0.0  # of the calls that are not part of a caller's trace
+    # The share of calls to sample, from 0 to 1, among calls that are not part of a caller's trace.
+    sampling_ratio: float = 0.0
 
     def __post_init__(self) -> None:
         if not 0 <= self.sampling_ratio <= 1:
@@ -297,8 +294,8 @@ class NodeSettings:
     # A new cluster creates the user `root` with this password, and enables authentication before it
     # serves clients.  Give it to all initial members.  An existing cluster is not changed.
     root_password: str = field(default="", repr=False)
-    # The kind of token that a login returns.
-    tokens: TokenSettings = field(default_factory=SimpleTokenSettings)
+    # The kind of token that a login returns.  With None, logins with a password fail.
+    tokens: SimpleTokenSettings | JWTSettings | None = field(default_factory=SimpleTokenSettings)
     bcrypt_cost: int = set_by(flag.count("bcrypt-cost", DEFAULT_COST, "Cost of hashing passwords."))
     # Use the common name in a client's certificate as its user name.
     client_cert_auth: bool = False

@@ -6,7 +6,7 @@ Source: etcd server/auth/store.go (decomposeOpts, NewTokenProvider), options.go.
 from __future__ import annotations
 
 from trioetcd.actors.auth.tokens import DEFAULT_TTL, BadTokenOptions, JWTSettings
-from trioetcd.server.config.node_settings import SimpleTokenSettings, TokenSettings
+from trioetcd.server.config.node_settings import SimpleTokenSettings
 from trioetcd.wire.go import BadValue, read_duration
 from trioetcd.wire.net.network import reason
 
@@ -14,7 +14,7 @@ INVALID = "auth: invalid auth options"
 MAX_KEY_BYTES = 1 << 20
 
 
-def token_settings(option: str, ttl: float) -> TokenSettings:
+def token_settings(option: str, ttl: float) -> SimpleTokenSettings | JWTSettings | None:
     """`ttl` of simple tokens in seconds.  Reads the key files that the option names.
 
     Raises BadTokenOptions.
