@@ -7,7 +7,7 @@
 
 # Member
 #name: default  # Human-readable name for this member.
-#data-dir: ''  # Path to the data directory (default: ${name}.etcd).
+#data-dir: ''  # Path to the data directory; by default, the value of --name followed by .etcd.
 #wal-dir: ''  # Path to a dedicated directory for the write-ahead log.
 #snapshot-count: 10000  # Number of applied entries that triggers a snapshot.
 #snapshot-catchup-entries: 5000  # Log entries kept after a snapshot, for followers that lag.
@@ -32,8 +32,8 @@
 #grpc-keepalive-timeout: 20s  # Time to wait for the response to a ping.
 #enable-grpc-gateway: true  # Serve the JSON gateway.
 #max-learners: 1  # Maximum number of learners.
-#feature-gates: ''  # Name=true|false pairs, comma separated.
-#reported-version: 3.6.0  # etcd release to report and follow, 3.4.0 to 3.7.99 (trioetcd only).
+#feature-gates: ''  # Optional features to turn on or off, as in LeaseCheckpoint=true,CompactHashCheck=true.
+#reported-version: 3.6.0  # Version of etcd that the member reports and behaves like, from 3.4.0 to 3.7.99 (trioetcd only).
 
 # Clustering
 #initial-advertise-peer-urls: http://localhost:2380  # Peer URLs to advertise.
@@ -119,7 +119,7 @@
 #experimental-enable-lease-checkpoint-persist: false  # Enable the feature gate LeaseCheckpointPersist.
 
 client-transport-security:
-  #cert-file: ''  # Path to the client server TLS certificate.
+  #cert-file: ''  # Path to the TLS certificate of the client port.
   #key-file: ''  # Path to the key of --cert-file.
   #client-cert-file: ''  # Certificate the server uses as a client of itself.
   #client-key-file: ''  # Key of --client-cert-file.
@@ -130,7 +130,7 @@ client-transport-security:
   #allowed-hostname: ''  # Host names, one of which a client certificate must be valid for.
 
 peer-transport-security:
-  #cert-file: ''  # Path to the peer server TLS certificate.
+  #cert-file: ''  # Path to the TLS certificate of the peer port.
   #key-file: ''  # Path to the key of --peer-cert-file.
   #client-cert-file: ''  # Certificate used to connect to other members.
   #client-key-file: ''  # Key of --peer-client-cert-file.

@@ -39,30 +39,30 @@ MADE = "<!-- Made by scripts/generate/flags.py: change the code, not this page. 
 SERVE = f"""{MADE}
 # Flags of `trioetcd serve`
 
-They are etcd's, with the same names and defaults. [etcd.yaml](etcd.yaml) has the same settings as a
-configuration file, with every key.
+`trioetcd serve` has etcd's flags, with the same names and defaults, and adds some of its own.
+[etcd.yaml](etcd.yaml) shows the same settings as a configuration file.
 
-## What wins
+Write durations as `300ms`, `5m` or `2h45m`, and separate the items of a list with commas. A boolean
+flag needs no value, so `--auto-tls` is the same as `--auto-tls=true`.
 
-1. `--config-file` or `ETCD_CONFIG_FILE`: the file alone counts. The log names the flags and
-   variables that it makes void.
-2. Without a file, flags and variables count together. A setting that both give is refused:
-   `conflicting environment variable "ETCD_NAME" is shadowed by corresponding command-line flag`.
-3. What is not given has its default.
+## Flags, variables and the configuration file
 
-The log warns of unknown keys of a file and names the nearest one. In a file, `8e9` is a number.
+If you give `--config-file` or `ETCD_CONFIG_FILE`, the member takes its settings from that file, and
+logs which flags and variables it ignores. It also warns of each unknown key in the file, and
+suggests the most similar key. A number in the file may have an exponent, as in `8e9`.
 
-A flag given twice has its last value. An older name together with the current one is refused.
+Without a file, you can mix flags and variables, but it is an error to give one setting both ways:
+`conflicting environment variable "ETCD_NAME" is shadowed by corresponding command-line flag`.
 
-Durations are written `300ms`, `5m` or `2h45m`, lists with commas. A switch may stand alone:
-`--auto-tls` is `--auto-tls=true`.
+If you repeat a flag, its last value applies. It is an error to give a flag under both its current
+name and an older name.
 """
 
 COMMANDS = f"""{MADE}
 # Commands of `trioetcd ctl` and `trioetcd util`
 
-`--help` behind a command says more. The flags that every command of `ctl` takes have variables,
-too: `--command-timeout` is `ETCDCTL_COMMAND_TIMEOUT`.
+Add `--help` to a command for its full description. The flags that all commands of `ctl` share also
+have variables, such as `ETCDCTL_COMMAND_TIMEOUT` for `--command-timeout`.
 """
 
 FILE = """\
@@ -74,12 +74,27 @@ FILE = """\
 # Made by scripts/generate/flags.py.
 """
 
+FEATURE_GATES = """
+## Feature gates
+
+A feature gate turns optional behaviour on or off, as in
+`--feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=true`.
+
+"""
+
 GATES = {
-    "InitialCorruptCheck": "compares the member's data with the others' before it serves",
-    "CompactHashCheck": "compares members after compactions, every `--compact-hash-check-time`",
-    "LeaseCheckpoint": "leases keep what is left of their time when the leader changes",
-    "LeaseCheckpointPersist": "nothing more; needs `LeaseCheckpoint`",
+    "InitialCorruptCheck": "A starting member compares its data with its peers' before it serves.",
+    "CompactHashCheck": "The leader compares the hashes that the members compute in compactions.",
+    "LeaseCheckpoint": "Leases keep their remaining time when the leader changes.",
+    "LeaseCheckpointPersist": "This gate requires `LeaseCheckpoint`, and has no further effect.",
 }
+
+WITHOUT_EFFECT = """
+## Accepted without effect
+
+A member accepts these flags, so that command lines that were written for etcd keep working.
+
+"""
 
 
 def table(head: Sequence[str], rows: Iterator[Sequence[str]]) -> str:
@@ -122,26 +137,29 @@ def serve_page() -> str:
             if flag.section == section and has_effect(flag) and flag.name != "version"
         ]
         if rows:
-            head = ("flag", "variable", "default", "what it does")
+            head = ("Flag", "Variable", "Default", "Description")
             parts.append(f"\n## {section}\n\n{table(head, iter(rows))}")
-    parts.append("\n## Feature gates\n\n`--feature-gates=Name=true,Name=false`\n\n")
-    shown = ((f"`{name}`", show_value(on), GATES.get(name, "")) for name, on in gate_rows())
-    parts.append(table(("gate", "default", "what it does"), shown))
-    others = ", ".join(f"`{name}`" for name in feature_gates.DEFAULTS if name not in GATES)
-    parts.append(f"\nAccepted without effect, or for groups: {others}.\n")
-    parts.append("\n## Accepted without effect\n\n")
+    parts += [FEATURE_GATES, gates_text(), WITHOUT_EFFECT]
     vain = (flag for flag in FLAGS if not has_effect(flag) and flag.name not in REFUSED)
     rows = [(f"`--{flag.name}`", cell(flag.meaning)) for flag in vain if flag not in ANCIENT]
-    parts.append(table(("flag", "why"), iter(rows)))
-    parts.append(f"\nAlso, from etcd 2: {', '.join(f'`--{flag.name}`' for flag in ANCIENT)}.\n")
-    parts.append("\n## Refused\n\n")
+    parts.append(table(("Flag", "Reason"), iter(rows)))
+    ancient = ", ".join(f"`--{flag.name}`" for flag in ANCIENT)
+    parts.append(f"\nThese flags have had no effect since etcd 2: {ancient}.\n")
+    parts.append("\n## Refused\n\nA member does not start if you use one of these features.\n\n")
     refused = ((f"`--{name}`", cell(BY_NAME[name].meaning)) for name in REFUSED)
-    parts.append(table(("flag", "why"), refused))
+    parts.append(table(("Flag", "Reason"), refused))
     return "".join(parts)
 
 
-def gate_rows() -> Iterator[tuple[str, bool]]:
-    return ((name, on) for name, on in feature_gates.DEFAULTS.items() if name in GATES)
+def gates_text() -> str:
+    defaults = feature_gates.DEFAULTS
+    rows = ((code(name), show_value(defaults[name]), effect) for name, effect in GATES.items())
+    others = (name for name in defaults if name not in (*GATES, *feature_gates.GROUPS))
+    return (
+        f"{table(('Gate', 'Default', 'Effect'), rows)}\n"
+        f"These gates are accepted, but have no effect: {', '.join(map(code, others))}.\n\n"
+        "`AllAlpha` sets all gates that are off by default, and `AllBeta` sets all the others.\n"
+    )
 
 
 def in_file(flag: Flag) -> str:
@@ -187,10 +205,10 @@ def commands_page() -> str:
         (f"`{command.name} {cell(command.usage)}".rstrip() + "`", cell(command.short), own(command))
         for command in ctl.all_commands()
     ]
-    head = ("command", "what it does", "flags")
+    head = ("Command", "Description", "Flags")
     parts.append(table(head, iter(rows)))
     parts.append("\n### Flags of every command\n\n")
-    parts.append(table(("flag", "default", "what it does"), flag_rows(GLOBAL)))
+    parts.append(table(("Flag", "Default", "Description"), flag_rows(GLOBAL)))
     parts.append("\n## `trioetcd util`\n\n")
     rows = [
         (f"`{' '.join(command.path)}`", cell(command.short), own(command))
@@ -198,9 +216,9 @@ def commands_page() -> str:
     ]
     parts.append(table(head, iter(rows)))
     parts.append("\n## `trioetcd gateway start`\n\n")
-    parts.append(table(("flag", "default", "what it does"), flag_rows(GATEWAY_FLAGS)))
+    parts.append(table(("Flag", "Default", "Description"), flag_rows(GATEWAY_FLAGS)))
     parts.append("\n## `trioetcd grpc-proxy start`\n\n")
-    parts.append(table(("flag", "default", "what it does"), flag_rows(PROXY_FLAGS)))
+    parts.append(table(("Flag", "Default", "Description"), flag_rows(PROXY_FLAGS)))
     return "".join(parts)
 
 

@@ -55,7 +55,11 @@ _RETENTION, _KEEP_ALIVE = Retention(), KeepAlive()
 MEMBER = section(
     "Member",
     OF_FIELDS["name"],
-    text("data-dir", "", "Path to the data directory (default: ${name}.etcd)."),
+    text(
+        "data-dir",
+        "",
+        "Path to the data directory; by default, the value of --name followed by .etcd.",
+    ),
     text("wal-dir", "", "Path to a dedicated directory for the write-ahead log."),
     count(
         "snapshot-count",
@@ -121,8 +125,8 @@ MEMBER = section(
     OF_FIELDS["socket-reuse-port"],
     ignored("socket-reuse-address", parse_bool, False, "Listeners always have SO_REUSEADDR."),
     OF_FIELDS["enable-grpc-gateway"],
-    seconds("raft-read-timeout", 5.0, "Read timeout of connections between members."),
-    seconds("raft-write-timeout", 5.0, "Write timeout of connections between members."),
+    seconds("raft-read-timeout", 5.0, "Read timeouts between members are chosen automatically."),
+    seconds("raft-write-timeout", 5.0, "Write timeouts between members are chosen automatically."),
     ignored(
         "memory-mlock",
         parse_bool,
@@ -131,7 +135,12 @@ MEMBER = section(
         experimental("memory-mlock"),
     ),
     OF_FIELDS["max-learners"],
-    Flag("feature-gates", parse_gates, {}, "Name=true|false pairs, comma separated."),
+    Flag(
+        "feature-gates",
+        parse_gates,
+        {},
+        "Optional features to turn on or off, as in LeaseCheckpoint=true,CompactHashCheck=true.",
+    ),
     OF_FIELDS["reported-version"],
     text(
         "config-file",
@@ -166,8 +175,8 @@ CLUSTERING = section(
     text("join-cert", "", "Client certificate for --join (default: this member's certificate)."),
     text("join-key", "", "Key of --join-cert."),
     text("join-cacert", "", "CA for --join (default: --trusted-ca-file, or the peer CA)."),
-    text("discovery", "", "URL of the v2 discovery service; not supported."),
-    text("discovery-proxy", "", "HTTP proxy for the v2 discovery service."),
+    text("discovery", "", "The v2 discovery service is not supported."),
+    text("discovery-proxy", "", "The v2 discovery service is not supported."),
     Flag(
         "discovery-fallback",
         parse_choice("exit", "proxy"),
@@ -211,7 +220,7 @@ CLUSTERING = section(
         "periodic",
         "Unit of the retention: 'periodic' for time, 'revision' for revisions.",
     ),
-    switch("enable-v2", False, "The v2 API; not supported."),
+    switch("enable-v2", False, "The v2 API is not supported."),
     ignored(
         "v2-deprecation",
         parse_choice(
@@ -221,12 +230,12 @@ CLUSTERING = section(
         "There is no v2 store.",
         experimental("v2-deprecation"),
     ),
-    text("proxy", "off", "The v2 proxy; not supported."),
+    text("proxy", "off", "The v2 proxy is not supported."),
     ignored(
         "next-cluster-version-compatible",
         parse_bool,
         False,
-        "Late releases of 3.4 have it, for clusters of mixed releases.",
+        "Only etcd 3.4 needs this flag, to run in a cluster of etcd 3.5.",
     ),
     ignored("proxy-failure-wait", parse_uint, 5000, "There is no v2 proxy."),
     ignored("proxy-refresh-interval", parse_uint, 30000, "There is no v2 proxy."),
@@ -237,7 +246,7 @@ CLUSTERING = section(
 
 SECURITY = section(
     "Security",
-    text("cert-file", "", "Path to the client server TLS certificate."),
+    text("cert-file", "", "Path to the TLS certificate of the client port."),
     text("key-file", "", "Path to the key of --cert-file."),
     text("client-cert-file", "", "Certificate the server uses as a client of itself."),
     text("client-key-file", "", "Key of --client-cert-file."),
@@ -258,7 +267,7 @@ SECURITY = section(
         "",
         "Directory made by `util certs`, for mutual TLS between members (trioetcd only).",
     ),
-    text("peer-cert-file", "", "Path to the peer server TLS certificate."),
+    text("peer-cert-file", "", "Path to the TLS certificate of the peer port."),
     text("peer-key-file", "", "Path to the key of --peer-cert-file."),
     text("peer-client-cert-file", "", "Certificate used to connect to other members."),
     text("peer-client-key-file", "", "Key of --peer-client-cert-file."),
@@ -284,8 +293,8 @@ SECURITY = section(
     text("tls-max-version", "", "Highest TLS version allowed."),
     OF_FIELDS["cors"],
     OF_FIELDS["host-whitelist"],
-    ignored("ca-file", parse_text, "", "Deprecated by trusted-ca-file."),
-    ignored("peer-ca-file", parse_text, "", "Deprecated by peer-trusted-ca-file."),
+    ignored("ca-file", parse_text, "", "Use --trusted-ca-file instead."),
+    ignored("peer-ca-file", parse_text, "", "Use --peer-trusted-ca-file instead."),
 )
 
 AUTH = section(
@@ -387,7 +396,7 @@ CHECKS = section(
     seconds(
         "downgrade-check-time",
         5.0,
-        "Time between downgrade checks.",
+        "The time between checks of a downgrade cannot be changed.",
         experimental("downgrade-check-time"),
     ),
     count(
@@ -417,12 +426,12 @@ CHECKS = section(
     switch(
         "experimental-stop-grpc-service-on-defrag",
         False,
-        "Enable the feature gate StopGRPCServiceOnDefrag.",
+        "A defragmentation does not interrupt clients.",
     ),
     switch(
         "experimental-txn-mode-write-with-shared-buffer",
         True,
-        "Sets the feature gate of that name, which has no effect.",
+        "This flag tunes a buffer that only etcd has.",
     ),
     ignored("experimental-enable-v2v3", parse_text, "", "There is no v2 API."),
 )

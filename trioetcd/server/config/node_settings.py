@@ -127,7 +127,8 @@ class NodeSettings:
             "reported-version",
             flag.parse_release,
             ETCD_VERSION,
-            "etcd release to report and follow, 3.4.0 to 3.7.99 (trioetcd only).",
+            "Version of etcd that the member reports and behaves like, from 3.4.0 to 3.7.99 "
+            "(trioetcd only).",
         )
     )
     # The data directory.  With None, the member keeps everything in memory.
