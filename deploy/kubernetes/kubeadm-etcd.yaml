@@ -17,7 +17,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: etcd
-      image: trioetcd:0.7.0
+      image: trioetcd:0.8.0
       command:
         - etcd
         - --name=control-1

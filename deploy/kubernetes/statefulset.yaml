@@ -61,7 +61,7 @@ spec:
                   matchLabels: {app: etcd}
       containers:
         - name: etcd
-          image: trioetcd:0.7.0
+          image: trioetcd:0.8.0
           env:
             - name: POD
               valueFrom:
