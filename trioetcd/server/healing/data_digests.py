@@ -8,6 +8,7 @@ cannot renew its leases anyway.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from itertools import chain
 from typing import TYPE_CHECKING
 
@@ -15,23 +16,26 @@ from trioetcd.actors.backend.buckets import ALARM, AUTH, AUTH_ROLES, AUTH_USERS
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.cluster.origin import digest
 from trioetcd.actors.mvcc.hash import KVHash
-from trioetcd.server.api.pipeline.sliced_work import read_through
 from trioetcd.wire.errors import EtcdError
 
 if TYPE_CHECKING:
     from trioetcd.actors.apply.actor import MvccActor
     from trioetcd.actors.mvcc.store import Store
-    from trioetcd.server.api.pipeline.clients import Client
 
 _WITHOUT_HISTORY = (AUTH, AUTH_USERS, AUTH_ROLES, ALARM)
 
 
 class DataDigests:
-    def __init__(self, store: Store, mvcc: MvccActor, client: Client) -> None:
-        """The rows are read in the turns of `client`."""
+    def __init__(
+        self,
+        store: Store,
+        mvcc: MvccActor,
+        read_through: Callable[[Callable[[], bool]], Awaitable[None]],
+    ) -> None:
+        """`read_through` calls a step until it returns False, and lets other work run between."""
         self._store = store
         self._mvcc = mvcc
-        self._client = client
+        self._read_through = read_through
         # By revision and applied index.  A copy asks again whenever its peer calls.
         self._latest: dict[tuple[int, int], int] = {}
 
@@ -53,7 +57,7 @@ class DataDigests:
         with self._mvcc.pins.pinned(0):  # no compaction starts while rows are hashed
             await self._mvcc.wait_compaction_idle()
             keys = KVHash(self._store, revision)
-            await read_through(keys.step, self._client)
+            await self._read_through(keys.step)
         scan = self._store.backend.scan
         others = [digest(*chain.from_iterable(scan(bucket))) for bucket in _WITHOUT_HISTORY]
         return digest(*(b"%d" % part for part in (keys.value, *others)))

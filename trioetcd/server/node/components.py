@@ -43,6 +43,7 @@ from trioetcd.server.api.pipeline.leases_router import LeasesRouter
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
+from trioetcd.server.api.pipeline.sliced_work import read_through
 from trioetcd.server.audit import AuditFile
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.healing.arbiter import Arbiter
@@ -379,7 +380,9 @@ class Components:
         file = IdentityFile(identity, disk, storage.paths.identity, self.file_executor, log)
         origins = Origins(file, core, membership, links, partial(first_in_log, disk, wal))
         digests = RequestDigests(core.log, identity, disk, wal, self.backend_executor)
-        data = DataDigests(self.store, self.mvcc, self.reads.clients.own)
+        data = DataDigests(
+            self.store, self.mvcc, partial(read_through, client=self.reads.clients.own)
+        )
         report = SelfReport(
             identity,
             origins,
