@@ -87,7 +87,8 @@ class Salvager:
             found.doubts.append(
                 f"the cluster has {len(found.members)} members: other members may have later "
                 "writes, and may have discarded this member's last writes; use the member with "
-                "the highest term and, if the terms are equal, the highest log entry"
+                "the highest term and, if the terms are equal, the highest log entry, but do not "
+                "count members that have run on an earlier copy, or as a separate cluster"
             )
         return found
 

@@ -28,8 +28,9 @@ _RULES = {
     "outgrown": (
         "has later data than this member's copy, but no leader",
         "# to continue with this member's copy, stop that machine",
-        "# to continue with the later data, start the other members of its cluster; if they are "
-        "lost, see docs/operate/recovery.md, The majority is lost",
+        "# to continue with the later data, start the other members of its cluster",
+        "# if there are none, or they are lost, make that machine the survivor, whatever its "
+        "term: see docs/operate/recovery.md, The majority is lost",
     ),
     "twin": (
         "runs as a second process of a member",

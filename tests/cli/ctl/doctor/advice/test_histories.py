@@ -88,6 +88,25 @@ def test_a_member_that_has_bootstrapped_again_keeps_either_history(kept: str):
     operate(play, 1, joinable=True)
 
 
+def test_the_second_of_two_voters_is_the_survivor_although_the_copy_has_the_higher_term():
+    async def play(operator: Operator) -> None:
+        copy = await operator.copy("m1")
+        await operator.join("m2")
+        await operator.ctl("put key later")
+        await operator.stop("m2")
+        await operator.roll_back("m1", copy)
+        await operator.ctl("put key stray")
+        operator.start("m2")
+        await operator.expect(
+            "m2:2380 has later data than this member's copy",
+            advice=["if there are none, or they are lost, make that machine the survivor"],
+        )
+        await operator.recover_from("m2", "m1")
+        await operator.expect_value("later", "m1", "m2")
+
+    operate(play, 1, joinable=True)
+
+
 def test_a_copy_from_before_the_growth_serves_alone_or_gives_way():
     async def play(operator: Operator) -> None:
         copy = await operator.copy("m1")
