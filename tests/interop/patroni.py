@@ -23,7 +23,7 @@ import tempfile
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
@@ -107,7 +107,9 @@ class Node:
         if self._process is not None and self._process.poll() is None:
             self._process.kill()
             self._process.wait()
-            subprocess.run(["pkill", "-KILL", "-f", f"{self._home}/data"], check=False)
+            with suppress(FileNotFoundError, ProcessLookupError):  # PostgreSQL may not be running
+                pid = (self._home / "data" / "postmaster.pid").read_text().splitlines()[0]
+                os.kill(abs(int(pid)), signal.SIGKILL)  # negative in single-user mode
 
     def sql(self, text: str) -> str:
         done = subprocess.run(
