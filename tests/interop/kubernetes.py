@@ -3,10 +3,12 @@
     python -m tests.interop.kubernetes PROGRAMS                      # on trioetcd
     python -m tests.interop.kubernetes PROGRAMS --server etcd-3.5.1  # on Go's
 
-PROGRAMS is a directory with kube-apiserver, kube-controller-manager, kube-scheduler and kubemark,
-whose nodes run pods that are not there.  Prints a line for each step, and how long etcd took as the
-API server has it.  Exits with 1 if a step is not got over, or if what the API server knows from its
-watches is not what etcd holds.
+PROGRAMS is a directory with kube-apiserver, kube-controller-manager and kube-scheduler, such as
+that of conda-forge's kubernetes-server.  No container runs: the nodes are those of kubemark if the
+directory has it, and are otherwise simulated by `kubernetes_nodes`.
+
+Prints a line for each step, and etcd's latency as the API server measures it.  Exits with 1 if a
+step does not finish, or if what the API server knows from its watches is not what etcd holds.
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ import ssl
 import subprocess
 import sys
 import tempfile
+import threading
 import urllib.request
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
@@ -28,6 +31,7 @@ from typing import Any
 
 from tests.free_port import free_port
 from tests.interop.commands import make_certificates
+from tests.interop.kubernetes_nodes import run_nodes
 from tests.interop.misfortunes import NotGotOver, until
 from tests.interop.processes import KINDS, Server
 from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads
@@ -59,6 +63,7 @@ class Plane:
         self._tls = unverified()
         self._running: dict[str, subprocess.Popen[bytes]] = {}
         self._nodes: dict[str, tuple[str, ...]] = {}  # their flags
+        self._stopped = threading.Event()
         (home / "tokens").write_text(f'{TOKEN},admin,1,"system:masters"\n')
         (home / "kubeconfig").write_text(json.dumps(self._kubeconfig()))
 
@@ -109,8 +114,11 @@ class Plane:
         known = "--kubeconfig=kubeconfig"
         self._start("controllers", "kube-controller-manager", known, "--cert-dir=controllers")
         self._start("scheduler", "kube-scheduler", known)
-        for number in range(nodes):
-            name = f"node{number}"
+        names = [f"node{number}" for number in range(nodes)]
+        if not (self._programs / "kubemark").exists():
+            threading.Thread(target=run_nodes, args=(self.ask, names, self._stopped)).start()
+            return
+        for name in names:
             self._nodes[name] = (
                 "--morph=kubelet",
                 f"--name={name}",
@@ -123,6 +131,8 @@ class Plane:
 
     def kill(self, name: str = "") -> None:
         """One, or all."""
+        if not name:
+            self._stopped.set()
         for one in [name] if name else list(self._running):
             process = self._running.pop(one)
             process.kill()
