@@ -167,8 +167,13 @@ class Play:
         return None
 
     def whole(self) -> bool:
-        """Patroni knows three members, and PostgreSQL streams to two: old Patronis do not tell."""
-        if len(self.nodes[0].cluster()) != len(self.nodes):
+        """Whether Patroni reports three running members, and PostgreSQL streams to two.
+
+        Neither is enough alone: old releases of Patroni do not report the streaming, and
+        PostgreSQL also streams to the pg_basebackup of a replica that has not started yet.
+        """
+        states = [member["state"] for member in self.nodes[0].cluster()]
+        if sum(state in ("running", "streaming") for state in states) != len(self.nodes):
             return False
         leader = self.leader()
         streaming = "select count(*) from pg_stat_replication where state = 'streaming'"
