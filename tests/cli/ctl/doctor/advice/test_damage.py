@@ -57,7 +57,7 @@ def test_a_member_with_an_incomplete_log_gets_a_leader(is_lost: bool):
             advice=[
                 "start all other members",
                 "every member until then",
-                "if there are none, or they are lost",
+                "if there are none, or they are lost: see",
             ],
         )
         if is_lost:
