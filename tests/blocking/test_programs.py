@@ -19,6 +19,11 @@ URL = sys.argv[1]
 
 def exit_code(child):
     return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+
+def wait_until_in_line(client, queue):
+    # A worker that is cancelled during the grant of the line's lease leaves that lease to expire.
+    while not client.get_prefix(f"__claims/{queue}/~ticket-"):
+        time.sleep(0.01)
 """
 
 
@@ -48,9 +53,13 @@ def program(server):
 def test_ctrl_c_ends_a_call_that_waits(program):
     printed = program(
         """
+def interrupt():
+    wait_until_in_line(client, "empty")
+    os.kill(os.getpid(), signal.SIGINT)
+
 with blocking.open_client(URL) as client:
     client.put("a", "1")
-    threading.Timer(0.2, os.kill, (os.getpid(), signal.SIGINT)).start()
+    threading.Thread(target=interrupt).start()
     try:
         client.queue("empty").get()
     except KeyboardInterrupt:
@@ -125,6 +134,7 @@ def work():
 for _ in range(5):
     threading.Thread(target=work, daemon=True).start()
 threading.Thread(target=client.queue("empty").get, daemon=True).start()
+wait_until_in_line(client, "empty")
 """,
     "with a last call": "atexit.register(client.put, 'last', 'x')",
 }
