@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from tests.cli.ctl.doctor.samples import GOOD, NOW, cluster, member, said_of
-from tests.cli.ctl.terminal import URL, Terminal
+from tests.cli.ctl.terminal import URL, Terminal, say
 from trioetcd import NodeSettings, open_node
 from trioetcd.cli.ctl.doctor.diagnosis import diagnose
 from trioetcd.cli.ctl.doctor.findings import Severity, grouped
@@ -119,17 +119,24 @@ async def test_replicas_with_and_without_a_client_port_are_shown_with_their_lag(
         settings = NodeSettings(name=name, peer_urls=urls, join=(URL,), replica=True)
         return open_node(settings, network=network, listen=listen)
 
+    async def lags() -> list[int]:
+        shown = r"replicas: inside \((\d+) entries behind\), served \((\d+) entries behind\)\n"
+        return [int(lag) for lag in re.search(shown, await say(terminal, "doctor")).groups()]
+
+    in_flight = 2  # `doctor` lists the alarms at both client ports, and each list is a log entry
     async with (
         open_node(NodeSettings(name="m", joinable=True), network=network, listen=[URL]),
         replica("inside", 7001) as inside,
         replica("served", 7002, "http://127.0.0.1:7003"),
     ):
         await trio.sleep(1)
-        done = await terminal.run("doctor")
-        assert "replicas: inside (0 entries behind), served (0 entries behind)\n" in done.out
-        assert done.status == 0
+        assert max(await lags()) <= in_flight
         rows = json.loads((await terminal.run("top", "--once", "-w=json")).out)["members"]
         assert [one["role"] for one in rows] == ["leader", "replica", "replica"]
         inside.parts.raft.set_room(False, 0)  # it appends nothing
-        await terminal.run("put", "a", "1")
-        assert re.search(r"inside \([1-9] entries behind", (await terminal.run("doctor")).out)
+        for _ in range(10):
+            await say(terminal, "put", "a", "1")
+        await trio.sleep(1)
+        stalled, healthy = await lags()
+        assert stalled >= 10
+        assert healthy <= in_flight
