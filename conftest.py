@@ -10,7 +10,6 @@ import sys
 from collections.abc import Iterator
 
 import pytest
-import trio
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
@@ -18,6 +17,7 @@ pytest_plugins = [
     "pytester",
     "tests.collection",
     "tests.prerequisites",
+    "tests.repeatability",
     "tests.selection",
     "tests.timing",
 ]
@@ -85,12 +85,6 @@ def _cpu_limit(request: pytest.FixtureRequest) -> Iterator[None]:
     signal.setitimer(signal.ITIMER_VIRTUAL, max(CPU_SECONDS, marker.args[0] if marker else 0))
     yield
     signal.setitimer(signal.ITIMER_VIRTUAL, 0)
-
-
-@pytest.fixture(autouse=True)
-def _seeded_scheduler() -> None:
-    """Trio runs tasks in a random order; with a seed, a test without threads or sockets repeats."""
-    trio._core._run._r.seed(os.environ.get("TRIOETCD_SCHEDULER_SEED", "0"))
 
 
 def _take_interrupts() -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any
@@ -12,13 +11,13 @@ import trio
 from tests.cli.ctl.doctor.advice.reader import Reader
 from tests.cli.ctl.terminal import say
 from tests.polling import until
+from tests.repeatability import SEED
 from tests.sim.cluster import Cluster, run_cluster, simple_settings
 from tests.sim.damage.images import Image
 from tests.sim.member import FaultyMember
 from tests.sim.simulation import first_error
 from trioetcd.actors.backend.buckets import KEY
 
-SEED = int(os.environ.get("TRIOETCD_SCHEDULER_SEED", "0"))
 CONNECTED_SECONDS = 6  # until the cluster accepts a change of its members
 JOIN = ("http://m1:2379",)
 
