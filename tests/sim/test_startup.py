@@ -274,3 +274,28 @@ def test_empty_members_get_the_data_of_a_restored_one_that_waits_for_them(with_f
             assert await keys_at(cluster, member) == KEYS.keys()
 
     scenario(play, data_dir="data")
+
+
+# -- A member restarts with its data under another name
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("members", [1, 3])
+def test_a_renamed_member_keeps_its_id_and_its_data(members):
+    async def names(cluster: Cluster) -> dict[int, str]:
+        async with library(cluster, *cluster.members) as client:
+            return {one.id: one.name for one in await client.cluster.members()}
+
+    async def play(cluster: Cluster) -> None:
+        member = cluster.members[0]
+        expected = await names(cluster) | {member.node.parts.member_id: "renamed"}
+        member.kill()
+        await member.ended()
+        listed = dict(member.settings.initial_cluster)
+        listed["renamed"] = listed.pop(member.name)
+        member.settings = replace(member.settings, name="renamed", initial_cluster=listed)
+        assert await outcome(member) == ""
+        assert (await keys_at(cluster, member), healings(member)) == (KEYS.keys(), 0)
+        assert await names(cluster) == expected
+
+    scenario(play, members=members, data_dir="data")
