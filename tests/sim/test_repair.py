@@ -33,6 +33,7 @@ from trioetcd.actors.kernel import describe
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.errors import EtcdError, MemberDamaged
 from trioetcd.server.config.node_settings import CompactionSettings
+from trioetcd.server.healing.standing import Confirmation, Standing
 from trioetcd.server.storage.rebuild import CannotRebuild, Rebuilder
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.pb import etcdserverpb, v3lockpb
@@ -594,3 +595,21 @@ def test_a_hash_request_that_waits_for_a_compaction_is_refused_when_damage_is_fo
             await damaged.node.services.maintenance.hash_kv_of(b"")
 
     scenario(play, compaction=CompactionSettings(batch_keys=1, pause=5))
+
+
+@pytest.mark.slow
+def test_damage_that_a_peers_request_for_a_digest_finds_is_repaired():
+    async def digest_of(member: FaultyMember) -> int:
+        parts = member.node.parts
+        request = Confirmation(revision=parts.store.revision).encode()
+        return Standing.decode(await parts.self_report.respond(request)).data_digest
+
+    async def play(cluster: Cluster) -> None:
+        damaged, intact = await followers(cluster)
+        damaged.node.parts.rows.engine._buckets[KEY][b"\0"] = b"a row whose key is no revision"
+        assert await digest_of(damaged) == 0
+        await until(lambda: repairs(damaged))
+        assert await digest_of(damaged) == await digest_of(intact) != 0
+        assert repairs(intact) == 0
+
+    scenario(play, scrub_interval=0)

@@ -20,6 +20,7 @@ from trioetcd.wire.errors import EtcdError
 
 if TYPE_CHECKING:
     from trioetcd.actors.apply.actor import MvccActor
+    from trioetcd.actors.backend.actor import BackendActor
     from trioetcd.actors.mvcc.store import Store
 
 _WITHOUT_HISTORY = (AUTH, AUTH_USERS, AUTH_ROLES, ALARM)
@@ -30,11 +31,13 @@ class DataDigests:
         self,
         store: Store,
         mvcc: MvccActor,
+        backend: BackendActor,
         read_through: Callable[[Callable[[], bool]], Awaitable[None]],
     ) -> None:
         """`read_through` calls a step until it returns False, and lets other work run between."""
         self._store = store
         self._mvcc = mvcc
+        self._backend = backend
         self._read_through = read_through
         # By revision and applied index.  A copy asks again whenever its peer calls.
         self._latest: dict[tuple[int, int], int] = {}
@@ -49,8 +52,11 @@ class DataDigests:
         if state not in self._latest:
             try:
                 self._latest = {state: await self._compute(revision)}
-            except (EtcdError, DatabaseDamaged):
-                self._latest = {state: 0}
+            except EtcdError:
+                return 0
+            except DatabaseDamaged:
+                self._backend.suspect()
+                return 0
         return self._latest[state]
 
     async def _compute(self, revision: int) -> int:

@@ -380,9 +380,8 @@ class Components:
         file = IdentityFile(identity, disk, storage.paths.identity, self.file_executor, log)
         origins = Origins(file, core, membership, links, partial(first_in_log, disk, wal))
         digests = RequestDigests(core.log, identity, disk, wal, self.backend_executor)
-        data = DataDigests(
-            self.store, self.mvcc, partial(read_through, client=self.reads.clients.own)
-        )
+        read = partial(read_through, client=self.clients.own)
+        data = DataDigests(self.store, self.mvcc, self.backend, read)
         report = SelfReport(
             identity,
             origins,
