@@ -111,15 +111,12 @@ async def test_a_batch_has_a_limited_number_of_connections(loop, autojump_clock)
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs epoll")
 async def test_a_request_overtakes_connections_that_have_closed_before_it(autojump_clock):
-    async with connected(IOLoop(io_loop.EpollPoller()), 300) as ([live, *others], _):
+    async with connected(IOLoop(io_loop.EpollPoller()), 300) as ([live, *others], events):
         for one in others:
             one.theirs.send(b"last")
             one.theirs.shutdown(socket.SHUT_WR)
-        live.theirs.send(b"request")
-        while not live.received:
-            await trio.lowlevel.checkpoint()
-        assert sum(bool(one.received) for one in others) <= io_loop.BATCH_CLOSED
-        await trio.testing.wait_all_tasks_blocked()
+        await send([live], b"output")
+        assert events[: events.index("flush")].count("receive") <= 1 + io_loop.BATCH_CLOSED
         assert {(one.received, one.result) for one in others} == {(b"last", "closed")}
 
 

@@ -36,6 +36,7 @@ async def test_streams_do_not_take_all_slots_from_other_calls(autojump_clock: Cl
         with trio.fail_after(1):
             play.nursery.start_soon(play.channel.connected)
             await play.server.accept()
+            await play.settled()  # `connected` needs a free slot
             streams = [await play.channel.open_stream(METHOD) for _ in range(2)]
             asked = play.ask(b"renewal")
             second = await play.server.accept()
@@ -54,6 +55,7 @@ async def test_closing_a_channel_ends_the_streams_of_earlier_connections(autojum
         with trio.fail_after(1):
             play.nursery.start_soon(play.channel.connected)
             await play.server.accept()
+            await play.settled()  # `connected` needs a free slot
             stream = await play.channel.open_stream(METHOD)
             play.ask(b"")
             await (await play.server.accept()).request()
