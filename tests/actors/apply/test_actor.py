@@ -92,17 +92,18 @@ async def test_others_continue_while_a_long_entry_is_applied_and_see_nothing_of_
 
         async def read() -> None:
             while True:
-                answers.append((await client.get("k100"), await client.count("k")))
+                answers.append(keys if await client.get("k100") else 0)
+                answers.append(await client.count("k"))
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(read)
             await changes[write]()
             nursery.cancel_scope.cancel()
         assert await client.count("k") == 0
-    *meanwhile, last = answers  # which may have come after the change, and before its answer
-    assert len(meanwhile) > 10
-    assert all(kv is not None and count == keys for kv, count in meanwhile), answers
-    assert last[1] in (0, keys)
+    meanwhile, after = answers.count(keys), answers.count(0)
+    assert answers == [keys] * meanwhile + [0] * after
+    assert meanwhile > 20
+    assert after <= 4  # between the change and its response
 
 
 @pytest.mark.slow
