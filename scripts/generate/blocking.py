@@ -21,17 +21,11 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
 import trioetcd.client  # noqa: E402
-from trioetcd.blocking.client import (  # noqa: E402
-    BlockingStream,
-    Client,
-    Leased,
-    Opened,
-    Proxy,
-    blocking_doc,
-    blocking_signature,
-    open_client,
-    proxy_of,
-)
+from trioetcd.blocking.client import Client, Opened, open_client  # noqa: E402
+from trioetcd.blocking.proxy import Leased, Proxy  # noqa: E402
+from trioetcd.blocking.signatures import blocking_doc, blocking_signature  # noqa: E402
+from trioetcd.blocking.streams import BlockingStream  # noqa: E402
+from trioetcd.blocking.wrapping import proxy_of  # noqa: E402
 from trioetcd.client.watch import WatchResponses  # noqa: E402
 
 CLIENT = ROOT / "trioetcd" / "client"

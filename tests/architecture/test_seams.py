@@ -67,7 +67,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/client/bridge/thread.py": "Trio beside a program that blocks",
         "trioetcd/blocking/handles.py": "runs the callback of a watch, and starts threads for jobs",
         "trioetcd/client/background/caller.py": "runs a job that blocks",
-        "trioetcd/blocking/client.py": "threads may open one client at once",
+        "trioetcd/blocking/reopening.py": "threads may open one client at once",
         "trioetcd/blocking/reads.py": "waits for a response from a member's thread",
         "trioetcd/client/bridge/limits.py": "identifies the calling thread",
         "trioetcd/cli/ctl/commands/watch.py": "reads what is typed while watches go on",

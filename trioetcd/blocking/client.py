@@ -1,42 +1,46 @@
-"""Proxies of the Trio client for code that blocks: each method waits for its result.
+"""The blocking client: a Trio client on a thread of its own, which other threads call and wait for.
 
-Coroutine functions become functions, async context managers and iterators become plain ones.
+    client = open_client("http://127.0.0.1:2379")
+    client.put("greeting", "hello")
+
+Programs often keep such a client in a global variable.  It is then created at import time, perhaps
+before a fork, which no thread survives, and many threads may make its first call at once.  So
+`open_client` only checks its arguments.  The first call in each process starts Trio's thread (the
+`Loop`), and opens the Trio client there.  Calls reach that thread through a `Portal`.
+
+Most methods of `Client`, such as `put`, are not in this file, because `wrapping.py` generates them
+from the Trio client's.  What they return is in `proxy.py` (leases and jobs), `blocks.py` (context
+managers), `streams.py` (iterators), and `reopening.py` (queues and caches, which survive a fork).
 """
 
 from __future__ import annotations
 
 import inspect
 import os
-import re
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, suppress
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from datetime import timedelta
-from functools import cache, partial, update_wrapper, wraps
+from functools import partial, wraps
 from math import inf
-from threading import RLock
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
-import trio
-
 import trioetcd.client
+from trioetcd.blocking import reopening
 from trioetcd.blocking.blocks import Block
 from trioetcd.blocking.handles import CallbackWatch, Lock
-from trioetcd.blocking.jobs import JobCall, ThreadCaller
+from trioetcd.blocking.proxy import Proxy
 from trioetcd.blocking.reads import with_direct_path
+from trioetcd.blocking.reopening import CopyBlock, Reopened
+from trioetcd.blocking.signatures import blocking_signature
+from trioetcd.blocking.wrapping import blocking, method, proxy_of
 from trioetcd.client import client as trio_client
-from trioetcd.client.background.work import BackgroundJob
-from trioetcd.client.bridge import limits, proxies
 from trioetcd.client.bridge.direct_reads import DIRECT_READS
-from trioetcd.client.bridge.proxies import Mapped, has_waiting_methods, proxy_class, target_of
+from trioetcd.client.bridge.proxies import proxy_class
 from trioetcd.client.bridge.thread import ENDED, Loop, Portal
-from trioetcd.client.lease import Lease
-from trioetcd.client.proxy_decorators import Arguments, arguments_of, is_held_by_lease
 from trioetcd.client.recipes.cache import Cache, open_cache
 from trioetcd.client.recipes.lock import DEFAULT_TTL
 from trioetcd.client.recipes.settings import Settings, open_settings
-from trioetcd.client.transport.callers import on_callers_thread
 from trioetcd.client.transport.urls import User, addresses_and_user
 from trioetcd.client.values import Data, Value, to_bytes
 from trioetcd.client.watch import Batch
@@ -45,358 +49,12 @@ from trioetcd.process.statements import Statement, tracked_exit
 from trioetcd.wire.http1.proxy import check_proxy, with_proxy
 from trioetcd.wire.net.network import RealNetwork
 
-READS = {"Cache.get", "Cache.text"}  # thread-safe: called without the loop
 STATELESS_RECIPES = {"queue", "priority_queue", "barrier", "double_barrier", "schedule_control"}
 T = TypeVar("T")
 
 
-class Proxy(proxies.Proxy):
-    """A part of the client, or the value of one of its blocks."""
-
-    def __init__(self, portal: Portal, target: Any) -> None:
-        self._portal = portal
-        self._target = target
-
-    def _wrap(self, value: Any) -> Any:
-        return blocking(self._portal, value)
-
-    def _property(self, name: str) -> Any:
-        """In the loop, since some properties use Trio's clock."""
-        return self._portal.run(_at_once(partial(getattr, self._target, name)))
-
-    def __repr__(self) -> str:
-        return f"<blocking {self._target!r}>"
-
-
-class Leased(Proxy):
-    """Something that is held by a lease."""
-
-    _job_call: JobCall | None = None  # if this is the argument of a job's function
-
-    @property
-    def is_lost(self) -> bool:
-        """Whether the lease has expired or may expire soon: stop the work that depends on it."""
-        calls = (one for one in (self._job_call, *limits.entered()) if isinstance(one, JobCall))
-        is_interrupted = any(call.report_interruption() for call in calls)
-        return is_interrupted or self._lease.is_lost or self._portal.loop.has_ended
-
-    def _property(self, name: str) -> Any:
-        """None of these properties needs the loop."""
-        return self._attribute(name)
-
-    @property
-    def _lease(self) -> Lease:
-        lease: Lease = getattr(self._target, "lease", self._target)
-        return lease
-
-
-class Reopened(Proxy):
-    """An object that its first use in a forked child makes again, such as a queue."""
-
-    _reopen: Callable[[], Reopened] | None = None
-
-    def __init__(self, portal: Portal, target: Any) -> None:
-        self._opened = portal, target
-
-    def _own(self) -> tuple[Portal, Any]:
-        # The same as `is_foreign`, whose call would add a tenth to a read of a cache.
-        if not self._opened[0].loop.process_flag[0] and self._reopen is not None:
-            self._opened = self._reopen()._opened
-        return self._opened
-
-    @property
-    def _portal(self) -> Portal:  # type: ignore[override]
-        return self._own()[0]
-
-    @property
-    def _target(self) -> Any:
-        return self._own()[1]
-
-
-class LocalCopy(Reopened):
-    """A cache or settings, which can be reopened while its block is open."""
-
-    def _property(self, name: str) -> Any:
-        """Only `staleness` needs the loop, for Trio's clock."""
-        return super()._property(name) if name == "staleness" else self._attribute(name)
-
-
-class CopyBlock:
-    """`with`: the block of a `LocalCopy`, which is entered once in each process that uses it."""
-
-    def __init__(self, block: Callable[[Any], Block]) -> None:
-        """`block` gets the Trio client's object in the parent process, or None."""
-        self._new_block = block
-        self._block: Block
-        self._first: LocalCopy  # the one that the program has
-        self._latest: LocalCopy  # of `_block`
-
-    def __enter__(self) -> Any:
-        statement = Statement(self)
-        self._block = self._new_block(None)
-        self._first = self._latest = self._block._enter(statement)
-        self._first._reopen = self._reopen
-        return self._first
-
-    @tracked_exit
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> bool:
-        self._first._reopen = None
-        return self._block.__exit__(kind, error, trace)
-
-    def _reopen(self) -> LocalCopy:
-        """Raises what entering raises.  No lock is held meanwhile, so threads may race."""
-        if self._block._portal.loop.is_foreign:
-            block = self._new_block(self._latest._opened[1])
-            copy = block.__enter__()
-            limits.leave(block)  # the calling thread is not in this block
-            with _start_lock:
-                if self._block._portal.loop.is_foreign:
-                    self._latest = copy
-                    self._block, block = block, self._block
-            block.__exit__(None, None, None)  # the parent's, or that of a thread that was too late
-        return self._latest
-
-
-class Collection(Mapped, LocalCopy):
-    """A proxy that supports `[]`, `in` and `len`: a cache."""
-
-    def __iter__(self) -> Iterator[Any]:
-        items: tuple[Any, ...] = self._portal.run(_at_once(tuple, self._target))
-        return iter(items)
-
-
-class Iteration(Proxy):
-    """An iterator.  After an interrupted call, iteration continues without a gap."""
-
-    def __init__(self, portal: Portal, target: Any) -> None:
-        super().__init__(portal, target)
-        self._found = deque[Any]()  # kept here, since an interrupted call loses its result
-
-    def __iter__(self) -> Self:
-        return self
-
-    def __next__(self) -> Any:
-        while not self._found:
-            if not self._portal.run(self._find):
-                raise StopIteration
-        return self._wrap(self._found.popleft())
-
-    async def _find(self) -> bool:
-        """In Trio."""
-        with suppress(StopAsyncIteration):
-            self._found.append(await anext(self._target))
-        return bool(self._found)
-
-
-class BlockingStream(Iteration, Block):
-    """A block that is also an iterator: a watch."""
-
-    def __init__(self, portal: Portal, target: Any) -> None:
-        Iteration.__init__(self, portal, target)
-        Block.__init__(self, blocking, portal, target)
-        self._is_closed = False
-        self._reader: trio.CancelScope | None = None  # of the Trio task that waits for an item
-
-    def start(self) -> None:
-        """Open the stream without a `with` block.  `close` ends it."""
-        self._portal.run(self._target.__aenter__)
-
-    def close(self) -> None:
-        """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
-        self._is_closed = True
-        self._portal.loop.call_soon(self._close_in_trio)
-
-    def __next__(self) -> Any:
-        if self._is_closed:
-            raise StopIteration
-        return super().__next__()
-
-    # -- In Trio
-
-    def _close_in_trio(self) -> None:
-        if self._reader is not None:
-            self._reader.cancel()  # which closes the target
-            return
-        with suppress(RuntimeError):  # the client is closing, and its streams with it
-            self._portal.loop.nursery.start_soon(self._target.aclose)
-
-    async def _find(self) -> bool:
-        is_found = False
-        try:
-            with trio.CancelScope() as self._reader:
-                is_found = not self._is_closed and await super()._find()
-        finally:
-            self._reader = None
-            if self._is_closed:
-                await self._target.aclose()
-        return is_found and not self._is_closed
-
-
-def blocking(portal: Portal, value: Any) -> Any:
-    """The blocking proxy for an object of the Trio client; plain values are returned as is."""
-    if inspect.ismethod(value) or inspect.isfunction(value):
-        return partial(_caller(value), portal)
-    proxy = proxy_of(value.__class__)
-    return value if proxy is None else proxy(portal, value)
-
-
-@cache
-def proxy_of(kind: type) -> Callable[[Portal, Any], Any] | None:
-    is_block, is_iterated = hasattr(kind, "__aenter__"), hasattr(kind, "__anext__")
-    if is_iterated:
-        return proxy_class(kind, BlockingStream if is_block else Iteration, method)
-    if is_block:
-        return partial(Block, blocking)
-    if kind is Lease or is_held_by_lease(kind):
-        return proxy_class(kind, Leased, method)
-    if not has_waiting_methods(kind):
-        return None
-    return proxy_class(kind, {Cache: Collection, Settings: LocalCopy}.get(kind, Reopened), method)
-
-
-def method(function: Callable[..., Any]) -> Callable[..., Any]:
-    """The proxy's method for a method of the Trio client."""
-    called = _caller(function)
-
-    def call(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
-        return called(proxy._portal, proxy._target, *arguments, **named)
-
-    def read(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
-        return function(proxy._target, *arguments, **named)
-
-    made = update_wrapper(read if function.__qualname__ in READS else call, function)
-    del made.__wrapped__
-    made.__signature__ = blocking_signature(function)  # type: ignore[attr-defined]
-    made.__doc__ = blocking_doc(function.__doc__)
-    return made
-
-
-def _caller(function: Callable[..., Any]) -> Callable[..., Any]:
-    """A blocking function that takes a portal and the arguments of `function`."""
-    if arguments_of(function) is Arguments.JOB:
-        return partial(_start_work, function)
-    has_callback = arguments_of(function) is Arguments.CALLBACK
-    plain = _conversion_for(arguments_of(function))
-    as_awaited = partial if inspect.iscoroutinefunction(function) else _at_once
-
-    def called(portal: Portal, *arguments: Any, **named: Any) -> Any:
-        for_trio = partial(_for_trio, portal) if has_callback else plain
-        if named:
-            named = {name: for_trio(value) for name, value in named.items()}
-        return blocking(
-            portal, portal.run(as_awaited(function, *map(for_trio, arguments), **named))
-        )
-
-    return called
-
-
-def _conversion_for(arguments: Arguments) -> Callable[[Any], Any]:
-    """What the calling thread does with each argument."""
-    if arguments is Arguments.STREAMED:
-        return _read_ahead
-    return _evaluated if arguments is Arguments.LAZY else target_of
-
-
-def _read_ahead(value: Any) -> Any:
-    """`put_many` comes back to the calling thread for the rest of a long iterable."""
-    from trioetcd.client.recipes.queue.producer import read_ahead  # loaded with the queue
-
-    return read_ahead(value) if isinstance(value, Iterable) else value
-
-
-def _evaluated(value: Any) -> Any:
-    """An argument without any code of the caller in it, which Trio's thread would have to run."""
-    if type(value) in (list, tuple):
-        return value
-    if isinstance(value, os.PathLike):
-        return os.fspath(value)
-    is_lazy = isinstance(value, Iterable) and not isinstance(value, str | bytes | tuple)
-    return list(value) if is_lazy else target_of(value)
-
-
-def _start_work(
-    function: Callable[..., BackgroundJob], portal: Portal, /, *arguments: Any, **named: Any
-) -> BackgroundJob:
-    """Call `run_on_schedule` or `run_worker`.  The work keeps the portal, and so the loop."""
-
-    def argument_of(call: JobCall) -> Leased:
-        argument: Leased = blocking(portal, call.argument)
-        argument._job_call = call
-        return argument
-
-    async def start() -> None:
-        started.append(function(*bound.args, **bound.kwargs))
-        portal.loop.add_work(started[0]._work)
-
-    started: list[BackgroundJob] = []  # kept here, since an interrupted call loses its result
-    bound = inspect.signature(function).bind(*arguments, **named)
-    caller = bound.arguments["function"] = ThreadCaller(bound.arguments["function"], argument_of)
-    try:
-        portal.run(start)
-    finally:
-        if started:
-            caller.start_threads(started[0]._work, portal.loop.token)
-    return started[0]
-
-
-def _for_trio(portal: Portal, value: Any) -> Any:
-    """An argument that may be a function, such as an STM's: the calling thread runs it."""
-    if isinstance(value, type) or not callable(value) or inspect.iscoroutinefunction(value):
-        return target_of(value)
-
-    async def called(*arguments: Any) -> Any:
-        given = (blocking(portal, one) for one in arguments)
-        return target_of(await on_callers_thread(value, *given))
-
-    return called
-
-
-def _at_once(function: Callable[..., Any], *arguments: Any, **named: Any) -> Callable[[], Any]:
-    async def run() -> Any:
-        return function(*arguments, **named)
-
-    return run
-
-
-_BLOCKING_TYPES = (
-    (r"\bAbstractAsyncContextManager\b", "AbstractContextManager"),
-    (r"\bAsync(Iterator|Iterable|Generator)\b", r"\1"),
-    (r"\bAwaitable\[(\w+)\]", r"\1"),
-)
-
-
-def blocking_signature(function: Callable[..., Any]) -> inspect.Signature:
-    """The signature without `async`; annotations are strings, as written in the source."""
-    found = inspect.signature(function)
-    returns = str(found.return_annotation)
-    if inspect.isasyncgenfunction(inspect.unwrap(function)):  # made by `asynccontextmanager`
-        returns = returns.replace("AsyncIterator", "AbstractContextManager")
-    parameters = [
-        one.replace(annotation=_blocking_annotation(one.annotation))
-        for one in found.parameters.values()
-    ]
-    return found.replace(parameters=parameters, return_annotation=_blocking_annotation(returns))
-
-
-def _blocking_annotation(annotation: Any) -> Any:
-    if not isinstance(annotation, str):
-        return annotation
-    for pattern, word in _BLOCKING_TYPES:
-        annotation = re.sub(pattern, word, annotation)
-    return annotation
-
-
-def blocking_doc(text: str | None) -> str | None:
-    return text and re.sub(r"\b(async(?= with| for)|await) ", "", text)
-
-
 class Opened(Proxy):
-    """A client whose loop starts with the first call, and once more in a forked child."""
+    """The handwritten part of `Client`: its lifetime, and the methods that differ from Trio's."""
 
     def __init__(
         self,
@@ -404,7 +62,11 @@ class Opened(Proxy):
         end: Callable[[Loop[Any]], None] = lambda _: None,
         view: Callable[[], Any] | None = None,
     ) -> None:
-        """`view` derives the Trio client, for a namespace; by default it is the loop's own."""
+        """`begin` returns a portal to a running loop, and `close` calls `end` with that loop.
+
+        `view` returns the Trio client to use, such as a namespace, instead of the loop's own.
+        """
+        self._wrap_value = blocking
         self._view = view
         self._client: Any = None
         self._begin = begin
@@ -417,7 +79,7 @@ class Opened(Proxy):
         begun = self._begun
         if begun is None or begun.loop.is_foreign or self._is_closed:
             forks.process_flag()  # which replaces the parent's lock
-            with _start_lock:
+            with reopening.switch_lock:
                 if self._is_closed:
                     raise RuntimeError(ENDED)
                 if self._begun is None or self._begun.loop.is_foreign:
@@ -596,15 +258,3 @@ open_client.__signature__ = blocking_signature(trio_client.open_client).replace(
 def proxy_named(name: str) -> Any:
     """The blocking class for a class in `trioetcd.client`."""
     return proxy_of(getattr(trioetcd.client, name))
-
-
-_start_lock = RLock()
-
-
-def _after_fork() -> None:
-    """A thread of the parent may have held the lock; it does not exist in the child."""
-    global _start_lock
-    _start_lock = RLock()
-
-
-forks.after_fork(_after_fork)

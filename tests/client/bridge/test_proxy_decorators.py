@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 
 import trioetcd.client
-from trioetcd.blocking.client import proxy_of
+from trioetcd.blocking.wrapping import proxy_of
 from trioetcd.client.proxy_decorators import Arguments, arguments_of, is_held_by_lease
 from trioetcd.client.watch import WatchResponses
 from trioetcd.testing import SimulatedCluster

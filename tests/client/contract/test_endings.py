@@ -20,6 +20,7 @@ from tests.client.contract.scenario import TTL
 from tests.client.lifecycle.process import PATIENCE_SECONDS
 from tests.polling import wait_until
 from trioetcd import aio, blocking
+from trioetcd.blocking import reopening
 from trioetcd.client.bridge import thread
 from trioetcd.client.recipes.cache import Cache
 
@@ -73,7 +74,7 @@ def test_a_clients_own_block_is_interrupted_at_every_line(etcd, closes, monkeypa
     before, kept = set(threading.enumerate()), []
     for point in count():
         # Unlike a signal handler, a tracer can raise just before a `with` releases its lock.
-        monkeypatch.setattr(blocking.client, "_start_lock", threading.RLock())
+        monkeypatch.setattr(reopening, "switch_lock", threading.RLock())
         client, lines = blocking.open_client(etcd.url), count()
         with suppress(KeyboardInterrupt), LineTracer(on_line):
             with client:

@@ -1,0 +1,73 @@
+"""The base classes of the objects that the blocking client returns.
+
+A lease or a queue of the Trio client may be used only on Trio's thread.  The program therefore gets
+a proxy, which keeps that object (its *target*) and the `Portal` through which other threads run
+code in Trio.  The classes here have none of the target's methods: `wrapping.py` adds those in a
+subclass for each class of the Trio client.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from trioetcd.blocking.jobs import JobCall
+from trioetcd.client.bridge import limits, proxies
+from trioetcd.client.bridge.thread import Portal
+from trioetcd.client.lease import Lease
+
+
+class Proxy(proxies.Proxy):
+    """Stands in for `target`, an object of the Trio client that `portal` leads to."""
+
+    # `wrapping.blocking`, which makes the proxies for this one's attributes and items.
+    _wrap_value: Callable[[Portal, Any], Any]
+
+    def __init__(self, portal: Portal, target: Any) -> None:
+        self._portal = portal
+        self._target = target
+
+    def _wrap(self, value: Any) -> Any:
+        return self._wrap_value(self._portal, value)
+
+    def _property(self, name: str) -> Any:
+        """Read the property on Trio's thread, since some properties use Trio's clock."""
+        return self._portal.run(as_async(partial(getattr, self._target, name)))
+
+    def __repr__(self) -> str:
+        return f"<blocking {self._target!r}>"
+
+
+class Leased(Proxy):
+    """The proxy of a lease, or of something that ends with its lease, such as a lock or a job.
+
+    Trio cancels code whose lease is lost.  Blocking code cannot be cancelled, so it asks `is_lost`.
+    """
+
+    _job_call: JobCall | None = None  # if this is the argument of a job's function
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the lease has expired or may expire soon: stop the work that depends on it."""
+        calls = (one for one in (self._job_call, *limits.entered()) if isinstance(one, JobCall))
+        is_interrupted = any(call.report_interruption() for call in calls)
+        return is_interrupted or self._lease.is_lost or self._portal.loop.has_ended
+
+    def _property(self, name: str) -> Any:
+        """Read the property on the calling thread, since none of these needs Trio."""
+        return self._attribute(name)
+
+    @property
+    def _lease(self) -> Lease:
+        lease: Lease = getattr(self._target, "lease", self._target)
+        return lease
+
+
+def as_async(function: Callable[..., Any], *arguments: Any, **named: Any) -> Callable[[], Any]:
+    """Wrap a call of a plain function for `Portal.run`, which takes only async functions."""
+
+    async def run() -> Any:
+        return function(*arguments, **named)
+
+    return run

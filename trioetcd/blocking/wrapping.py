@@ -1,0 +1,166 @@
+"""Generates the blocking version of each object and method of the Trio client.
+
+A second, handwritten client would drift away from the first.  Instead, `method` turns an async
+method into a function that runs it on Trio's thread and waits.  Two things cannot simply cross
+between the threads:
+
+Results may have async methods themselves, as the result of `client.queue("emails")` has.  Every
+result therefore passes through `blocking`, which wraps it in the proxy class that `proxy_of` picks.
+
+Arguments may contain the program's code, such as a generator or a callback.  On Trio's thread that
+code would block all other calls, and would not see its own thread's state, such as a database
+transaction.  So `_caller` evaluates such arguments first, or has Trio call back to the calling
+thread.  The decorators in `client/proxy_decorators.py` say which method needs which treatment.
+"""
+
+from __future__ import annotations
+
+import inspect
+import os
+from collections.abc import Callable, Iterable
+from functools import cache, partial, update_wrapper
+from typing import Any
+
+from trioetcd.blocking.blocks import Block
+from trioetcd.blocking.jobs import JobCall, ThreadCaller
+from trioetcd.blocking.proxy import Leased, Proxy, as_async
+from trioetcd.blocking.reopening import Collection, LocalCopy, Reopened
+from trioetcd.blocking.signatures import blocking_doc, blocking_signature
+from trioetcd.blocking.streams import BlockingStream, Iteration
+from trioetcd.client.background.work import BackgroundJob
+from trioetcd.client.bridge.proxies import has_waiting_methods, proxy_class, target_of
+from trioetcd.client.bridge.thread import Portal
+from trioetcd.client.lease import Lease
+from trioetcd.client.proxy_decorators import Arguments, arguments_of, is_held_by_lease
+from trioetcd.client.recipes.cache import Cache
+from trioetcd.client.recipes.settings import Settings
+from trioetcd.client.transport.callers import on_callers_thread
+
+READS = {"Cache.get", "Cache.text"}  # thread-safe: called without the loop
+
+
+def blocking(portal: Portal, value: Any) -> Any:
+    """The blocking proxy for an object of the Trio client; plain values are returned as is."""
+    if inspect.ismethod(value) or inspect.isfunction(value):
+        return partial(_caller(value), portal)
+    proxy = proxy_of(value.__class__)
+    return value if proxy is None else proxy(portal, value)
+
+
+@cache
+def proxy_of(kind: type) -> Callable[[Portal, Any], Any] | None:
+    """The proxy class for objects of the class `kind`, or None if they need no proxy."""
+    is_block, is_iterated = hasattr(kind, "__aenter__"), hasattr(kind, "__anext__")
+    if is_iterated:
+        return _subclass(kind, BlockingStream if is_block else Iteration)
+    if is_block:
+        return partial(Block, blocking)
+    if kind is Lease or is_held_by_lease(kind):
+        return _subclass(kind, Leased)
+    if not has_waiting_methods(kind):
+        return None
+    return _subclass(kind, {Cache: Collection, Settings: LocalCopy}.get(kind, Reopened))
+
+
+def _subclass(kind: type, base: type[Proxy]) -> type[Proxy]:
+    """A subclass of `base` with a blocking version of each public method of `kind`."""
+    made = proxy_class(kind, base, method)
+    made._wrap_value = staticmethod(blocking)
+    return made
+
+
+def method(function: Callable[..., Any]) -> Callable[..., Any]:
+    """The proxy's method for a method of the Trio client."""
+    called = _caller(function)
+
+    def call(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
+        return called(proxy._portal, proxy._target, *arguments, **named)
+
+    def read(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
+        return function(proxy._target, *arguments, **named)
+
+    made = update_wrapper(read if function.__qualname__ in READS else call, function)
+    del made.__wrapped__
+    made.__signature__ = blocking_signature(function)  # type: ignore[attr-defined]
+    made.__doc__ = blocking_doc(function.__doc__)
+    return made
+
+
+def _caller(function: Callable[..., Any]) -> Callable[..., Any]:
+    """A blocking function that takes a portal and the arguments of `function`."""
+    if arguments_of(function) is Arguments.JOB:
+        return partial(_start_work, function)
+    has_callback = arguments_of(function) is Arguments.CALLBACK
+    plain = _conversion_for(arguments_of(function))
+    as_awaited = partial if inspect.iscoroutinefunction(function) else as_async
+
+    def called(portal: Portal, *arguments: Any, **named: Any) -> Any:
+        for_trio = partial(_for_trio, portal) if has_callback else plain
+        if named:
+            named = {name: for_trio(value) for name, value in named.items()}
+        return blocking(
+            portal, portal.run(as_awaited(function, *map(for_trio, arguments), **named))
+        )
+
+    return called
+
+
+def _conversion_for(arguments: Arguments) -> Callable[[Any], Any]:
+    """What the calling thread does with each argument."""
+    if arguments is Arguments.STREAMED:
+        return _read_ahead
+    return _evaluated if arguments is Arguments.LAZY else target_of
+
+
+def _read_ahead(value: Any) -> Any:
+    """`put_many` comes back to the calling thread for the rest of a long iterable."""
+    from trioetcd.client.recipes.queue.producer import read_ahead  # loaded with the queue
+
+    return read_ahead(value) if isinstance(value, Iterable) else value
+
+
+def _evaluated(value: Any) -> Any:
+    """An argument without any code of the caller in it, which Trio's thread would have to run."""
+    if type(value) in (list, tuple):
+        return value
+    if isinstance(value, os.PathLike):
+        return os.fspath(value)
+    is_lazy = isinstance(value, Iterable) and not isinstance(value, str | bytes | tuple)
+    return list(value) if is_lazy else target_of(value)
+
+
+def _start_work(
+    function: Callable[..., BackgroundJob], portal: Portal, /, *arguments: Any, **named: Any
+) -> BackgroundJob:
+    """Call `run_on_schedule` or `run_worker`.  The work keeps the portal, and so the loop."""
+
+    def argument_of(call: JobCall) -> Leased:
+        argument: Leased = blocking(portal, call.argument)
+        argument._job_call = call
+        return argument
+
+    async def start() -> None:
+        started.append(function(*bound.args, **bound.kwargs))
+        portal.loop.add_work(started[0]._work)
+
+    started: list[BackgroundJob] = []  # kept here, since an interrupted call loses its result
+    bound = inspect.signature(function).bind(*arguments, **named)
+    caller = bound.arguments["function"] = ThreadCaller(bound.arguments["function"], argument_of)
+    try:
+        portal.run(start)
+    finally:
+        if started:
+            caller.start_threads(started[0]._work, portal.loop.token)
+    return started[0]
+
+
+def _for_trio(portal: Portal, value: Any) -> Any:
+    """An argument that may be a function, such as an STM's: the calling thread runs it."""
+    if isinstance(value, type) or not callable(value) or inspect.iscoroutinefunction(value):
+        return target_of(value)
+
+    async def called(*arguments: Any) -> Any:
+        given = (blocking(portal, one) for one in arguments)
+        return target_of(await on_callers_thread(value, *given))
+
+    return called
