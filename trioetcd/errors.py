@@ -16,11 +16,13 @@ from trioetcd.client.errors import BarrierFull as BarrierFull
 from trioetcd.client.errors import BarrierHeld as BarrierHeld
 from trioetcd.client.errors import CallTimeout as CallTimeout
 from trioetcd.client.errors import Conflict as Conflict
+from trioetcd.client.errors import DoNotRetry as DoNotRetry
 from trioetcd.client.errors import InvalidSettings as InvalidSettings
 from trioetcd.client.errors import LeaseLost as LeaseLost
 from trioetcd.client.errors import MaybeApplied as MaybeApplied
 from trioetcd.client.errors import NotAcquired as NotAcquired
 from trioetcd.client.errors import NotApplied as NotApplied
+from trioetcd.client.errors import RetryLater as RetryLater
 from trioetcd.client.errors import SnapshotDamaged as SnapshotDamaged
 from trioetcd.client.errors import WatchCompacted as WatchCompacted
 from trioetcd.wire.errors import *  # noqa: F403
@@ -54,6 +56,7 @@ __all__ = [  # noqa: F405, RUF022
     "Conflict",
     "Corrupt",
     "DeadlineExceeded",
+    "DoNotRetry",
     "DowngradeInProcess",
     "DuplicateKey",
     "ElectionNoLeader",
@@ -108,6 +111,7 @@ __all__ = [  # noqa: F405, RUF022
     "Refused",
     "RequestTimeout",
     "RequestTooLarge",
+    "RetryLater",
     "RoleAlreadyExists",
     "RoleEmpty",
     "RoleNotFound",

@@ -1,4 +1,4 @@
-"""Workers of releases 0.4.0 to 0.6.0 and of this one share queues, schedules and locks."""
+"""Workers of releases 0.4.0 to 0.8.0 and of this one share queues, schedules and locks."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from queue import SimpleQueue
 
 import pytest
 
-from trioetcd import LeaseLost, blocking
+from trioetcd import DoNotRetry, LeaseLost, RetryLater, blocking
 
 pytestmark = pytest.mark.slow
-V040, V050, V060 = "dc8c2036", "a2ae131c", "868cae57"
+V040, V050, V060, V080 = "dc8c2036", "a2ae131c", "868cae57", "d3fb55cd"
 both_kinds = pytest.mark.parametrize("kind", ["queue", "priority_queue"])
 WORKER = """
 import contextlib, json, sys, trioetcd
 
 client = trioetcd.blocking.open_client(sys.argv[1])
-assert not hasattr(client.queue("jobs"), "cancel")
+assert not hasattr(client.queue("jobs"), "wait_until_empty")
 
 def drain(queue):
     values = []
@@ -196,6 +196,40 @@ def test_release_0_6_shares_suspects_ids_and_a_backlog(sources, etcd, kind):
             getattr(client, kind)("jobs").run_worker(lambda job: done.put(job.value), 4)
             ours.put_many(range(100))
             assert sorted(int(done.get(wait=60)) for _ in range(100)) == list(range(100))
+
+
+@both_kinds
+@pytest.mark.parametrize("serial", [False, True])
+def test_a_worker_of_release_0_8_respects_the_decisions_of_jobs(sources, etcd, kind, serial):
+    ours, done = getattr(etcd.client, kind)("jobs", serial=serial), etcd.client.queue("done")
+    theirs = f"client.{kind}('jobs', serial={serial}, retry_delay=0)"
+    report = "lambda job: client.queue('done').put(f'{job.text} {job.attempt}')"
+    with evaluator(sources[V080], etcd) as v080:
+        for name, error in (
+            ("never", DoNotRetry()),
+            ("later", RetryLater(3600)),
+            ("soon", RetryLater(0.1)),
+        ):
+            ours.put(name, id=name)
+            with suppress(type(error)), ours.take():
+                raise error
+            if name == "later":
+                assert v080(f"drain({theirs}), {theirs}.cancel('later')") == [[], True]
+        assert v080(f"{theirs}.requeue(*{theirs}.dead_letters())")
+        assert v080(f"{theirs}.run_worker({report}).is_running")
+        ours.wait_until_empty(60)
+        assert {done.get(wait=0), done.get(wait=0)} == {b"never 1", b"soon 2"}
+
+        def postpone(job):
+            if job.attempt == 1:
+                raise RetryLater(0.01)
+            done.put(job.text)
+
+        ours.run_worker(postpone)
+        ours.put_many(range(10))
+        ours.wait_until_empty(120)
+        numbers = [int(done.get().split()[0]) for _ in range(done.length())]
+        assert (numbers if serial else sorted(numbers)) == list(range(10))
 
 
 def test_both_releases_share_a_schedule_and_a_lock(etcd, old):

@@ -1009,7 +1009,7 @@ class PriorityQueue:
     def dead_letters(
         self, *, limit: int = 0, after: DeadLetter | str | None = None
     ) -> list[DeadLetter]:
-        """Return the items that have failed `max_attempts` times, ordered by their last attempt.
+        """Return the items that have failed permanently, ordered by their last attempt.
 
         To read a long list in pages, give a `limit`, and pass the last letter of each page as
         `after` for the next.
@@ -1081,7 +1081,8 @@ class PriorityQueue:
         The call returns at once.  The function gets a `Job`, and up to `concurrency` calls run at
         the same time.  A plain function runs on a thread.  The item is removed when the function
         returns.  If it raises an exception, or takes more than `time_limit` seconds, the failure is
-        logged and the item is retried.  The worker waits through outages.
+        logged and the item is retried.  The function can choose the delay by raising `RetryLater`,
+        or make the item a dead letter by raising `DoNotRetry`.  The worker waits through outages.
 
         When the client closes, the worker stops claiming items, and running jobs get `grace`
         seconds to finish.  The remaining jobs are cancelled, and their items are handed back
@@ -1104,7 +1105,7 @@ class PriorityQueue:
         The item is removed when the block exits normally.  The attempt fails if the block raises an
         exception or is cancelled, or if the claim's lease is lost.  A worker then gets the item
         again after a delay, unless the item has reached `max_attempts`.  The block's exception
-        propagates.
+        propagates, also if it is a `RetryLater` or `DoNotRetry` that decides the retry.
 
         Once the client has reached this queue, the wait continues through outages.
 
@@ -1112,6 +1113,16 @@ class PriorityQueue:
             NotAcquired: no item became available within `wait` seconds.
             LeaseLost: the claim was lost, so another worker may get the item.  The block was
                 cancelled.
+        """
+    def wait_until_empty(self, timeout: float | timedelta | None = None) -> None:
+        """Wait until the queue has no waiting, running or delayed item.  Dead letters do not count.
+
+        The call watches the queue instead of polling.  It also waits for items that are put in the
+        meantime.  Once the client has reached this queue, the wait continues through outages.
+
+        Raises:
+            TimeoutError: the queue was not found empty within `timeout` seconds.  With a timeout of
+                0, the call reads the queue once.
         """
 
 class Queue:
@@ -1130,7 +1141,7 @@ class Queue:
     def dead_letters(
         self, *, limit: int = 0, after: DeadLetter | str | None = None
     ) -> list[DeadLetter]:
-        """Return the items that have failed `max_attempts` times, ordered by their last attempt.
+        """Return the items that have failed permanently, ordered by their last attempt.
 
         To read a long list in pages, give a `limit`, and pass the last letter of each page as
         `after` for the next.
@@ -1223,7 +1234,8 @@ class Queue:
         The call returns at once.  The function gets a `Job`, and up to `concurrency` calls run at
         the same time.  A plain function runs on a thread.  The item is removed when the function
         returns.  If it raises an exception, or takes more than `time_limit` seconds, the failure is
-        logged and the item is retried.  The worker waits through outages.
+        logged and the item is retried.  The function can choose the delay by raising `RetryLater`,
+        or make the item a dead letter by raising `DoNotRetry`.  The worker waits through outages.
 
         When the client closes, the worker stops claiming items, and running jobs get `grace`
         seconds to finish.  The remaining jobs are cancelled, and their items are handed back
@@ -1246,7 +1258,7 @@ class Queue:
         The item is removed when the block exits normally.  The attempt fails if the block raises an
         exception or is cancelled, or if the claim's lease is lost.  A worker then gets the item
         again after a delay, unless the item has reached `max_attempts`.  The block's exception
-        propagates.
+        propagates, also if it is a `RetryLater` or `DoNotRetry` that decides the retry.
 
         Once the client has reached this queue, the wait continues through outages.
 
@@ -1254,6 +1266,16 @@ class Queue:
             NotAcquired: no item became available within `wait` seconds.
             LeaseLost: the claim was lost, so another worker may get the item.  The block was
                 cancelled.
+        """
+    def wait_until_empty(self, timeout: float | timedelta | None = None) -> None:
+        """Wait until the queue has no waiting, running or delayed item.  Dead letters do not count.
+
+        The call watches the queue instead of polling.  It also waits for items that are put in the
+        meantime.  Once the client has reached this queue, the wait continues through outages.
+
+        Raises:
+            TimeoutError: the queue was not found empty within `timeout` seconds.  With a timeout of
+                0, the call reads the queue once.
         """
 
 class Run:

@@ -13,6 +13,8 @@
     ├─ BarrierHeld       another program holds the barrier
     └─ BarrierFull       the barrier has all its programs already
 
+`RetryLater` and `DoNotRetry` go the other way: a queue's job raises them, and the client acts.
+
 Programs import them, and tracebacks name them, as `trioetcd.errors.NotApplied`.
 Source: etcd client/v3/retry.go (isSafeRetryMutableRPC).
 """
@@ -20,7 +22,9 @@ Source: etcd client/v3/retry.go (isSafeRetryMutableRPC).
 from __future__ import annotations
 
 import logging
+from typing import TYPE_CHECKING
 
+from trioetcd.client.durations import stored_seconds
 from trioetcd.wire import errors as wire_errors
 from trioetcd.wire.errors import (
     BadURL,
@@ -36,6 +40,9 @@ from trioetcd.wire.errors import (
 from trioetcd.wire.grpc.client import errors as client_errors
 from trioetcd.wire.grpc.client.failures import Fate, classify
 from trioetcd.wire.tls.factory import TLSError
+
+if TYPE_CHECKING:
+    from datetime import timedelta
 
 log = logging.getLogger("trioetcd.client")  # for errors that have no caller to be raised to
 
@@ -124,6 +131,32 @@ class InvalidSettings(ValueError):
     """The keys of `Client.settings` do not form a valid object.  The message names the key."""
 
 
+class RetryLater(Exception):
+    """Raise this in a queue's job to have the item tried again after `delay` seconds.
+
+    The delay replaces the queue's `retry_delay`, and may exceed its `max_retry_delay`.  The attempt
+    counts towards `max_attempts`.  The `reason` appears in the log and in a dead letter.
+    """
+
+    def __init__(self, delay: float | timedelta, reason: str = "") -> None:
+        super().__init__(delay, reason)
+        self.delay: float = stored_seconds("delay", delay)  # In seconds.
+        self.reason = reason
+
+    def __str__(self) -> str:
+        return f"retry in {self.delay:g} s" + (f": {self.reason}" if self.reason else "")
+
+
+class DoNotRetry(Exception):
+    """Raise this in a queue's job to make the item a dead letter at once.
+
+    The letter's `error` has the message.  Without a message, it has the cause given with `from`.
+    """
+
+    def __str__(self) -> str:
+        return super().__str__() or ("" if self.__cause__ is None else repr(self.__cause__))
+
+
 def shown(key: bytes) -> str:
     """A key or value as text for error messages."""
     return key.decode(errors="backslashreplace")
@@ -158,6 +191,7 @@ def _name_publicly(kind: type[Exception]) -> None:
 
 _name_publicly(EtcdError)
 BadURL.__module__ = TLSError.__module__ = InvalidSettings.__module__ = "trioetcd.errors"
+RetryLater.__module__ = DoNotRetry.__module__ = "trioetcd.errors"
 
 
 # Part of a connection error's message, and its hint; the first that fits is used.

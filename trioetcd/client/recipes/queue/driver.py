@@ -20,6 +20,7 @@ from trioetcd.client.recipes.queue.protocol.actions import Action, Now, Reply, R
 from trioetcd.client.recipes.queue.protocol.claims import Claim
 from trioetcd.client.recipes.queue.protocol.consumer import CLEANUP_SECONDS, Consumer, Ending
 from trioetcd.client.recipes.queue.protocol.line import LINE_TTL
+from trioetcd.client.recipes.queue.protocol.policy import requested_delay
 from trioetcd.client.recipes.queue.protocol.refusals import explained, explanation
 from trioetcd.client.recipes.queue.search import QueueSearch
 from trioetcd.client.watch import WatchRange
@@ -114,7 +115,7 @@ class Driver:
     ) -> None:
         self._poll()
         text = "" if error is None else describe_failure(error)
-        self.consumer.end_job(claim, ending, _now(), seconds, text)
+        self.consumer.end_job(claim, ending, _now(), seconds, text, requested_delay(error))
         self.wake()
 
     def wake(self) -> None:

@@ -8,11 +8,10 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import suppress
 from itertools import chain
-from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
 from trioetcd.client.base import BaseClient
-from trioetcd.client.durations import duration_seconds
+from trioetcd.client.durations import stored_seconds
 from trioetcd.client.recipes.clock import wall_clock
 from trioetcd.client.recipes.queue.ids import digest_of, look_up
 from trioetcd.client.recipes.queue.protocol.keys import (
@@ -39,8 +38,6 @@ if TYPE_CHECKING:
     from datetime import timedelta
     from uuid import UUID
 
-MAX_YEARS = 100  # of a delay or a lease, so that the due time fits into its field of the key
-YEAR_SECONDS = 365 * 24 * 3600
 PUT_BATCH = 120  # items in one transaction, of the 128 operations that etcd allows
 READ_AHEAD = 10 * PUT_BATCH  # values of a generator that are read before they are written
 READ_AHEAD_BYTES = 8 << 20
@@ -69,7 +66,7 @@ def new_item(
     """Raises TypeError, ValueError."""
     if not 0 <= priority <= LOWEST or priority != int(priority):
         raise ValueError(f"`priority` must be an integer from 0 to {LOWEST}, not {priority}")
-    delay, remember = max(_seconds("delay", delay, -inf), 0), _seconds("remember", remember, 0)
+    delay, remember = stored_seconds("delay", delay), stored_seconds("remember", remember, 0)
     if remember and id is None:
         raise ValueError("`remember` keeps an id in use, so it needs an `id`")
     digest = b"" if id is None else digest_of(id)
@@ -129,12 +126,6 @@ def read_ahead(values: Iterable[Value]) -> Iterable[Value]:
         if len(part) == READ_AHEAD or size >= READ_AHEAD_BYTES:
             return chain(part, unread)
     return part
-
-
-def _seconds(argument: str, given: float | timedelta, minimum: float) -> float:
-    if (seconds := duration_seconds(argument, given, minimum)) > MAX_YEARS * YEAR_SECONDS:
-        raise ValueError(f"`{argument}` must not exceed {MAX_YEARS} years, but is {given!r}")
-    return seconds
 
 
 class Producer:

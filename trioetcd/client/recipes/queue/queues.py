@@ -33,6 +33,7 @@ from trioetcd.client.lease import lease_seconds
 from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import Locks, until
+from trioetcd.client.recipes.queue.emptiness import until_empty
 from trioetcd.client.recipes.queue.ids import cancel_item, digest_of
 from trioetcd.client.recipes.queue.producer import NewItem, NewItems, Producer, new_item
 from trioetcd.client.recipes.queue.protocol.claims import Job
@@ -89,6 +90,23 @@ class _Queue:
         with self._explained():
             return await read_status(self._client, self._keys, self._memory)
 
+    async def wait_until_empty(self, timeout: float | timedelta | None = None) -> None:  # noqa: ASYNC109
+        """Wait until the queue has no waiting, running or delayed item.  Dead letters do not count.
+
+        The call watches the queue instead of polling.  It also waits for items that are put in the
+        meantime.  Once the client has reached this queue, the wait continues through outages.
+
+        Raises:
+            TimeoutError: the queue was not found empty within `timeout` seconds.  With a timeout of
+                0, the call reads the queue once.
+        """
+        limit = inf if timeout is None else timeout
+        seconds = inf if limit == inf else duration_seconds("timeout", limit, 0)
+        with self._explained():
+            if not await until_empty(self._client, self._keys, self._memory, seconds):
+                name = shown(self._keys.name)
+                raise TimeoutError(f"the queue {name!r} was not found empty within {seconds:g} s")
+
     async def get(self, *, wait: float | timedelta = inf) -> bytes:
         """Wait for the next unclaimed item, remove it, and return its value.
 
@@ -110,7 +128,7 @@ class _Queue:
         The item is removed when the block exits normally.  The attempt fails if the block raises an
         exception or is cancelled, or if the claim's lease is lost.  A worker then gets the item
         again after a delay, unless the item has reached `max_attempts`.  The block's exception
-        propagates.
+        propagates, also if it is a `RetryLater` or `DoNotRetry` that decides the retry.
 
         Once the client has reached this queue, the wait continues through outages.
 
@@ -142,7 +160,8 @@ class _Queue:
         The call returns at once.  The function gets a `Job`, and up to `concurrency` calls run at
         the same time.  A plain function runs on a thread.  The item is removed when the function
         returns.  If it raises an exception, or takes more than `time_limit` seconds, the failure is
-        logged and the item is retried.  The worker waits through outages.
+        logged and the item is retried.  The function can choose the delay by raising `RetryLater`,
+        or make the item a dead letter by raising `DoNotRetry`.  The worker waits through outages.
 
         When the client closes, the worker stops claiming items, and running jobs get `grace`
         seconds to finish.  The remaining jobs are cancelled, and their items are handed back
@@ -181,7 +200,7 @@ class _Queue:
     async def dead_letters(
         self, *, limit: int = 0, after: DeadLetter | str | None = None
     ) -> list[DeadLetter]:
-        """Return the items that have failed `max_attempts` times, ordered by their last attempt.
+        """Return the items that have failed permanently, ordered by their last attempt.
 
         To read a long list in pages, give a `limit`, and pass the last letter of each page as
         `after` for the next.

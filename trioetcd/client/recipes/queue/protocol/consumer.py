@@ -61,7 +61,7 @@ from trioetcd.client.recipes.queue.protocol.outcomes import (
     LateAcknowledgement,
     Notice,
 )
-from trioetcd.client.recipes.queue.protocol.policy import RetryPolicy
+from trioetcd.client.recipes.queue.protocol.policy import NEVER, RetryPolicy
 from trioetcd.client.recipes.queue.protocol.refusals import (
     asks_too_much,
     is_too_large,
@@ -184,9 +184,15 @@ class Consumer:
     # -- Events, which may come at any time.  The driver then ends a wait.
 
     def end_job(
-        self, claim: Claim, ending: Ending, now: Now, seconds: float = inf, error: str = ""
+        self,
+        claim: Claim,
+        ending: Ending,
+        now: Now,
+        seconds: float = inf,
+        error: str = "",
+        delay: float | None = None,
     ) -> None:
-        """Queue a job's outcome.
+        """Queue a job's outcome.  `delay` is what a failed job has requested for its retry.
 
         After the lease was lost, neither a success nor a failure counts: the job may have given up.
         """
@@ -200,7 +206,8 @@ class Consumer:
         elif ending is Ending.SUCCEEDED and is_held:
             self._outbox.add(Acknowledgement(self.keys, claim))
         elif ending is Ending.FAILED and is_held:
-            self._settle(claim, self._policy.failed(claim.attempt, now.wall, error), is_own=True)
+            ended = self._policy.failed(claim.attempt, now.wall, error, delay)
+            self._settle(claim, ended, is_own=True)
 
     def lose_lease(self) -> None:
         """Give up a lease that may expire.  After an outage, its claims can stay for a TTL."""
@@ -489,7 +496,8 @@ class Consumer:
         """Try again to write a dead letter that the server has refused."""
         attempt = Attempt(item.attempts, self._now.wall)
         claim = Claim(item.key, attempt, self._view.record_revision(item.key))
-        self._settle(claim, self._policy.failed(attempt, self._now.wall, item.fatal_error))
+        delay = NEVER if item.last_attempt and item.last_attempt.is_final else None
+        self._settle(claim, self._policy.failed(attempt, self._now.wall, item.fatal_error, delay))
         return self._begin()
 
     def _confirm_outcomes(self, done: Txn) -> Action | None:

@@ -20,7 +20,7 @@ FOREIGN = "this key was not written by a worker"
 
 @dataclass(frozen=True, slots=True)
 class DeadLetter:
-    """An item that was removed from its queue because all of its `max_attempts` failed."""
+    """An item that was removed from its queue by `DoNotRetry`, or after `max_attempts`."""
 
     id: str  # The letter's id, for `requeue` and `discard`.
     value: bytes  # The value that was put into the queue.

@@ -80,6 +80,7 @@ class Attempt(NamedTuple):
     due: float = 0.0  # of the next attempt, if this one has failed
     fatal_error: str = ""  # set if the item is dead, but its dead letter could not be written
     is_suspect: bool = False  # the item may be the cause of its workers' crashes
+    is_final: bool = False  # the job has ruled out a retry, whatever `max_attempts` is
 
     @classmethod
     def neutral(cls, failures: int) -> Attempt:
@@ -95,7 +96,7 @@ class Attempt(NamedTuple):
         """A value that no worker has written counts as no attempt."""
         with suppress(*MALFORMED):
             fields = cls._field_defaults | json.loads(kv.value)
-            kinds = zip(cls._fields, (int, float, bool, int, float, str, bool), strict=True)
+            kinds = zip(cls._fields, (int, float, bool, int, float, str, bool, bool), strict=True)
             found = cls(*(kind(fields[name]) for name, kind in kinds))
             if all(0 <= one < MAX_FIELD for one in (found.number, found.started, found.due)):
                 return found

@@ -3,12 +3,28 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from math import inf
 
 from trioetcd.client.durations import duration_seconds
+from trioetcd.client.errors import DoNotRetry, RetryLater
 from trioetcd.client.recipes.causes import CRASHED
 from trioetcd.client.recipes.queue.protocol.keys import Attempt
 
 MAX_DOUBLINGS = 64  # of the delay, so that the number cannot overflow
+NEVER = inf  # the delay that a job requests with `DoNotRetry`
+
+
+def requested_delay(error: BaseException | None) -> float | None:
+    """The seconds after which a failed job wants its retry, or None if the policy decides.
+
+    If several of the job's tasks have made a request, the longest delay wins.
+    """
+    if isinstance(error, BaseExceptionGroup):
+        delays = map(requested_delay, error.exceptions)
+        return max((delay for delay in delays if delay is not None), default=None)
+    if isinstance(error, DoNotRetry):
+        return NEVER
+    return error.delay if isinstance(error, RetryLater) else None
 
 
 class RetryPolicy:
@@ -35,17 +51,23 @@ class RetryPolicy:
                 f"{self._longest:g} s: pass both arguments"
             )
 
-    def failed(self, attempt: Attempt, at: float, error: str) -> Attempt:
-        """The record of an attempt that has failed at this time."""
-        number = attempt.number
+    def failed(
+        self, attempt: Attempt, at: float, error: str, requested: float | None = None
+    ) -> Attempt:
+        """The record of an attempt that has failed at this time.  See `requested_delay`."""
+        number, is_final = attempt.number, requested == NEVER
         delay = min(self._first * 2.0 ** min(number - 1, MAX_DOUBLINGS), self._longest)
-        is_dead = self._max_attempts is not None and number >= self._max_attempts
+        is_dead = is_final or number >= (self._max_attempts or inf)
+        # A dead item's due time only says when a dead letter that was refused is written again.
+        if requested is not None and not is_dead:
+            delay = requested
         return Attempt(
             number,
             attempt.started,
             is_settled=True,
             due=at + delay,
             fatal_error=error if is_dead else "",
+            is_final=is_final,
         )
 
     def crashed(self, attempt: Attempt) -> Attempt:

@@ -178,7 +178,7 @@ class Placement(Outcome):
     def _stay_after(self, refusal: EtcdError, now: float) -> None:
         attempt, self.refusal = self.failure.attempt, refusal
         if is_too_large(refusal):  # it can never become a dead letter, so its job is retried
-            attempt = attempt._replace(fatal_error="")
+            attempt = attempt._replace(fatal_error="", is_final=False)
         elif attempt.fatal_error:
             attempt = attempt._replace(due=max(attempt.due, now + REFUSED_LETTER_SECONDS))
         self.failure = self.failure._replace(attempt=attempt)
@@ -192,9 +192,10 @@ class Placement(Outcome):
     def _notice(self) -> Notice | None:
         attempt, item = self.failure.attempt, shown(self.kv.key)
         if self._place is Place.DEAD_LETTER:
+            how = "permanently" if attempt.is_final else f"{attempt.number} times"
             return Notice(
-                f"an item of the queue {shown(self.keys.name)!r} has failed {attempt.number} "
-                f"times, and was moved to the dead letter key {shown(self._letter_key)!r}: "
+                f"an item of the queue {shown(self.keys.name)!r} has failed {how}, "
+                f"and was moved to the dead letter key {shown(self._letter_key)!r}: "
                 f"{attempt.fatal_error}"
             )
         if self.refusal and is_too_large(self.refusal):
