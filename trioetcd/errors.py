@@ -23,6 +23,7 @@ from trioetcd.client.errors import MaybeApplied as MaybeApplied
 from trioetcd.client.errors import NotAcquired as NotAcquired
 from trioetcd.client.errors import NotApplied as NotApplied
 from trioetcd.client.errors import RetryLater as RetryLater
+from trioetcd.client.errors import SizeMismatch as SizeMismatch
 from trioetcd.client.errors import SnapshotDamaged as SnapshotDamaged
 from trioetcd.client.errors import WatchCompacted as WatchCompacted
 from trioetcd.wire.errors import *  # noqa: F403
@@ -119,6 +120,7 @@ __all__ = [  # noqa: F405, RUF022
     "RootRoleNotGranted",
     "RootUserNotExist",
     "SessionExpired",
+    "SizeMismatch",
     "SnapshotDamaged",
     "Stopped",
     "TLSError",

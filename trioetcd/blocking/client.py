@@ -39,6 +39,7 @@ from trioetcd.client.bridge.direct_reads import DIRECT_READS
 from trioetcd.client.bridge.proxies import proxy_class
 from trioetcd.client.bridge.thread import ENDED, Loop, Portal
 from trioetcd.client.recipes.cache import Cache, open_cache
+from trioetcd.client.recipes.line import semaphore_role
 from trioetcd.client.recipes.lock import DEFAULT_TTL
 from trioetcd.client.recipes.settings import Settings, open_settings
 from trioetcd.client.transport.urls import User, addresses_and_user
@@ -113,6 +114,25 @@ class Opened(Proxy):
         """A lock, for `with` or for `acquire` and `release`.  See `trioetcd.Client.lock`."""
         return self.leadership(name, ttl=ttl, wait=wait)
 
+    def read_lock(
+        self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
+    ) -> Lock:
+        """The shared side of a read-write lock.  See `trioetcd.Client.read_lock`."""
+        return self._lock(lambda wait: self._target.read_lock(name, ttl=ttl, wait=wait), wait)
+
+    def write_lock(
+        self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
+    ) -> Lock:
+        """The exclusive side of a read-write lock.  See `trioetcd.Client.write_lock`."""
+        return self._lock(lambda wait: self._target.write_lock(name, ttl=ttl, wait=wait), wait)
+
+    def semaphore(
+        self, name: Data, size: int, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
+    ) -> Lock:
+        """A lock for up to `size` holders at a time.  See `trioetcd.Client.semaphore`."""
+        semaphore_role(size)  # raises ValueError
+        return self._lock(lambda wait: self._target.semaphore(name, size, ttl=ttl, wait=wait), wait)
+
     def leadership(
         self,
         name: Data,
@@ -122,9 +142,13 @@ class Opened(Proxy):
         wait: float = inf,
     ) -> Lock:
         """A lock whose `value` others can see.  See `trioetcd.Client.leadership`."""
+        return self._lock(
+            lambda wait: self._target.leadership(name, value, ttl=ttl, wait=wait), wait
+        )
 
+    def _lock(self, new_manager: Callable[[float], Any], wait: float) -> Lock:
         def block(wait: float) -> Block:
-            manager = self._target.leadership(name, value, ttl=ttl, wait=wait)
+            manager = new_manager(wait)
             manager.mark_used()  # `Lock` is entering it, even if a signal comes first
             return Block(blocking, self._portal, manager)
 

@@ -34,20 +34,21 @@ class _Acquired(NamedTuple):
 
 
 class Lock:
-    """The result of `client.lock` and `client.leadership`.  Use `with`, or `acquire` and `release`.
+    """A lock, leadership, read-write lock or semaphore.  Use `with`, or `acquire` and `release`.
 
     The lock can be acquired again after a release, and threads may share it.  Between `acquire` and
     `release`, everything works as in a `with` block: if the lock is lost, the holder's calls raise
     `LeaseLost`.
 
     While the lock is acquired, it has the attributes of a `Hold`, such as `token`.  At other times,
-    reading them raises RuntimeError.
+    reading them raises RuntimeError.  If several threads hold a semaphore or a read lock through
+    one object, each of them sees and releases its own `Hold`.
     """
 
     def __init__(self, block: Callable[[float], Block], wait: float) -> None:
         self._block = block
         self._wait = wait
-        # More than one only if a caller has lost the lock to another and not released it yet.
+        # Even an exclusive lock has several, if a caller has lost it and not released it yet.
         self._acquired: dict[Block, _Acquired] = {}
 
     def acquire(self, timeout: float | None = None, *, blocking: bool = True) -> bool:
@@ -123,7 +124,8 @@ class Lock:
         acquired = None
         try:
             acquired = self._current()
-            del self._acquired[acquired.block]
+            while self._acquired.pop(acquired.block, None) is None:  # another thread was faster
+                acquired = self._current()
             return acquired.block.__exit__(kind, error, trace)
         except BaseException as raised:  # it may be a signal handler's, from before the exit
             if acquired is None and str(raised) != NOT_ACQUIRED and self._unreleased():

@@ -489,6 +489,8 @@ class Client:
         keys by revision, and 0 means no bound.  The result's `count` includes the keys that were
         filtered out.
         """
+    def read_lock(self, name: Data, *, ttl: float | timedelta = 60, wait: float = ...) -> Lock:
+        """The shared side of a read-write lock.  See `trioetcd.Client.read_lock`."""
     def revoke_lease(self, lease_id: AnyLease) -> None:
         """Revoke a lease, which deletes its keys.  Raises LeaseNotFound if it does not exist."""
     def run_on_schedule(
@@ -589,6 +591,10 @@ class Client:
         Workers enter their schedules below `__directory/schedules/`, if their role allows it.  The
         list omits the schedules that this user may not read.
         """
+    def semaphore(
+        self, name: Data, size: int, *, ttl: float | timedelta = 60, wait: float = ...
+    ) -> Lock:
+        """A lock for up to `size` holders at a time.  See `trioetcd.Client.semaphore`."""
     def settings(
         self, prefix: Data, kind: type[T], *, wait: float | timedelta = 0, fallback: T | None = None
     ) -> AbstractContextManager[Settings[T]]:
@@ -707,6 +713,8 @@ class Client:
         """The same as `watch`, but the items are the server's messages."""
     def with_timeout(self, seconds: float | None) -> Self:
         """A client with another `timeout`, or with none.  It shares this client's connections."""
+    def write_lock(self, name: Data, *, ttl: float | timedelta = 60, wait: float = ...) -> Lock:
+        """The exclusive side of a read-write lock.  See `trioetcd.Client.write_lock`."""
     def __enter__(self) -> Self: ...
     def __exit__(
         self,
@@ -780,11 +788,12 @@ class DoubleBarrier:
         """
 
 class Hold:
-    """A lock or leadership that this program holds.
+    """A lock, a leadership or a slot of a semaphore that this program holds.
 
     `token` is a fencing token: a number that increases from holder to holder.  Send it with each
     write to the resource that the lock protects, so that the resource can reject a delayed write
-    from an earlier holder.
+    from an earlier holder.  Readers and the holders of a semaphore hold together, so among them a
+    lower token may still be valid.
     """
 
     key: bytes

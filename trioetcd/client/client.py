@@ -24,6 +24,7 @@ from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import shown
 from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.recipes.blocks import RequiredBlock
+from trioetcd.client.recipes.line import READER, WRITER, semaphore_role
 from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob, start_scheduled_job
 from trioetcd.client.recipes.stm import MAX_ATTEMPTS, STM, Isolation, RetryOrder, run_stm
@@ -169,6 +170,47 @@ class Client(BaseClient):
             RuntimeError: this task already holds the lock, and would wait for itself.
         """
         return self._locks.hold(name, b"", to_seconds(ttl), wait)
+
+    def read_lock(
+        self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
+    ) -> AbstractAsyncContextManager[Hold]:
+        """Hold a read-write lock together with other readers, during the `async with` block.
+
+            async with client.read_lock("locks/catalog") as lock: ...
+
+        A reader waits for all writers that have arrived before it, even if they are still waiting
+        themselves, so writers do not starve.  The arguments and errors are the same as for `lock`.
+        """
+        return self._locks.hold(name, b"", to_seconds(ttl), wait, READER)
+
+    def write_lock(
+        self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
+    ) -> AbstractAsyncContextManager[Hold]:
+        """Hold a read-write lock alone, during the `async with` block.
+
+            async with client.write_lock("locks/catalog") as lock: ...
+
+        A writer waits for all readers and writers that have arrived before it.  A reader has to
+        leave its block before it can write.  The arguments and errors are the same as for `lock`.
+        """
+        return self._locks.hold(name, b"", to_seconds(ttl), wait, WRITER)
+
+    def semaphore(
+        self, name: Data, size: int, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
+    ) -> AbstractAsyncContextManager[Hold]:
+        """Hold one of a semaphore's `size` slots, during the `async with` block.
+
+            async with client.semaphore("locks/exports", 3) as slot: ...
+
+        Programs get their slots in the order of their arrival.  All of them must give the same
+        `size`, which can change only while the semaphore is unused.  The other arguments and errors
+        are the same as for `lock`.
+
+        Raises:
+            SizeMismatch: the semaphore is in use with another size.
+            RuntimeError: this task already holds all slots, and would wait for itself.
+        """
+        return self._locks.hold(name, b"", to_seconds(ttl), wait, semaphore_role(size))
 
     def leadership(
         self,

@@ -6,6 +6,7 @@
     │  ├─ NotApplied     no server has seen the write
     │  └─ MaybeApplied   the write may be applied, also later: check before repeating it
     ├─ NotAcquired       a lock or leadership was not free within the given time
+    ├─ SizeMismatch      a semaphore is in use with another size
     ├─ WatchCompacted    a watch missed events that were compacted
     ├─ SnapshotDamaged   a snapshot was received with errors
     ├─ LeaseLost         a lease, lock or leadership has expired, or is about to
@@ -71,10 +72,19 @@ class CallTimeout(client_errors.TimedOut):
 
 
 class NotAcquired(Refused):
-    """A lock, leadership or queue item did not become available within `wait=` seconds."""
+    """A lock, leadership, semaphore or queue item did not become available in `wait=` seconds."""
 
     def __init__(self, name: bytes, why: str) -> None:
         super().__init__(Status.DEADLINE_EXCEEDED, f"{shown(name)!r} was not acquired: {why}")
+        self.name = name
+
+
+class SizeMismatch(Refused):
+    """A semaphore is in use with another size, or its name is in use for something else."""
+
+    def __init__(self, name: bytes, size: int, why: str) -> None:
+        text = f"the semaphore {shown(name)!r} cannot have size {size}: {why}"
+        super().__init__(Status.FAILED_PRECONDITION, text)
         self.name = name
 
 

@@ -95,6 +95,8 @@ class Lease:
         self._stalls: list[tuple[float, float]] = []  # when it woke late, and by how many seconds
         # Waits for a recipe's last writes under the lease, which may outlast the block.
         self._before_revoke: Callable[[], Awaitable[object]] | None = None
+        # Receives the revision at which the end of the block has deleted the lease's keys.
+        self._after_revoke: Callable[[int], Awaitable[object]] | None = None
         self.renewed(granted_at, ttl)
 
     def renewed(self, sent_at: float, ttl: float) -> None:
@@ -303,7 +305,9 @@ class Leases:
         if lease._before_revoke is not None:
             await lease._before_revoke()
             lease._before_revoke = None
-        await self._revoke_with_retries(lease.id, try_seconds)
+        revision = await self._revoke_with_retries(lease.id, try_seconds)
+        if revision and lease._after_revoke is not None:
+            await lease._after_revoke(revision)
 
     async def _wait_for_lease_blocks(self) -> None:
         """Let tasks that were cancelled together with the client's own task revoke their leases."""
@@ -346,7 +350,7 @@ class Leases:
 
     async def _revoke_cancelled_grant(self, lease_id: int) -> None:
         """Revoke a lease whose grant was cancelled, and may be applied later than the revoke."""
-        is_revoked = await self._revoke_with_retries(lease_id)
+        is_revoked = await self._revoke_with_retries(lease_id) is not None
         if lease_id in self._lease_ends:
             self._lease_ends.pop(lease_id).set()
         if not is_revoked:
@@ -355,19 +359,21 @@ class Leases:
 
     async def _revoke_with_retries(
         self, lease_id: int, try_seconds: float = REVOKE_TRY_SECONDS
-    ) -> bool:
-        """Revoke the lease at the first endpoint that answers soon; False if it does not exist."""
+    ) -> int | None:
+        """Revoke the lease at the first endpoint that answers soon, and return the revision.
+
+        Returns None if the lease does not exist.
+        """
         while True:
             with trio.move_on_after(try_seconds):
                 try:
-                    await self.revoke_lease(lease_id)
-                    return True
+                    return await self._revoke(lease_id)
                 except (NotApplied, MaybeApplied) as error:
                     if isinstance(error.__cause__, ChannelClosed):
-                        return True  # the client is closed: the lease will expire
+                        return 0  # the client is closed: the lease will expire
                     await trio.sleep(self._endpoints.retry.pause(0, self._endpoints.rng))
                 except EtcdError:
-                    return False
+                    return None
 
     async def _keep(self, lease: Lease, stop: trio.CancelScope) -> None:
         """Keep the lease alive until the block exits.  If the client closes first, cancel it."""
@@ -439,10 +445,14 @@ class Leases:
 
     async def revoke_lease(self, lease_id: AnyLease) -> None:
         """Revoke a lease, which deletes its keys.  Raises LeaseNotFound if it does not exist."""
-        request = etcdserverpb.LeaseRevokeRequest(ID=lease_id_of(lease_id))
-        await self._endpoints.call(
+        await self._revoke(lease_id_of(lease_id))
+
+    async def _revoke(self, lease_id: int) -> int:
+        request = etcdserverpb.LeaseRevokeRequest(ID=lease_id)
+        revoked = await self._endpoints.call(
             _REVOKE, request.SerializeToString(), etcdserverpb.LeaseRevokeResponse, WRITE
         )
+        return revoked.header.revision
 
     async def keep_alive_once(self, lease_id: AnyLease) -> int:
         """Renew a lease once.  Return its TTL in seconds, or 0 if the lease does not exist."""

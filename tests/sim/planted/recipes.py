@@ -29,11 +29,29 @@ BUGS = [
         "lock-waits-for-one-predecessor",
         violations.TwoHolders,
         _edit(
-            "recipes/lock.py",
-            "before.revision)\n                continue",
-            "before.revision)\n                return",
+            "recipes/contender.py",
+            "ahead.revision)\n                    continue",
+            "ahead.revision)\n                    break",
         ),
         _focus("lock", "cancellation"),
+    ),
+    Bug(
+        "semaphore-admits-one-too-many",
+        violations.TwoHolders,
+        _edit("recipes/line.py", "len(ahead) < self.size", "len(ahead) < self.lookahead"),
+        _focus("semaphore"),
+    ),
+    Bug(
+        "semaphore-waiter-ignores-the-mark",
+        violations.Stuck,
+        _edit("recipes/line.py", "on_mark=True", "on_mark=False"),
+        _focus("semaphore"),
+    ),
+    Bug(
+        "writer-ignores-readers",
+        violations.TwoHolders,
+        _edit("recipes/line.py", "if self == READER else", "if self in (READER, WRITER) else"),
+        _focus("read-write-lock"),
     ),
     Bug(
         "block-outlives-its-lease",

@@ -4,7 +4,7 @@ from tests.sim.checks.violations import Violation
 
 
 class TwoHolders(Violation):
-    """Two blocks ran at once with the same lock, leadership, barrier, item or schedule."""
+    """More blocks ran at once than a lock, semaphore, barrier, item or schedule allows."""
 
 
 class UnnoticedLoss(Violation):

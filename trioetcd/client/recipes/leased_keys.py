@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from trioetcd.client import txn
@@ -19,22 +19,28 @@ KEY_IS_GONE = "its key was deleted, or the lease revoked"
 
 
 async def create_key(
-    client: KV, key: bytes, value: Value, lease: Lease, deadline: float
+    client: KV,
+    key: bytes,
+    value: Value,
+    lease: Lease,
+    deadline: float,
+    conflicts: Sequence[tuple[bytes, bytes]] = (),
 ) -> int | None:
     """Create a key that lasts as long as the lease, and return the revision of its creation.
 
-    Returns None if the key exists under another lease.  Raises LeaseLost, or as `settle` does.
+    Returns None if the key exists under another lease, or if any key exists in one of the ranges
+    in `conflicts`.  Raises LeaseLost, or as `settle` does.
     """
     with reporting_loss(lease, key):
         done, _ = await settle(
             client,
-            when=[txn.key(key).is_absent],
+            when=[txn.key(key).is_absent, *(txn.Key(*keys).is_absent for keys in conflicts)],
             then=[txn.put(key, value, lease=lease)],
             otherwise=[txn.get(key)],
             deadline=deadline,
         )
     if (found := done.get(key)) is None:
-        return done.revision
+        return done.revision if done.succeeded else None
     return found.create_revision if found.lease_id == lease.id else None
 
 

@@ -1,8 +1,7 @@
-"""Locks and leaderships, made of keys under a common prefix.
+"""The blocks of locks, leaderships, read-write locks and semaphores, and the leaders of elections.
 
-The program with the oldest key holds the lock; each of the others waits for the key before its own
-to be deleted.  Each key is attached to its program's lease.  Names and order are those of etcd's
-concurrency package, so programs in other languages can share the locks.
+A block gets a lease, waits in line (`line.py`), and is cancelled if its key is deleted.  Names and
+order are those of etcd's concurrency package, so programs in other languages can share the locks.
 Source: etcd client/v3/concurrency/mutex.go, election.go, key.go (waitDeletes).
 """
 
@@ -15,21 +14,23 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
 from math import inf
-from typing import NamedTuple, Self
+from typing import Self
 
 import trio
 
 from trioetcd.client import txn
-from trioetcd.client.errors import LeaseLost, NotAcquired, log, shown
+from trioetcd.client.errors import LeaseLost, log, shown
 from trioetcd.client.kv import KV
 from trioetcd.client.lease import Lease, Leases
 from trioetcd.client.proxy_decorators import held_by_lease
 from trioetcd.client.recipes.blocks import BlockSequence, RequiredBlock
-from trioetcd.client.recipes.leased_keys import KEY_IS_GONE, create_key, until_deleted
+from trioetcd.client.recipes.contender import Contender
+from trioetcd.client.recipes.leased_keys import KEY_IS_GONE, until_deleted
+from trioetcd.client.recipes.line import LOCK, Role, role_in_line
 from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.client.transport.nursery import IsolatingNursery
-from trioetcd.client.values import Data, KeyValue, Listing, Value, prefix_range, to_bytes
+from trioetcd.client.values import Data, KeyValue, Value, prefix_range, to_bytes
 from trioetcd.client.watch import Watch, WatchRange
 from trioetcd.wire.errors import ElectionNotLeader, LeaseNotFound, NoAnswer
 from trioetcd.wire.grpc.client.errors import Unavailable
@@ -45,14 +46,15 @@ enclosing_holders = ContextVar[tuple[object, ...]]("enclosing_holders", default=
 @held_by_lease
 @dataclass(frozen=True, slots=True)
 class Hold:
-    """A lock or leadership that this program holds.
+    """A lock, a leadership or a slot of a semaphore that this program holds.
 
     `token` is a fencing token: a number that increases from holder to holder.  Send it with each
     write to the resource that the lock protects, so that the resource can reject a delayed write
-    from an earlier holder.
+    from an earlier holder.  Readers and the holders of a semaphore hold together, so among them a
+    lower token may still be valid.
     """
 
-    key: bytes  # The key `NAME/LEASE`, which exists for as long as the lock is held.
+    key: bytes  # The key below `NAME/`, which exists for as long as the lock is held.
     token: int  # The fencing token, which is the revision at which `key` was created.
     lease: Lease  # The lock's lease.  Keys that you attach to it are deleted with the lock.
     _kv: KV = field(repr=False)
@@ -86,7 +88,7 @@ def until(wait: float) -> float:
 
 
 class Locks:
-    """The locks and leaderships of one client."""
+    """The locks, leaderships and semaphores of one client."""
 
     def __init__(
         self, endpoints: Endpoints, kv: KV, leases: Leases, nursery: IsolatingNursery
@@ -96,11 +98,11 @@ class Locks:
         self._leases = leases
         self._nursery = nursery
         # By holding task and full key prefix; shared with the client's namespaces.
-        self.held: dict[tuple[object, bytes], Lease] = {}
+        self.held: dict[tuple[object, bytes], list[Lease]] = {}
         self._warned: set[bytes] = set()  # prefixes with a warning
 
     def hold(
-        self, name: Data, value: Value, ttl: float, wait: float = inf
+        self, name: Data, value: Value, ttl: float, wait: float = inf, role: Role = LOCK
     ) -> AbstractAsyncContextManager[Hold]:
         """Wait until the lock is held, then run the block.
 
@@ -110,43 +112,55 @@ class Locks:
             LeaseLost: the lock is lost, or may be soon; the block was cancelled.
             RuntimeError: the calling task already holds the lock, and would wait for itself.
         """
-        what = f"the lock {shown(to_bytes(name))!r}"
-        return RequiredBlock(what, partial(self._hold, name, value, ttl, wait))
+        what = f"the {role.kind} {shown(to_bytes(name))!r}"
+        return RequiredBlock(what, partial(self._hold, name, value, ttl, wait, role))
 
     @asynccontextmanager
-    async def _hold(self, name: Data, value: Value, ttl: float, wait: float) -> AsyncIterator[Hold]:
+    async def _hold(
+        self, name: Data, value: Value, ttl: float, wait: float, role: Role
+    ) -> AsyncIterator[Hold]:
         prefix, deadline = to_bytes(name) + b"/", until(wait)
         asker = asking_task.get(trio.lowlevel.current_task())
-        full_prefix = self._endpoints.prefix + prefix
-        holder = asker, full_prefix
-        for one in (asker, *enclosing_holders.get()):
-            self._refuse_to_wait_for(self.held.get((one, full_prefix)), prefix, deadline)
+        holder = asker, self._endpoints.prefix + prefix
+        self._refuse_deadlock(asker, prefix, role, deadline)
         with trio.CancelScope(deadline=deadline + ANSWER_SECONDS) as asking:
             async with self._leases.lease(ttl) as lease:
-                key = prefix + b"%x" % lease.id
-                token = await create_key(self._kv, key, value, lease, asking.deadline)
-                assert token is not None  # the key is named after the lease
-                await self._wait_for_turn(prefix, token, deadline)
-                if await retry_forever(self._endpoints, lambda: self._kv.get(key)) is None:
-                    raise LeaseLost(lease.id, KEY_IS_GONE, key)
+                contender = Contender(self._kv, prefix, role, lease)
+                await contender.join(value, asking.deadline)
+                await contender.wait_for_turn(deadline, partial(self._warn_of, prefix))
                 asking.deadline = inf
-                async with self.guard(key, token, lease):
-                    self.held[holder] = lease
+                async with self.guard(contender.key, contender.token, lease):
+                    own = self.held.setdefault(holder, [])
+                    own.append(lease)
                     try:
-                        yield Hold(key, token, lease, self._kv)
+                        yield Hold(contender.key, contender.token, lease, self._kv)
                     finally:
-                        self.held.pop(holder, None)
+                        own.remove(lease)
+                        if not own:
+                            del self.held[holder]
         if asking.cancelled_caught:
             raise Unavailable(f"no server has answered for {ANSWER_SECONDS:g} s", maybe_sent=False)
 
-    def _refuse_to_wait_for(self, own: Lease | None, prefix: bytes, deadline: float) -> None:
-        """Raise RuntimeError if the caller would wait for itself, and not time out first."""
+    def _refuse_deadlock(self, asker: object, prefix: bytes, role: Role, deadline: float) -> None:
+        """Raise RuntimeError if the caller could wait for itself, and not time out first.
+
+        A reader does so whenever a writer has arrived between its two requests.
+        """
         deadline = min(deadline, trio.current_effective_deadline())
-        if own is not None and deadline >= own.ends_at:
-            name = shown(prefix[:-1])
-            raise RuntimeError(
-                f"this task holds {name!r} already, and would deadlock: locks are not reentrant"
-            )
+        own = [
+            lease
+            for one in {asker, *enclosing_holders.get()}
+            for lease in self.held.get((one, self._endpoints.prefix + prefix), ())
+            if deadline >= lease.ends_at
+        ]
+        if len(own) < role.size:
+            return
+        name = shown(prefix[:-1])
+        if role.size > 1:
+            raise RuntimeError(f"this task holds all slots of {name!r} already, and would deadlock")
+        raise RuntimeError(
+            f"this task holds {name!r} already, and would deadlock: locks are not reentrant"
+        )
 
     @asynccontextmanager
     async def guard(self, key: bytes, token: int, lease: Lease) -> AsyncIterator[None]:
@@ -159,18 +173,9 @@ class Locks:
         finally:
             stop.cancel()
 
-    async def _wait_for_turn(self, prefix: bytes, token: int, deadline: float) -> None:
-        """Wait until all older keys are deleted, also through outages; a lost lease cancels it."""
-        while (before := await self._last_before(prefix, token)) is not None:
-            self._warn_of(before, prefix)
-            with trio.CancelScope(deadline=deadline):
-                await until_deleted(self._endpoints, before.key, before.created, before.revision)
-                continue
-            raise NotAcquired(prefix[:-1], f"{shown(before.key)} is ahead in the queue")
-
-    def _warn_of(self, before: _Predecessor, prefix: bytes) -> None:
+    def _warn_of(self, prefix: bytes, before: KeyValue) -> None:
         """Warn once if the older key is not a lock's, since nothing may ever delete it."""
-        if before.is_lock_key or prefix in self._warned:
+        if role_in_line(prefix, before) is not None or prefix in self._warned:
             return
         self._warned.add(prefix)
         name, key = shown(prefix[:-1]), shown(before.key)
@@ -180,26 +185,6 @@ class Locks:
             "data under a different prefix",
             RuntimeWarning,
             stacklevel=6,  # where the program enters the block
-        )
-
-    async def _last_before(self, prefix: bytes, token: int) -> _Predecessor | None:
-        start, end = prefix_range(prefix)
-
-        async def read() -> Listing:  # not `keys_only`, with which etcd 3.7 omits the lease
-            return await self._kv.range(
-                start,
-                end,
-                limit=1,
-                order_by="create",
-                descending=True,
-                max_create_revision=token - 1,
-            )
-
-        found = await retry_forever(self._endpoints, read)
-        if not found.items:
-            return None
-        return _Predecessor(
-            found[0].key, found[0].lease_id, found[0].create_revision, found.revision
         )
 
     async def _watch_own(
@@ -260,18 +245,6 @@ class Leaders(trio.abc.AsyncResource):
             if found is not None and found != self._shown:
                 self._shown = found
                 return found
-
-
-class _Predecessor(NamedTuple):
-    key: bytes
-    lease_id: int
-    created: int  # the revision
-    revision: int  # of the store, when the key was read
-
-    @property
-    def is_lock_key(self) -> bool:
-        """Whether a key is a lock's: these end with the id of their lease, here and in Go."""
-        return self.lease_id > 0 and self.key.endswith(b"/%x" % self.lease_id)
 
 
 # Errors that end a term, after which the next one is awaited.

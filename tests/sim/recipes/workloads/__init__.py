@@ -8,12 +8,15 @@ from tests.sim.recipes.workloads.presence import Presence
 from tests.sim.recipes.workloads.queue import Queue
 from tests.sim.recipes.workloads.queue_order import QueueOrder
 from tests.sim.recipes.workloads.schedule import Schedule
+from tests.sim.recipes.workloads.shared_locks import ReadWriteLock, Semaphore
 from tests.sim.recipes.workloads.steering import Steering
 from tests.sim.recipes.workloads.stm import STM
 
 RECIPES: dict[str, type[Workload]] = {
     "lock": Lock,
     "leadership": Leadership,
+    "semaphore": Semaphore,
+    "read-write-lock": ReadWriteLock,
     "queue": Queue,
     "queue-order": QueueOrder,
     "schedule": Schedule,
