@@ -64,6 +64,18 @@ async def test_a_client_that_does_not_name_its_process():
             assert await terminal.run("locks") == (0, expected, "")
 
 
+async def test_all_holders_of_a_semaphore_hold():
+    async with (
+        open_terminal() as terminal,
+        terminal.client() as client,
+        client.semaphore("a", 2) as first,
+        client.semaphore("a", 2) as second,
+    ):
+        assert json.loads((await terminal.run("locks", "-w", "json")).out) == [
+            {"lock": "a", "key": one.key.decode(), "holds": True} for one in (first, second)
+        ]
+
+
 def test_holders_are_forgotten_with_their_leases_and_not_replaced_by_a_refused_grant():
     existing = set()
     holders = LeaseHolders(existing.__contains__)

@@ -296,6 +296,20 @@ async def test_a_lock_is_shown_with_its_holder_and_waiters(browser: Browser):
         nursery.cancel_scope.cancel()
 
 
+async def test_semaphores_and_read_write_locks_are_shown_with_all_holders(browser: Browser):
+    for tag in ("rw/read-", "rw/read-", "rw/write-", "rw/read-", *["s/slot-of-2-"] * 3):
+        lease, _ = await browser.client.grant_lease(600)
+        await browser.client.put(f"{tag}{lease:x}", "", lease=lease)
+    shown = {
+        lock["name"]: [(one["kind"], one["size"], one["holds"]) for one in lock["places"]]
+        for lock in (await browser.read("leases"))["locks"]
+    }
+    assert shown == {
+        "rw": [*[("read lock", 1, True)] * 2, ("write lock", 1, False), ("read lock", 1, False)],
+        "s": [("semaphore", 2, True), ("semaphore", 2, True), ("semaphore", 2, False)],
+    }
+
+
 @pytest.mark.slow
 async def test_when_and_why_a_revision_was_made(browser: Browser):
     lease, _ = await browser.client.grant_lease(60)

@@ -1,7 +1,7 @@
-"""locks: lists locks and elections, with the process of each holder and waiter.
+"""locks: lists locks, semaphores and elections, with the process of each holder and waiter.
 
-Each waiter for a lock has a key that ends with the id of its lease, and the oldest of these keys
-holds the lock.  So all locks are found by the keys of the leases.
+Each holder and waiter has a key that ends with the id of its lease (`client/recipes/line.py`).  So
+all locks are found by the keys of the leases.
 Source: etcd client/v3/concurrency/mutex.go, election.go.
 """
 
@@ -20,8 +20,9 @@ from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.formatting import printable
-from trioetcd.client import Client, Listing, TimeToLive
+from trioetcd.client import Client, KeyValue, Listing, TimeToLive
 from trioetcd.client.errors import shown
+from trioetcd.client.recipes.line import LOCK, Role, holding, role_in_line, role_of
 from trioetcd.wire.errors import EtcdError
 
 LANES = 8
@@ -59,12 +60,12 @@ async def read_leases(
 async def read_locks(
     session: Session, client: Client, leases: Mapping[int, TimeToLive], limit: int = 0
 ) -> dict[bytes, Listing]:
-    """The keys of each lock that uses one of these leases, by name; the holder's comes first."""
+    """The keys of each lock that uses one of these leases, by name; the oldest comes first."""
     names = {
         key.rpartition(b"/")[0]
         for lease_id, left in leases.items()
         for key in left.keys
-        if key.endswith(b"/%x" % lease_id)
+        if role_of(key, lease_id) is not None
     }
     found: dict[bytes, Listing] = {}
 
@@ -74,6 +75,12 @@ async def read_locks(
 
     await run_parallel(LANES, names, ask)
     return {name: found[name] for name in sorted(found) if found[name].items}
+
+
+def places(name: bytes, line: Listing) -> list[tuple[KeyValue, Role, bool]]:
+    """Each key of a lock with its role, and whether it holds."""
+    roles = [role_in_line(name + b"/", kv) or LOCK for kv in line]
+    return list(zip(line, roles, holding(roles), strict=True))
 
 
 async def read_holders(session: Session, locks: Iterable[Listing]) -> dict[int, Holder]:
@@ -105,12 +112,12 @@ async def locks(invocation: Invocation) -> None:
     holders = await read_holders(session, lines.values())
     text, rows = "", []
     for name, line in lines.items():
-        for place, kv in enumerate(line):
+        for kv, _, holds in places(name, line):
             holder, key = holders.get(kv.lease_id), shown(kv.key)
             who = holder or "an unknown process"
-            text += f"{key} {'waits' if place else 'holds'}: {who}\n"
+            text += f"{key} {'holds' if holds else 'waits'}: {who}\n"
             process = vars(holder) if holder else {}
-            rows.append({"lock": shown(name), "key": key, "holds": not place, **process})
+            rows.append({"lock": shown(name), "key": key, "holds": holds, **process})
     session.show(own_answer(printable(text), lambda: rows))
 
 

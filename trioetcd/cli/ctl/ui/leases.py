@@ -1,8 +1,8 @@
-"""Reads leases, and the locks and elections that use them."""
+"""Reads leases, and the locks, semaphores and elections that use them."""
 
 from __future__ import annotations
 
-from trioetcd.cli.ctl.monitor.locks import read_holders, read_leases, read_locks
+from trioetcd.cli.ctl.monitor.locks import places, read_holders, read_leases, read_locks
 from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.keys import excerpt
 from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, text_of
@@ -10,7 +10,7 @@ from trioetcd.client import TimeToLive
 
 MAX_LEASES = 1_000  # leases that are read: those with the lowest ids
 MAX_KEYS = 20  # keys of a lease that are shown
-MAX_WAITERS = 100  # waiters of a lock that are shown
+MAX_WAITERS = 100  # holders and waiters of a lock that are shown
 
 
 async def leases(cluster: Cluster, query: Query) -> JSONObject:
@@ -49,12 +49,15 @@ async def _locks(cluster: Cluster, found: dict[int, TimeToLive]) -> list[JSONObj
                 {
                     "key": text_of(kv.key),
                     "lease": f"{kv.lease_id:x}",
+                    "kind": role.kind,
+                    "size": role.size,
+                    "holds": holds,
                     "since": kv.create_revision,
                     "text": excerpt(kv.value),
                     "process": str(holders.get(kv.lease_id, "")),
                     **_left(found.get(kv.lease_id)),
                 }
-                for kv in line
+                for kv, role, holds in places(name, line)
             ],
         }
         for name, line in lines.items()

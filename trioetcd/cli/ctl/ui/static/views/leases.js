@@ -7,6 +7,8 @@ import { address } from "../places.js";
 import { brief, duration, number, plural, since, visible } from "../text.js";
 
 const LOOK_MS = 3000;
+const HOLDS = { lock: "holds it", semaphore: "holds a slot", "read lock": "reads", "write lock": "writes" };
+const WANTS = { "read lock": "to read", "write lock": "to write" };
 
 export function leases({ cluster, main, signal }) {
   const body = el("div", { class: "stack" }, notice("loading", "Reading the leases…"));
@@ -14,7 +16,7 @@ export function leases({ cluster, main, signal }) {
   follow(signal, LOOK_MS, async () => {
     try {
       const told = await read(cluster, "leases", {}, signal);
-      const revision = told.locks.map((line) => line.places[0].since).slice(0, 20);
+      const revision = told.locks.flatMap((line) => line.places.filter((place) => place.holds).map((place) => place.since)).slice(0, 20);
       const { times } = revision.length ? await read(cluster, "times", { revision }, signal) : { times: {} };
       patch(body, locks(told, cluster, times), table(told, cluster));
     } catch (error) {
@@ -24,23 +26,36 @@ export function leases({ cluster, main, signal }) {
 }
 
 function locks({ locks: lines }, cluster, times) {
-  if (!lines.length) return notice("empty", "No locks are held", "Locks and elections appear here while a client holds them or waits for them.");
+  if (!lines.length) return notice("empty", "No locks are held", "Locks, semaphores and elections appear here while a client holds them or waits for them.");
   return el("section", { "aria-label": "Locks and elections", class: "columns locks" }, lines.map((line) => lock(line, cluster, times)));
 }
 
 function lock({ name, places, count }, cluster, times) {
-  const [holder, ...waiting] = places;
-  const second = times[holder.since];
-  const time = second ? `for ${since(second)}` : `since revision ${number(holder.since)}`;
-  const isElection = places.some((place) => place.text);
+  const holders = places.filter((place) => place.holds);
+  const waiting = places.filter((place) => !place.holds);
+  const others = count - holders.length;
+  const kind = kindOf(places);
+  const holder = (place) => {
+    const second = times[place.since];
+    const time = second ? `for ${since(second)}` : `since revision ${number(place.since)}`;
+    const verb = kind === "election" ? "leads" : HOLDS[place.kind];
+    return el("div", { class: "holder" }, el("span", { class: "dot good" }), who(place, cluster), el("span", { class: "muted" }, `${verb} ${time}; ${left(place)}`));
+  };
+  const waiter = (place) => el("li", {}, who(place, cluster), " ", el("span", { class: "muted" }, [WANTS[place.kind], left(place)].filter(Boolean).join("; ")));
   return el(
     "section",
     { class: "card lock", "data-key": name },
-    el("h2", {}, el("bdi", {}, visible(name)), el("span", { class: "tag" }, isElection ? "election" : "lock")),
-    el("div", { class: "holder" }, el("span", { class: "dot good" }), who(holder, cluster), el("span", { class: "muted" }, `${isElection ? "leads" : "holds it"} ${time}; ${left(holder)}`)),
-    waiting.length > 0 && el("h3", {}, `${plural(count - 1, "other")} ${count === 2 ? "waits" : "wait"}`),
-    el("ol", {}, waiting.map((place) => el("li", {}, who(place, cluster), " ", el("span", { class: "muted" }, left(place))))),
+    el("h2", {}, el("bdi", {}, visible(name)), el("span", { class: "tag" }, kind)),
+    holders.map(holder),
+    others > 0 && el("h3", {}, waiting.length ? `${plural(others, "other")} ${others === 1 ? "waits" : "wait"}` : `${plural(others, "other")} not shown`),
+    el("ol", {}, waiting.map(waiter)),
   );
+}
+
+function kindOf(places) {
+  if (places[0].kind === "semaphore") return `semaphore of ${number(places[0].size)}`;
+  if (places.some((place) => place.kind in WANTS)) return "read-write lock";
+  return places.some((place) => place.text) ? "election" : "lock";
 }
 
 const who = (place, cluster) =>
