@@ -9,7 +9,7 @@ import threading
 import pytest
 
 from trioetcd import blocking, op
-from trioetcd.client.recipes.queue.producer import READ_AHEAD
+from trioetcd.client import value_stream
 from trioetcd.testing import serve
 
 pytestmark = pytest.mark.slow
@@ -42,17 +42,18 @@ class LazyPath(Spy, os.PathLike):
 
 
 @pytest.mark.parametrize("kind", ["queue", "priority_queue"])
-def test_put_many_streams_a_cursor_that_only_its_own_thread_may_use(etcd_client, kind):
+def test_put_many_streams_a_cursor_that_only_its_own_thread_may_use(etcd_client, kind, monkeypatch):
     def values():
         for (number,) in database.execute("select value from json_each(?)", [str(numbers)]):
             yield number
         lengths.append(queue.length())
 
     queue, database = getattr(etcd_client, kind)("jobs"), sqlite3.connect(":memory:")
-    numbers, lengths = list(range(READ_AHEAD + 5)), []
+    monkeypatch.setattr(value_stream, "WHOLE_BYTES", 3 * value_stream.OVERHEAD_BYTES)
+    numbers, lengths = list(range(8)), []
     assert queue.put_many(values()) == len(numbers)
     database.close()
-    assert lengths == [READ_AHEAD]
+    assert lengths == [3]
     assert [int(kv.value) for kv in etcd_client.get_prefix("jobs/") if kv.value] == numbers
 
 

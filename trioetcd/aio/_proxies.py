@@ -6,7 +6,7 @@ import asyncio
 import inspect
 import sys
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from functools import cache, partial, wraps
 from types import TracebackType
@@ -28,6 +28,7 @@ from trioetcd.client.proxy_decorators import Arguments, arguments_of
 from trioetcd.client.recipes.lock import asking_task
 from trioetcd.client.recipes.stm import call_async
 from trioetcd.client.transport.lifetime import Lifetime
+from trioetcd.client.value_stream import open_values
 from trioetcd.process.interrupts import Undisturbed
 from trioetcd.wire.support.tasks import is_in_trio
 
@@ -223,7 +224,7 @@ def _method(function: Callable[..., Any]) -> Callable[..., Any]:
             call = partial(function, proxy._target, *map(for_trio, arguments), **named)
             return in_asyncio(await run(call))
 
-        return awaited
+        return _streaming(awaited) if arguments_of(function) is Arguments.STREAMED else awaited
 
     @wraps(function)
     def called(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
@@ -231,6 +232,17 @@ def _method(function: Callable[..., Any]) -> Callable[..., Any]:
         return in_asyncio(function(proxy._target, *map(target_of, arguments), **named))
 
     return called
+
+
+def _streaming(method: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
+    """Read the values of `put_many` at once, because other tasks run before Trio gets the call."""
+
+    @wraps(method)
+    async def stream(proxy: Proxy, values: Iterable[Any], *arguments: Any, **named: Any) -> Any:
+        with open_values(values) as opened:
+            return await method(proxy, opened, *arguments, **named)
+
+    return stream
 
 
 def _work_method(function: Callable[..., BackgroundJob]) -> Callable[..., BackgroundJob]:

@@ -1210,13 +1210,15 @@ class Queue:
         This is much faster than single puts.  The items are written in batches, so workers can
         begin before the call returns, and other producers' items can come between them.
 
-        A generator is read in parts of up to 1,200 values, each of which is written before the next
-        is read.  Values that have a length, such as a list, are all checked before any is added.
+        The values are read and checked before the call first waits, so other tasks cannot change
+        them.  Only a generator of more than 64 MiB is streamed: the rest of it is read in parts,
+        each after the previous values have been written.
 
         Raises:
             EtcdError: as in `put`, with two more attributes.  The first `error.added` values were
                 added.  After `MaybeApplied`, the next `error.in_doubt` values may have been added
-                too, either all of them or none.  The remaining values were not added.
+                too, either all of them or none.  The remaining values were not added.  Other
+                errors, such as the TypeError for an invalid value, have both attributes too.
         """
     def requeue(self, letter: DeadLetter | str) -> bool:
         """Move a dead letter back to the end of the queue.  You can also pass the letter's id.

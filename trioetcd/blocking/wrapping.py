@@ -35,6 +35,7 @@ from trioetcd.client.proxy_decorators import Arguments, arguments_of, is_held_by
 from trioetcd.client.recipes.cache import Cache
 from trioetcd.client.recipes.settings import Settings
 from trioetcd.client.transport.callers import on_callers_thread
+from trioetcd.client.value_stream import open_values
 
 READS = {"Cache.get", "Cache.text"}  # thread-safe: called without the loop
 
@@ -79,7 +80,12 @@ def method(function: Callable[..., Any]) -> Callable[..., Any]:
     def read(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
         return function(proxy._target, *arguments, **named)
 
-    made = update_wrapper(read if function.__qualname__ in READS else call, function)
+    def stream(proxy: Proxy, values: Iterable[Any], *arguments: Any, **named: Any) -> Any:
+        with open_values(values) as opened:
+            return call(proxy, opened, *arguments, **named)
+
+    waiting = stream if arguments_of(function) is Arguments.STREAMED else call
+    made = update_wrapper(read if function.__qualname__ in READS else waiting, function)
     del made.__wrapped__
     made.__signature__ = blocking_signature(function)  # type: ignore[attr-defined]
     made.__doc__ = blocking_doc(function.__doc__)
@@ -91,7 +97,7 @@ def _caller(function: Callable[..., Any]) -> Callable[..., Any]:
     if arguments_of(function) is Arguments.JOB:
         return partial(_start_work, function)
     has_callback = arguments_of(function) is Arguments.CALLBACK
-    plain = _conversion_for(arguments_of(function))
+    plain = _evaluated if arguments_of(function) is Arguments.LAZY else target_of
     as_awaited = partial if inspect.iscoroutinefunction(function) else as_async
 
     def called(portal: Portal, *arguments: Any, **named: Any) -> Any:
@@ -103,20 +109,6 @@ def _caller(function: Callable[..., Any]) -> Callable[..., Any]:
         )
 
     return called
-
-
-def _conversion_for(arguments: Arguments) -> Callable[[Any], Any]:
-    """What the calling thread does with each argument."""
-    if arguments is Arguments.STREAMED:
-        return _read_ahead
-    return _evaluated if arguments is Arguments.LAZY else target_of
-
-
-def _read_ahead(value: Any) -> Any:
-    """`put_many` comes back to the calling thread for the rest of a long iterable."""
-    from trioetcd.client.recipes.queue.producer import read_ahead  # loaded with the queue
-
-    return read_ahead(value) if isinstance(value, Iterable) else value
 
 
 def _evaluated(value: Any) -> Any:

@@ -24,7 +24,7 @@ class Arguments(Enum):
     CALLBACK = auto()  # A function that the method awaits.  It runs in the caller's loop or thread.
     JOB = auto()  # The parameter `function` runs in the background, through a `JobCaller`.
     LAZY = auto()  # Sequences or paths, which a blocking caller's thread evaluates beforehand.
-    STREAMED = auto()  # An iterable of any length, which a blocking caller's thread reads in parts.
+    STREAMED = auto()  # The first parameter, `values`, is read by the caller with `open_values`.
 
 
 def takes(arguments: Arguments) -> Callable[[F], F]:

@@ -5,12 +5,15 @@ from __future__ import annotations
 import asyncio
 import pickle
 from collections import deque
+from contextlib import suppress
 from itertools import count
 
 import pytest
+import trio
 
 from tests.client.recipes.queue.conftest import both_kinds
-from trioetcd import MaybeApplied, NotApplied, aio
+from trioetcd import LeaseLost, MaybeApplied, NotApplied, aio, blocking
+from trioetcd.client import value_stream
 from trioetcd.errors import EtcdError, QuotaExceeded
 from trioetcd.wire.errors import Status
 
@@ -64,11 +67,12 @@ async def test_an_outage_says_which_items_are_in_doubt(
 
 @pytest.fixture
 def _short_parts(monkeypatch):
-    monkeypatch.setattr("trioetcd.client.recipes.queue.producer.READ_AHEAD", 3)
+    monkeypatch.setattr(value_stream, "WHOLE_BYTES", 3 * value_stream.OVERHEAD_BYTES)
+    monkeypatch.setattr(value_stream, "PART_VALUES", 3)
 
 
 @pytest.mark.usefixtures("_short_parts")
-async def test_a_generator_is_written_while_it_is_read(local, autojump_clock):
+async def test_a_long_generator_is_written_while_it_is_read(local, autojump_clock):
     queue = local.queue("jobs")
     assert await queue.put_many(iter(range(6))) == 6
     with pytest.raises(TypeError, match="had already added the first 3 items"):
@@ -108,3 +112,68 @@ def test_the_blocking_and_asyncio_clients_have_batches_ids_and_serial_queues(etc
     asyncio.run(main())
     assert queue.cancel("y")
     assert b"".join(queue.get() for _ in range(queue.length())) == b"abcd"
+
+
+@both_kinds
+@pytest.mark.parametrize("view", [lambda users: users, lambda users: (one for one in users)])
+def test_other_tasks_cannot_change_the_values(etcd, monkeypatch, kind, view):
+    async def put(client, call_soon):
+        users = list(range(10))
+        call_soon(users.clear)
+        assert await getattr(client, kind)("jobs").put_many(values=view(users)) == 10
+
+    async def in_asyncio():
+        async with aio.open_client(etcd.url) as client:
+            await put(client, asyncio.get_running_loop().call_soon)
+
+    monkeypatch.setattr(value_stream, "PART_VALUES", 3)
+    etcd.run(lambda client: put(client, trio.lowlevel.current_trio_token().run_sync_soon))
+    asyncio.run(in_asyncio())
+    assert etcd.run(stored) == 2 * list(range(10))
+
+
+@pytest.mark.usefixtures("_short_parts")
+@pytest.mark.parametrize(("good", "added"), [(2, 0), (7, 6)])
+@pytest.mark.parametrize("kind", [TypeError, MaybeApplied])
+def test_an_error_from_the_values_says_how_many_were_added(etcd, good, added, kind):
+    def values():
+        yield from range(good)
+        if kind is MaybeApplied:  # as from a call that the generator makes
+            raise MaybeApplied(Status.UNAVAILABLE, "lost")
+        yield None
+
+    def put(client):
+        return client.queue("jobs").put_many(values())
+
+    async def in_asyncio():
+        async with aio.open_client(etcd.url) as client:
+            await put(client)
+
+    for call in lambda: put(etcd.client), lambda: etcd.run(put), lambda: asyncio.run(in_asyncio()):
+        with pytest.raises(kind) as caught:
+            call()
+        assert (caught.value.added, caught.value.in_doubt) == (added, 0)
+        assert etcd.client.delete_prefix("jobs/").count == added
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("_short_parts")
+@pytest.mark.parametrize("kind", [LeaseLost, RuntimeError])
+def test_an_interrupted_blocking_call_says_how_many_were_added(etcd, kind):
+    def values(lease):
+        yield from range(6)
+        if kind is LeaseLost:
+            lease.lose("paused")
+        else:
+            client.close()
+        yield from count()
+
+    with blocking.open_client(etcd.url) as client, suppress(kind), client.lease(60) as lease:
+        queue = client.queue("jobs")
+        with pytest.raises(kind) as caught:
+            queue.put_many(values(lease))
+        with pytest.raises(kind) as refused:
+            queue.put_many(["late"])
+    error = caught.value
+    assert 6 <= error.added <= etcd.client.count("jobs/") <= error.added + error.in_doubt
+    assert refused.value.added == 0

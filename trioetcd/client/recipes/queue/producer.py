@@ -5,9 +5,8 @@ from __future__ import annotations
 import random
 import re
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence, Sized
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
 from trioetcd.client.base import BaseClient
@@ -28,8 +27,8 @@ from trioetcd.client.recipes.queue.protocol.refusals import (
     keep_reserve,
 )
 from trioetcd.client.recipes.queue.protocol.selection import BATCH_BYTES
-from trioetcd.client.transport.callers import on_callers_thread
 from trioetcd.client.txn import Condition, Operation, delete, get, get_prefix, key, put, txn
+from trioetcd.client.value_stream import Progress
 from trioetcd.client.values import Data, KeyValue, Value, prefix_end, value_bytes
 from trioetcd.wire.errors import EtcdError, PermissionDenied, RequestTooLarge
 from trioetcd.wire.grpc.client.failures import Fate, classify
@@ -39,8 +38,6 @@ if TYPE_CHECKING:
     from uuid import UUID
 
 PUT_BATCH = 120  # items in one transaction, of the 128 operations that etcd allows
-READ_AHEAD = 10 * PUT_BATCH  # values of a generator that are read before they are written
-READ_AHEAD_BYTES = 8 << 20
 FOREIGN_KEYS = 1000  # in one page of the search for a priority's last item
 _NUMBERED = re.compile(rb"([0-8]\d{15})(?:-[0-9a-f-]+/\d+)?")  # a key after its priority
 
@@ -73,61 +70,6 @@ def new_item(
     return NewItem(value_bytes(value), priority, delay, digest, remember)
 
 
-class NewItems:
-    """The validated arguments of `put_many`, whose values are read in parts.
-
-    Values that have a length are one part, so that an invalid value means that nothing is added.
-    """
-
-    def __init__(self, values: Iterable[Value], priority: int, delay: float | timedelta) -> None:
-        """Raises TypeError, ValueError."""
-        if isinstance(values, str | bytes | bytearray | memoryview | Mapping):
-            kind = type(values).__name__
-            raise TypeError(
-                f"`put_many` takes a list of values, not {kind}: use `put` for one item"
-            )
-        self.count = 0  # of the values that have been read
-        self.has_more = True
-        self._priority, self._delay = priority, new_item(b"", priority, delay).delay
-        self._values = values
-        self._unread: Iterator[Value] | None = None
-
-    async def next_part(self) -> list[NewItem]:
-        """Raises TypeError, and whatever the program's iterable raises."""
-        if type(self._values) in (list, tuple):  # none of the program's code runs
-            return self._read()
-        return await on_callers_thread(self._read)
-
-    def _read(self) -> list[NewItem]:
-        if self._unread is None:
-            self._unread = iter(self._values)
-        is_stream, items, size = not isinstance(self._values, Sized), [], 0
-        for value in self._unread:
-            items.append(NewItem(value_bytes(value), self._priority, self._delay))
-            size += len(items[-1].value)
-            if is_stream and (len(items) == READ_AHEAD or size >= READ_AHEAD_BYTES):
-                break
-        else:
-            self.has_more = False
-        self.count += len(items)
-        return items
-
-
-def read_ahead(values: Iterable[Value]) -> Iterable[Value]:
-    """The same values, as a list if they are one part.  `NewItems` then needs no other thread."""
-    if isinstance(values, str | bytes | bytearray | memoryview | Mapping):
-        return values  # which it refuses
-    if isinstance(values, Sized):
-        return list(values)
-    unread, part, size = iter(values), [], 0
-    for value in unread:
-        part.append(value)
-        size += len(value) if isinstance(value, (str, bytes)) else 0
-        if len(part) == READ_AHEAD or size >= READ_AHEAD_BYTES:
-            return chain(part, unread)
-    return part
-
-
 class Producer:
     """Adds items to one queue."""
 
@@ -146,8 +88,10 @@ class Producer:
         guards = [put(guard, b"") for guard in self._guards(items)]
         return await self._write_with_reserve(when, then + guards)
 
-    async def put_many(self, items: Sequence[NewItem], added: list[NewItem]) -> None:
-        """Add the items in order, in batches, and append them to `added`.
+    async def put_many(
+        self, items: Sequence[NewItem], added: list[NewItem], progress: Progress
+    ) -> None:
+        """Add the items in order, in batches.  Append them to `added`, and count them as progress.
 
         A batch is halved if it is refused, or if its conditions fail.  That stops at the very item
         that is refused, and skips just the letters that are gone.
@@ -155,15 +99,18 @@ class Producer:
         batches = deque(_batches(items))
         while batches:
             batch = batches.popleft()
+            progress.in_doubt = len(batch)
             try:
                 is_added = await self.put(batch)
             except EtcdError as error:
                 if len(batch) == 1 or not asks_too_much(error):
-                    in_doubt = len(batch) if classify(error).fate is Fate.UNKNOWN else 0
-                    error.added, error.in_doubt = len(added), in_doubt
+                    if classify(error).fate is not Fate.UNKNOWN:
+                        progress.in_doubt = 0
                     raise
                 is_added = False
+            progress.in_doubt = 0
             if is_added:
+                progress.added += len(batch)
                 added += batch
             elif middle := len(batch) // 2:
                 batches.extendleft([batch[middle:], batch[:middle]])

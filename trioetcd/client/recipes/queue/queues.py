@@ -35,7 +35,7 @@ from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import Locks, until
 from trioetcd.client.recipes.queue.emptiness import until_empty
 from trioetcd.client.recipes.queue.ids import cancel_item, digest_of
-from trioetcd.client.recipes.queue.producer import NewItem, NewItems, Producer, new_item
+from trioetcd.client.recipes.queue.producer import NewItem, Producer, new_item
 from trioetcd.client.recipes.queue.protocol.claims import Job
 from trioetcd.client.recipes.queue.protocol.consumer import Consumer, Kind
 from trioetcd.client.recipes.queue.protocol.dead_letters import DeadLetter, decode_letter
@@ -47,6 +47,7 @@ from trioetcd.client.recipes.queue.status import QueueStatus, read_status
 from trioetcd.client.recipes.queue.taking import remove_next, take_next
 from trioetcd.client.recipes.queue.worker import JobRunner, Worker
 from trioetcd.client.txn import Operation
+from trioetcd.client.value_stream import Progress, ValueStream, open_values
 from trioetcd.client.values import Data, Value, prefix_end, to_bytes, to_seconds
 from trioetcd.wire.errors import EtcdError
 
@@ -244,30 +245,30 @@ class _Queue:
                     found = decode_letter(self._keys, kv)
                     ids[NewItem(found.value, found.priority, letter=kv)] = found.id
             try:
-                await self._producer.put_many(list(ids), added)
+                await self._producer.put_many(list(ids), added, Progress())
             finally:
                 done += (ids[item] for item in added)
 
-    async def _put_many(self, items: NewItems) -> int:
-        while items.has_more:
-            earlier = items.count
-            try:
-                part = await items.next_part()
-            except Exception as error:
-                if earlier:
-                    error.add_note(f"`put_many` had already added the first {earlier} items")
-                raise
-            with self._explained():
-                try:
-                    await self._producer.put_many(part, [])
-                except EtcdError as error:
-                    error.added += earlier
-                    total = "" if items.has_more else f" of {items.count}"
-                    text = f"the first {error.added}{total} items were added"
-                    text += f", and perhaps the next {error.in_doubt}" if error.in_doubt else ""
-                    error.text = f"{error.text} ({text})"  # type: ignore[misc]
-                    raise
-        return items.count
+    async def _put_many(
+        self, values: Iterable[Value], priority: int, delay: float | timedelta
+    ) -> int:
+        with open_values(values) as stream:
+            seconds = new_item(b"", priority, delay).delay
+            while part := await stream.next_part():
+                with self._explained():
+                    await self._put_part([NewItem(one, priority, seconds) for one in part], stream)
+            return stream.count
+
+    async def _put_part(self, items: list[NewItem], stream: ValueStream) -> None:
+        progress = stream.progress
+        try:
+            await self._producer.put_many(items, [], progress)
+        except EtcdError as error:
+            total = "" if stream.has_more else f" of {stream.count}"
+            text = f"the first {progress.added}{total} items were added"
+            text += f", and perhaps the next {progress.in_doubt}" if progress.in_doubt else ""
+            error.text = f"{error.text} ({text})"  # type: ignore[misc]
+            raise
 
     def _dead_key(self, letter: DeadLetter | str) -> bytes:
         return self._keys.dead + to_bytes(letter.id if isinstance(letter, DeadLetter) else letter)
@@ -319,15 +320,17 @@ class Queue(_Queue):
         This is much faster than single puts.  The items are written in batches, so workers can
         begin before the call returns, and other producers' items can come between them.
 
-        A generator is read in parts of up to 1,200 values, each of which is written before the next
-        is read.  Values that have a length, such as a list, are all checked before any is added.
+        The values are read and checked before the call first waits, so other tasks cannot change
+        them.  Only a generator of more than 64 MiB is streamed: the rest of it is read in parts,
+        each after the previous values have been written.
 
         Raises:
             EtcdError: as in `put`, with two more attributes.  The first `error.added` values were
                 added.  After `MaybeApplied`, the next `error.in_doubt` values may have been added
-                too, either all of them or none.  The remaining values were not added.
+                too, either all of them or none.  The remaining values were not added.  Other
+                errors, such as the TypeError for an invalid value, have both attributes too.
         """
-        return await self._put_many(NewItems(values, 0, delay))
+        return await self._put_many(values, 0, delay)
 
     async def prepare_put(
         self,
@@ -377,7 +380,7 @@ class PriorityQueue(_Queue):
         self, values: Iterable[Value], priority: int = 0, *, delay: float | timedelta = 0
     ) -> int:
         """Like `Queue.put_many`, with one priority for all items."""
-        return await self._put_many(NewItems(values, priority, delay))
+        return await self._put_many(values, priority, delay)
 
     async def prepare_put(
         self,

@@ -1,0 +1,88 @@
+"""Reads the iterable of a `put_many`, and tells each error how far the call has got.
+
+A generator such as `(f(x) for x in items)` skips values if another task changes `items` while it is
+suspended.  So it is read whole before the call first waits, in the caller's own task or thread.
+Only what exceeds `WHOLE_BYTES` is read between the writes, which bounds the memory.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping, Sized
+from contextlib import contextmanager
+from dataclasses import dataclass
+from math import inf
+
+from trioetcd.client.transport.callers import on_callers_thread
+from trioetcd.client.values import Value, value_bytes
+from trioetcd.wire.errors import EtcdError
+
+WHOLE_BYTES = 64 << 20  # of a generator's values that are read before any is written
+OVERHEAD_BYTES = 48  # that a value needs in memory besides its length, even if it is empty
+PART_VALUES = 1200  # in a part; a multiple of the items in one transaction
+PART_BYTES = 8 << 20  # of a part that is read between the writes
+
+
+@dataclass(slots=True)
+class Progress:
+    """How many values have been written.  It is right whenever the call is interrupted."""
+
+    added: int = 0
+    in_doubt: int = 0  # the next values, which a server may have received
+
+
+class ValueStream:
+    """The values of one call, as bytes.  Raises TypeError, and whatever the iterable raises."""
+
+    def __init__(self, values: Iterable[Value], progress: Progress) -> None:
+        if isinstance(values, str | bytes | bytearray | memoryview | Mapping):
+            kind = type(values).__name__
+            raise TypeError(
+                f"`put_many` takes a list of values, not {kind}: use `put` for one item"
+            )
+        self.progress = progress
+        self.count = 0  # of the values that have been read
+        self.has_more = True  # to read
+        self._unread = iter(values)
+        self._ready = deque[bytes]()
+        self._read(inf, inf if isinstance(values, Sized) else WHOLE_BYTES)
+
+    async def next_part(self) -> list[bytes]:
+        """The next values to write.  The list is empty at the end."""
+        if self.has_more and not self._ready:
+            try:
+                await on_callers_thread(self._read, PART_VALUES, PART_BYTES)
+            except Exception as error:
+                error.add_note(f"`put_many` had already added the first {self.count} items")
+                raise
+        return [self._ready.popleft() for _ in range(min(len(self._ready), PART_VALUES))]
+
+    def _read(self, max_values: float, max_bytes: float) -> None:
+        size = 0
+        for value in map(value_bytes, self._unread):
+            self._ready.append(value)
+            size += len(value) + OVERHEAD_BYTES
+            if len(self._ready) >= max_values or size > max_bytes:
+                break
+        else:
+            self.has_more = False
+        self.count += len(self._ready)
+
+
+@contextmanager
+def open_values(values: Iterable[Value] | ValueStream) -> Iterator[ValueStream]:
+    """Read ahead, and give each error of the block the attributes `added` and `in_doubt`.
+
+    The asyncio and blocking clients enter this on their side of the bridge, which has errors of its
+    own, such as `LeaseLost`.  They pass the stream to the Trio client in place of the iterable.
+    """
+    if isinstance(values, ValueStream):
+        yield values
+        return
+    progress = Progress()
+    try:
+        yield ValueStream(values, progress)
+    except Exception as error:
+        if isinstance(error, EtcdError) or not hasattr(error, "added"):  # it may be the program's
+            vars(error).update(added=progress.added, in_doubt=progress.in_doubt)
+        raise
