@@ -42,7 +42,8 @@ else
     resolution=highest
 fi
 TOOLS=(pytest pytest-trio pytest-timeout pytest-xdist pytest-asyncio hypothesis anyio packaging grpcio
-    aetcd uvloop fastapi uvicorn freezegun time-machine django gevent eventlet APScheduler)
+    aetcd uvloop fastapi uvicorn freezegun time-machine django gevent eventlet APScheduler
+    pyfakefs flask)
 
 home=$(mktemp -d)
 trap 'rm -rf "$home"' EXIT

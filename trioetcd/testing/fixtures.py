@@ -18,6 +18,7 @@ from __future__ import annotations
 import inspect
 import sys
 from collections.abc import AsyncIterator, Iterator, Sequence
+from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder
 from typing import TYPE_CHECKING, Any
 
@@ -49,6 +50,21 @@ def pytest_addoption() -> None:
 
 def pytest_unconfigure() -> None:
     sys.meta_path.remove(_PlainImporter)
+
+
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Import the clients and the server early if a test uses pyfakefs.
+
+    pyfakefs unloads the modules that a test has imported, and protobuf crashes if it is reloaded.
+    """
+    if "pyfakefs" in sys.modules and any(map(_has_fake_files, session.items)):
+        for name in ("trioetcd.aio", "trioetcd.testing.server"):
+            import_module(name)
+
+
+def _has_fake_files(test: pytest.Item) -> bool:
+    fixtures = {"fs", "fs_class", "fs_module", "fs_session"} & {*getattr(test, "fixturenames", ())}
+    return bool(fixtures) or hasattr(getattr(test, "cls", None), "setUpPyfakefs")
 
 
 def _chosen(request: pytest.FixtureRequest, in_trio: str, elsewhere: str) -> Any:

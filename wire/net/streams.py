@@ -8,7 +8,6 @@ tries that first; `receiver_of` reads without futile system calls.
 from __future__ import annotations
 
 import operator
-import os
 import sys
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Iterator
@@ -21,6 +20,7 @@ import trio
 
 from trioetcd.wire.net.network import acknowledged_by
 from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import real_os
 
 IS_PYPY = sys.implementation.name == "pypy"
 SHORT_BYTES = 8192  # that `read_in_parts` reads first: most requests are shorter
@@ -89,7 +89,7 @@ def transport_sender(stream: trio.abc.Stream) -> SendNow:
 
     def send_now(data: bytes) -> int:
         try:
-            return os.write(fileno(), data)
+            return real_os.write(fileno(), data)
         except OSError:
             return 0
 
@@ -234,7 +234,7 @@ def socket_input(stream: trio.abc.Stream) -> SocketInput | None:
     """Like `input_of`, for a stream without TLS."""
     if not isinstance(stream, trio.SocketStream) or not portability.SOCKETS_ARE_FILES:
         return None
-    fileno, read = stream.socket.fileno, read_in_parts if IS_PYPY else os.read
+    fileno, read = stream.socket.fileno, read_in_parts if IS_PYPY else real_os.read
 
     def read_now(limit: int) -> bytes | None:
         try:
@@ -252,10 +252,10 @@ def read_in_parts(descriptor: int, limit: int) -> bytes:
 
     With 64 KiB for each request, the garbage collector would have to run after every few dozen.
     """
-    data = os.read(descriptor, min(limit, SHORT_BYTES))
+    data = real_os.read(descriptor, min(limit, SHORT_BYTES))
     if len(data) == SHORT_BYTES < limit:
         with suppress(OSError):  # there is no more, or the next call raises the error
-            data += os.read(descriptor, limit - SHORT_BYTES)
+            data += real_os.read(descriptor, limit - SHORT_BYTES)
     return data
 
 

@@ -306,7 +306,7 @@ class Acceptor:
         """Prepare for `accept`; after this, `aclose` has to be called."""
         listening = getattr(self._listener, "socket", None)  # simulated listeners have none
         if isinstance(listening, trio.socket.SocketType) and portability.SOCKETS_ARE_FILES:
-            self._queue = socket.socket(fileno=os.dup(listening.fileno()))
+            self._queue = socket.socket(fileno=portability.real_os.dup(listening.fileno()))
             self._queue.setblocking(False)
 
     async def accept(self) -> trio.abc.Stream:

@@ -24,6 +24,7 @@ from typing import BinaryIO, Protocol
 
 if sys.platform != "win32":
     import fcntl
+    import posix
     import resource
 
 NAME = sys.platform
@@ -31,6 +32,12 @@ EXT4_INTERNAL_BLOCKS = 4096  # at most; ext4 reports them as free, but not even 
 HAS_FORK = sys.platform != "win32"
 HAS_EPOLL = sys.platform == "linux"
 SOCKETS_ARE_FILES = sys.platform != "win32"  # `os.read`, `os.write` and `os.dup` work on them
+# The module with `read`, `write` and `dup` for sockets.  pyfakefs, which knows no sockets, replaces
+# `os` in all modules, and also any global name that is bound to one of its functions.
+if sys.platform == "win32":
+    real_os = os
+else:
+    real_os = posix
 UNSUPPORTED = (errno.EOPNOTSUPP, errno.ENOTSUP, errno.EINVAL, errno.ENOSYS)  # by a file system
 StrPath = str | os.PathLike[str]
 Handler = Callable[[int, object], None]  # of a signal

@@ -138,3 +138,54 @@ def test_a_job_may_be_the_first_call_of_the_asyncio_fixture(pytester):
     pytester.makepyfile(JOBS)
     options = ("-W", "error", "-o", "asyncio_default_fixture_loop_scope=function")
     pytester.runpytest_subprocess("-q", *options, timeout=60).assert_outcomes(passed=12)
+
+
+FAKE_FILES = """
+import asyncio, os, pytest, trio, trioetcd
+
+def use(client):
+    with client.lock("lock"), client.watch("a") as changes:
+        client.put("a", bytes(300_000))
+        assert next(changes).events[0].value == bytes(300_000)
+    with pytest.raises(trioetcd.errors.LeaseNotFound):
+        client.revoke_lease(1)
+    queue = client.queue("jobs")
+    queue.put_many(["/fake"])
+    worker = queue.run_worker(lambda job: open(job.text, "w").close())
+    queue.wait_until_empty(30)
+    worker.stop()
+    assert os.path.exists("/fake")
+
+async def use_async(opened):
+    async with opened as client:
+        await client.put("a", "1")
+        assert await client.text("a") == "1"
+
+@pytest.mark.parametrize("again", range(2))
+def test_clients({fixtures}, again):
+    from trioetcd.compat import etcd3
+
+    use(etcd.client)
+    asyncio.run(use_async(trioetcd.aio.open_client(etcd.url)))
+    trio.run(use_async, trioetcd.open_client(etcd.url))
+    with etcd3.client(*etcd.url.removeprefix("http://").split(":")) as client:
+        assert client.delete("a")
+
+def test_embedded_member(fs):
+    with trioetcd.blocking.open_node() as node, node.client() as client:
+        use(client)
+
+def test_cluster(fs, etcd_cluster):
+    use(etcd_cluster.client)
+
+def test_afterwards(etcd_client):
+    assert etcd_client.queue("jobs").put("a")
+"""
+
+
+@pytest.mark.parametrize("fixtures", ["etcd, fs", "fs, etcd"])
+def test_clients_and_servers_work_under_pyfakefs(pytester, fixtures):
+    """pyfakefs also unloads the modules that were first imported during a test."""
+    require_module("pyfakefs")
+    pytester.makepyfile(FAKE_FILES.format(fixtures=fixtures))
+    pytester.runpytest_subprocess("-q", "--tb=short", timeout=120).assert_outcomes(passed=5)
