@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextvars import Context
 from threading import Thread
 from types import FrameType, TracebackType
-from typing import TYPE_CHECKING, NamedTuple, Self
+from typing import TYPE_CHECKING, NamedTuple, Self, cast
 from weakref import WeakSet
 
 from trioetcd.blocking.blocks import Block
@@ -20,6 +20,8 @@ from trioetcd.process.statements import Statement, calling_frame, tracked_exit
 
 if TYPE_CHECKING:
     from trioetcd.blocking.interface import Hold, Lease, Watch
+    from trioetcd.blocking.proxy import Proxy
+    from trioetcd.client.bridge.thread import Portal
 
 NOT_ACQUIRED = "the lock is not acquired"
 STAYS_IN_PARENT = (
@@ -247,6 +249,11 @@ def start_thread(name: str, function: Callable[..., object], *arguments: object)
 
 
 _running = WeakSet[CallbackWatch]()
+
+
+def callback_watches(portal: Portal) -> set[CallbackWatch]:
+    """The open callback watches of one client and its namespaces."""
+    return {one for one in tuple(_running) if cast("Proxy", one._watch)._portal is portal}
 
 
 def _after_fork() -> None:

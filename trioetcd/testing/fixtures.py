@@ -206,12 +206,12 @@ def etcd_session_cluster() -> Iterator[Server]:
 @pytest.fixture
 def etcd_shared(etcd_session: Server) -> Iterator[Server]:
     """`etcd_session`, which is reset after the test."""
-    yield etcd_session
-    etcd_session.reset()
+    with etcd_session._for_one_test():
+        yield etcd_session
 
 
 @pytest.fixture
 def etcd_shared_cluster(etcd_session_cluster: Server) -> Iterator[Server]:
     """`etcd_session_cluster`, which is reset after the test."""
-    yield etcd_session_cluster
-    etcd_session_cluster.reset()
+    with etcd_session_cluster._for_one_test():
+        yield etcd_session_cluster

@@ -16,6 +16,8 @@ import trio
 
 from trioetcd import blocking
 from trioetcd.blocking.client import Client as BlockingClient
+from trioetcd.blocking.handles import callback_watches
+from trioetcd.client.background.work import Work, drain
 from trioetcd.client.bridge.thread import Portal
 from trioetcd.client.client import Client, open_client
 from trioetcd.embedding.member_thread import MemberThread
@@ -104,15 +106,36 @@ class Server:
     def reset(self) -> None:
         """Prepare for the next test: undo all faults, and delete all keys, leases, users and roles.
 
-        The revision is not reset.  Authentication must be disabled before this call.
+        The revision is not reset, and workers are not stopped.  Authentication must be disabled
+        before this call.
         """
-        self.heal()
-        self.start()
-        self.wait_leader()
+        self._undo_faults()
         for _ in range(RESET_ATTEMPTS - 1):
             with suppress(NoAnswer):
                 return self.run(_delete_everything)
         self.run(_delete_everything)
+
+    @contextmanager
+    def _for_one_test(self) -> Iterator[None]:
+        """End the background work that the block starts on `client`, and then `reset`.
+
+        Earlier work continues, because it belongs to a fixture with a wider scope.
+        """
+        works, watches = self._works(), callback_watches(self._portal)
+        yield
+        for watch in callback_watches(self._portal) - watches:
+            watch.close()
+        self._undo_faults()  # so that the jobs can write their outcomes
+        self._portal.run(partial(drain, self._works() - works), is_limited=False)
+        self.reset()
+
+    def _works(self) -> set[Work]:
+        return self._call(lambda _: set(self._client._jobs.works))
+
+    def _undo_faults(self) -> None:
+        self.heal()
+        self.start()
+        self.wait_leader()
 
     def _call(self, function: Callable[[Cluster], T]) -> T:
         async def call(cluster: Cluster) -> T:

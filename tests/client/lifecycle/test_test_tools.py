@@ -189,3 +189,49 @@ def test_clients_and_servers_work_under_pyfakefs(pytester, fixtures):
     require_module("pyfakefs")
     pytester.makepyfile(FAKE_FILES.format(fixtures=fixtures))
     pytester.runpytest_subprocess("-q", "--tb=short", timeout=120).assert_outcomes(passed=5)
+
+
+SHARED = """
+import threading, pytest
+
+started, batches = [], []
+
+@pytest.fixture(scope="module")
+def lasting(etcd_session{size}):
+    return etcd_session{size}.client.queue("lasting").run_worker(print)
+
+def test_first(etcd_shared{size}, lasting):
+    server, is_busy = etcd_shared{size}, threading.Event()
+    client = server.client
+
+    async def in_trio(client):
+        return client.queue("app/jobs").run_worker(print)
+
+    def endless(job):
+        is_busy.set()
+        client.queue("app/jobs").get()
+
+    started.append(client.namespace("app/").queue("jobs").run_worker(print))
+    started.append(client.run_on_schedule("tick", lambda: None, every=0.1))
+    started.append(client.queue("busy").run_worker(endless, grace=0))
+    started.append(server.run(in_trio))
+    client.namespace("app/").watch_callback(batches.append, prefix="jobs/")
+    client.queue("busy").put("a")
+    assert is_busy.wait(30)
+    server.stop(*server.names)
+
+def test_second(etcd_shared{size}, lasting):
+    client = etcd_shared{size}.client
+    assert [job.is_running for job in started] == [False] * 4
+    client.queue("app/jobs").put("mine")
+    client.queue("lasting").put("theirs")
+    client.queue("lasting").wait_until_empty(60)
+    assert client.queue("app/jobs").get(wait=0) == b"mine"
+    assert (batches, client.count("tick/")) == ([], 0)
+"""
+
+
+@pytest.mark.parametrize("size", ["", "_cluster"])
+def test_background_work_on_a_shared_server_ends_with_its_test(pytester, size):
+    pytester.makepyfile(SHARED.format(size=size))
+    pytester.runpytest_subprocess("-q", timeout=120).assert_outcomes(passed=2)
