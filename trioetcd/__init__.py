@@ -115,13 +115,15 @@ def __dir__() -> list[str]:
     return sorted({*globals(), *__all__, "__version__"} - {"TYPE_CHECKING", "annotations", "os"})
 
 
-def __getattr__(name: str) -> object:
-    from importlib import import_module
+if not TYPE_CHECKING:  # or type checkers would accept any misspelt name
 
-    if name == "__version__":
-        return import_module("importlib.metadata").version(__name__)
-    if name not in _MODULES and name not in _HOMES:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    if name in _MODULES:
-        return import_module(f"trioetcd.{name}")
-    return getattr(import_module(_HOMES[name]), name)
+    def __getattr__(name: str) -> object:
+        from importlib import import_module
+
+        if name == "__version__":
+            return import_module("importlib.metadata").version(__name__)
+        if name not in _MODULES and name not in _HOMES:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        if name in _MODULES:
+            return import_module(f"trioetcd.{name}")
+        return getattr(import_module(_HOMES[name]), name)

@@ -48,13 +48,15 @@ ATTRIBUTES = {  # set by `__init__`, where no dataclass tells them
 ELSEWHERE = {  # names that no class tells the module of
     "Message": "google.protobuf.message",
     "TracebackType": "types",
-    **dict.fromkeys(("Any", "Generic", "Literal", "Self", "TypeVar", "overload"), "typing"),
+    **dict.fromkeys(
+        ("Any", "Generic", "Literal", "Self", "TypeVar", "Unpack", "overload"), "typing"
+    ),
     **dict.fromkeys(("AbstractContextManager",), "contextlib"),
     **dict.fromkeys(("Callable", "Iterator", "Sequence", "Mapping", "Iterable"), "collections.abc"),
     **dict.fromkeys(("timedelta", "tzinfo"), "datetime"),
     "UUID": "uuid",
     "PathLike": "os",
-    **dict.fromkeys(("CallbackWatch", "Lock"), "trioetcd.blocking.handles"),
+    **dict.fromkeys(("CallbackWatch", "WatchOptions", "Lock"), "trioetcd.blocking.handles"),
     "etcdserverpb": "trioetcd.wire.pb",
     "ChannelOptions": "trioetcd.wire.grpc.client.channel",
     "EtcdError": "trioetcd.errors",

@@ -85,6 +85,12 @@ SEAMS = {  # parameters for the project's own tests and commands, whose types ar
         *("serve_early", "serve_lobby"),
     },
 }
+ACCEPTED_TYPES = {  # of the fields that convert their values
+    "_OptionalPath": "str | Path | None",
+    "FileName": "str | Path",
+    "Texts": "tuple[str, ...] | list[str]",
+    "TextsByName": "Mapping[str, tuple[str, ...] | list[str]]",
+}
 
 
 def public_names(module: ModuleType) -> list[str]:
@@ -250,9 +256,8 @@ class Shown:
         default = getattr(self.kind, "_field_defaults", {}).get(name, MISSING)
         default = field.default if field is not None else default
         shown = "" if default is MISSING else f" = {default!r}"
-        word = (
-            "" if kind is None else ast.unparse(kind).replace("_OptionalPath", "str | Path | None")
-        )
+        word = "" if kind is None else ast.unparse(kind)
+        word = ACCEPTED_TYPES.get(word, word)
         return word and f"`{word}{shown}`".replace("|", "\\|")
 
     def _assigned(self) -> Iterator[tuple[str, ast.expr | None, int]]:

@@ -95,19 +95,21 @@ __all__ = [
 ]
 
 
-def __getattr__(name: str) -> object:
-    if name not in __all__:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    if name in ("Node", "open_node"):
-        from trioetcd.blocking import node
+if not TYPE_CHECKING:  # or type checkers would accept any misspelt name
 
-        return getattr(node, name)
-    from trioetcd.blocking import client
+    def __getattr__(name: str) -> object:
+        if name not in __all__:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        if name in ("Node", "open_node"):
+            from trioetcd.blocking import node
 
-    is_own = name in ("CallbackWatch", "Client", "Lock", "open_client")
-    found = getattr(client, name) if is_own else client.proxy_named(name)
-    globals()[name] = found
-    return found
+            return getattr(node, name)
+        from trioetcd.blocking import client
+
+        is_own = name in ("CallbackWatch", "Client", "Lock", "open_client")
+        found = getattr(client, name) if is_own else client.proxy_named(name)
+        globals()[name] = found
+        return found
 
 
 def __dir__() -> list[str]:

@@ -23,12 +23,12 @@ from datetime import timedelta
 from functools import partial, wraps
 from math import inf
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Self, TypeVar, Unpack
 
 import trioetcd.client
 from trioetcd.blocking import reopening
 from trioetcd.blocking.blocks import Block
-from trioetcd.blocking.handles import CallbackWatch, Lock
+from trioetcd.blocking.handles import CallbackWatch, Lock, WatchOptions
 from trioetcd.blocking.proxy import Proxy
 from trioetcd.blocking.reads import with_direct_path
 from trioetcd.blocking.reopening import CopyBlock, Reopened
@@ -184,7 +184,7 @@ class Opened(Proxy):
         key: Data | None = None,
         *,
         on_error: Callable[[Exception], object] | None = None,
-        **options: Any,
+        **options: Unpack[WatchOptions],
     ) -> CallbackWatch:
         """Call `callback(batch)` on another thread for each change; see `CallbackWatch`.
 

@@ -6,14 +6,14 @@ from collections.abc import Callable
 from contextvars import Context
 from threading import Thread
 from types import FrameType, TracebackType
-from typing import TYPE_CHECKING, NamedTuple, Self, cast
+from typing import TYPE_CHECKING, NamedTuple, Self, TypedDict, cast
 from weakref import WeakSet
 
 from trioetcd.blocking.blocks import Block
 from trioetcd.client.background.caller import OrdinaryErrors
 from trioetcd.client.bridge import limits
 from trioetcd.client.errors import NotAcquired, log
-from trioetcd.client.values import Value
+from trioetcd.client.values import Data, Value
 from trioetcd.client.watch import Batch
 from trioetcd.process import forks
 from trioetcd.process.statements import Statement, calling_frame, tracked_exit
@@ -169,6 +169,19 @@ class Lock:
         entered: tuple[object, ...] = limits.entered()
         frame = calling_frame()
         return max(acquired, key=lambda one: (one.block in entered, one.frame is frame))
+
+
+class WatchOptions(TypedDict, total=False):
+    """The keyword arguments of `Client.watch`."""
+
+    prefix: Data | None
+    end: Data
+    start_revision: int
+    previous: bool
+    progress: bool
+    relist: bool
+    puts: bool
+    deletes: bool
 
 
 class CallbackWatch:

@@ -6,9 +6,8 @@ from contextlib import AbstractContextManager
 from datetime import timedelta, tzinfo
 from google.protobuf.message import Message
 from os import PathLike
-from trioetcd.blocking.handles import CallbackWatch, Lock
+from trioetcd.blocking.handles import CallbackWatch, Lock, WatchOptions
 from trioetcd.client.auth import Access, AuthStatus, Permission
-from trioetcd.client.background.caller import JobFunction
 from trioetcd.client.cluster import Member
 from trioetcd.client.errors import InvalidSettings, LeaseLost
 from trioetcd.client.lease import GrantedLease, TimeToLive
@@ -30,7 +29,7 @@ from trioetcd.wire.net.network import Network
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.tls.factory import TLSSettings
 from types import TracebackType
-from typing import Any, Generic, Self, TypeVar, overload
+from typing import Generic, Self, TypeVar, Unpack, overload
 from uuid import UUID
 
 T = TypeVar("T")
@@ -496,7 +495,7 @@ class Client:
     def run_on_schedule(
         self,
         name: Data,
-        function: JobFunction,
+        function: Callable[[Run], object] | Callable[[], object],
         *,
         every: float | timedelta | None = None,
         cron: str | None = None,
@@ -734,7 +733,7 @@ class Client:
         key: Data | None = None,
         *,
         on_error: Callable[[Exception], object] | None = None,
-        **options: Any,
+        **options: Unpack[WatchOptions],
     ) -> CallbackWatch:
         """Call `callback(batch)` on another thread for each change; see `CallbackWatch`.
 
@@ -1073,7 +1072,7 @@ class PriorityQueue:
         """
     def run_worker(
         self,
-        function: JobFunction,
+        function: Callable[[Job], object],
         concurrency: int = 1,
         time_limit: float | timedelta | None = None,
         grace: float | timedelta = 5,
@@ -1228,7 +1227,7 @@ class Queue:
         """
     def run_worker(
         self,
-        function: JobFunction,
+        function: Callable[[Job], object],
         concurrency: int = 1,
         time_limit: float | timedelta | None = None,
         grace: float | timedelta = 5,

@@ -19,7 +19,6 @@ from urllib.parse import quote
 
 import trio
 
-from trioetcd.client.background.caller import JobFunction
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import shown
 from trioetcd.client.proxy_decorators import Arguments, takes
@@ -57,7 +56,7 @@ if TYPE_CHECKING:  # loaded on first use
     from trioetcd.client.recipes.queue.protocol.memory import QueueMemories
     from trioetcd.client.recipes.queue.queues import PriorityQueue, Queue
     from trioetcd.client.recipes.schedule.control import ScheduleControl, ScheduleStatus
-    from trioetcd.client.recipes.schedule.runs import Schedule
+    from trioetcd.client.recipes.schedule.runs import Run, Schedule
     from trioetcd.client.recipes.settings import Settings
 
 PRESENCE_TTL = 10  # seconds
@@ -323,7 +322,7 @@ class Client(BaseClient):
     def run_on_schedule(
         self,
         name: Data,
-        function: JobFunction,
+        function: Callable[[Run], object] | Callable[[], object],
         *,
         every: float | timedelta | None = None,
         cron: str | None = None,

@@ -9,6 +9,7 @@ import os
 from dataclasses import dataclass, fields
 
 from trioetcd.wire.certificates.names import OwnerNames
+from trioetcd.wire.support.field_types import NO_FILE, NO_TEXTS, FileName, Texts
 from trioetcd.wire.tls.errors import PeerRefused, TLSError
 
 ALPN = ("h2", "http/1.1")  # protocols of a port, in order of preference
@@ -25,26 +26,26 @@ class TLSSettings:
     """
 
     # This side's certificate in PEM format, followed by any intermediate certificates.
-    cert_file: str = ""
-    key_file: str = ""  # The private key of `cert_file`.
+    cert_file: FileName = NO_FILE
+    key_file: FileName = NO_FILE  # The private key of `cert_file`.
     # The certificate for outgoing connections.  If it is empty, `cert_file` is used.
-    client_cert_file: str = ""
-    client_key_file: str = ""  # The private key of `client_cert_file`.
+    client_cert_file: FileName = NO_FILE
+    client_key_file: FileName = NO_FILE  # The private key of `client_cert_file`.
     # The CAs that may sign the other side's certificate.  If it is empty, outgoing connections
     # trust the system's CAs.
-    trusted_ca_file: str = ""
-    crl_file: str = ""  # A file with certificate revocation lists.
+    trusted_ca_file: FileName = NO_FILE
+    crl_file: FileName = NO_FILE  # A file with certificate revocation lists.
     client_cert_auth: bool = False  # Require a certificate from every client of the port.
     # If this is not empty, a client's certificate must have one of these common names.
-    allowed_cn: tuple[str, ...] = ()
+    allowed_cn: Texts = NO_TEXTS
     # If this is not empty, a client's certificate must be valid for one of these hosts.
-    allowed_hostname: tuple[str, ...] = ()
+    allowed_hostname: Texts = NO_TEXTS
     # Require that a client's certificate matches the address from which it connects.
     checks_addresses: bool = False
     min_version: str = "TLS1.2"  # The oldest version to accept: "TLS1.2" or "TLS1.3".
     max_version: str = ""  # The newest version to accept.  If it is empty, there is no limit.
     # The cipher suites for TLS 1.2, by their names in Go.  If it is empty, etcd's defaults apply.
-    cipher_suites: tuple[str, ...] = ()
+    cipher_suites: Texts = NO_TEXTS
     skip_verify: bool = False  # Accept any certificate from a server.  This is insecure.
     # The name that a server's certificate must have.  If it is empty, the host in the URL is used.
     server_name: str = ""
@@ -53,6 +54,8 @@ class TLSSettings:
         for field in fields(self):
             if field.name.endswith("_file") and (path := getattr(self, field.name)):
                 object.__setattr__(self, field.name, os.path.expanduser(path))
+            elif isinstance(texts := getattr(self, field.name), list):
+                object.__setattr__(self, field.name, tuple(texts))
 
     @property
     def requires_client_certificate(self) -> bool:

@@ -14,7 +14,8 @@ EXPORTED = [getattr(trioetcd.client, name) for name in trioetcd.client.__all__]
 CLASSES = [one for one in EXPORTED if inspect.isclass(one)]
 PROXIED = [*filter(proxy_of, CLASSES), WatchResponses, SimulatedCluster]
 MARK_FOR_TYPE = {  # the first match counts
-    "JobFunction": Arguments.JOB,
+    "Callable[[Job]": Arguments.JOB,
+    "Callable[[Run]": Arguments.JOB,
     "Awaitable[": Arguments.CALLBACK,
     "Coroutine[": Arguments.CALLBACK,
     "Iterable[Value]": Arguments.STREAMED,

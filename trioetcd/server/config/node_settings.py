@@ -25,6 +25,7 @@ from trioetcd.server.config import flag
 from trioetcd.server.config.feature_gates import all_gates
 from trioetcd.server.config.flag import Flag, flags_of, set_by
 from trioetcd.wire.go import parse_days, parse_uint
+from trioetcd.wire.support.field_types import Texts, TextsByName, no_names
 from trioetcd.wire.support.paths import expand_data_path
 from trioetcd.wire.tls.settings import TLSSettings
 from trioetcd.wire.version import ETCD_VERSION
@@ -138,24 +139,24 @@ class NodeSettings:
 
     # The other members reach this member there.  For a founder, the default is its entry in
     # `founders`.
-    peer_urls: tuple[str, ...] = set_by(
+    peer_urls: Texts = set_by(
         flag.urls("initial-advertise-peer-urls", DEFAULT_PEER_URL, "Peer URLs to advertise.")
     )
     # If `open_node` is given `listen`, those URLs are the default.
-    client_urls: tuple[str, ...] = set_by(
+    client_urls: Texts = set_by(
         flag.urls("advertise-client-urls", "http://localhost:2379", "Client URLs to advertise.")
     )
     # The names and peer URLs of the initial members.  Give all processes the same mapping.  A
     # member without data asks the founders whether to bootstrap the cluster, join it, or recover
     # its data.
-    founders: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    founders: TextsByName = field(default_factory=no_names)
     # Enables mutual TLS between members.  The directory must have the files `ca.pem`, `NAME.pem`
     # and `NAME-key.pem`, which `trioetcd util certs` creates.
     peer_certs_dir: _OptionalPath = _OptionalPath()
 
     # etcd's list of initial members, as an alternative to `founders`.  If it is empty, the member
     # starts alone.  A member that has data ignores it.
-    initial_cluster: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    initial_cluster: TextsByName = field(default_factory=no_names)
     cluster_token: str = set_by(
         flag.text(
             "initial-cluster-token",
@@ -174,7 +175,7 @@ class NodeSettings:
     joinable: bool = False
 
     # They take precedence over the initial members.  A replica uses them even if it has data.
-    join: tuple[str, ...] = set_by(
+    join: Texts = set_by(
         Flag(
             "join",
             flag.parse_join,

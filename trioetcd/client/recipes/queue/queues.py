@@ -15,7 +15,7 @@ Source: etcd client/v3/experimental/recipes/queue.go, priority_queue.go, key.go.
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
     AbstractContextManager,
@@ -24,7 +24,6 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, ClassVar
 
-from trioetcd.client.background.caller import JobFunction
 from trioetcd.client.background.work import Work
 from trioetcd.client.base import BaseClient
 from trioetcd.client.durations import duration_seconds
@@ -144,7 +143,7 @@ class _Queue:
     @takes(Arguments.JOB)
     def run_worker(
         self,
-        function: JobFunction,
+        function: Callable[[Job], object],
         concurrency: int = 1,
         time_limit: float | timedelta | None = None,
         grace: float | timedelta = DEFAULT_GRACE,
