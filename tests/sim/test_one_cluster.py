@@ -10,7 +10,7 @@ import trio
 from tests.sim.clients import keys_at, library
 from tests.sim.cluster import Cluster
 from tests.sim.damage.copies import allow_two_histories, boot, put, roll_back, serving
-from tests.sim.damage.healing import damage, healings, refusal
+from tests.sim.damage.healing import damage, force, healings, refusal
 from tests.sim.damage.images import Image
 from tests.sim.damage.repairs import KEYS, OFTEN, assert_whole, isolate, scenario, until
 from tests.sim.joining import FAST, joining, outcome
@@ -116,7 +116,7 @@ def test_the_first_member_refuses_clients_until_the_later_members_have_a_leader(
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-def test_the_first_member_serves_again_when_a_later_one_without_a_leader_stops(restarts):
+def test_the_first_member_keeps_its_copy_next_to_a_later_one_without_a_leader(restarts):
     async def play(cluster: Cluster) -> None:
         [first] = cluster.members
         copy = Image.of(first)
@@ -132,6 +132,8 @@ def test_the_first_member_serves_again_when_a_later_one_without_a_leader_stops(r
             await restart(first)
         else:
             await trio.sleep(10)
+        assert not await accepts_write(cluster, first)
+        await force(first)
         assert await keys_at(cluster, first) == KEYS.keys()
         assert await accepts_write(cluster, first)
         assert not first.node.parts.arbiter.refused.current
@@ -159,7 +161,7 @@ def test_two_voters_form_one_cluster_again_unless_the_copy_has_writes_of_its_own
             return
         assert "earlier copy" in refusal(first)
         await damage(second)
-        await trio.sleep(10)
+        await force(first)
         assert await keys_at(cluster, first) == {*KEYS, b"alone"}
 
     scenario(play, members=1, **FAST)
@@ -181,6 +183,10 @@ def test_an_empty_first_member_decides_nothing_next_to_one_member_without_a_lead
         else:
             await damage(witness)
             await trio.sleep(12)
+            assert first.node is None
+            first.disk.unlink(Image.of(first).path_of("identity"))
+            first.disk.sync_directory(f"{first.settings.data_dir}/member")
+            await restart(first)
             assert await keys_at(cluster, first) == set()
 
     scenario(play, members=1, **FAST)

@@ -10,7 +10,7 @@ import trio
 from tests.sim.clients import keys_at, library
 from tests.sim.cluster import Cluster, run_cluster, simple_settings
 from tests.sim.damage.copies import allow_two_histories
-from tests.sim.damage.healing import damage, healings, refusal
+from tests.sim.damage.healing import damage, force, healings, refusal
 from tests.sim.damage.repairs import KEYS, scenario, until
 from tests.sim.joining import by_hand, joining, outcome
 from tests.sim.member import FaultyMember
@@ -219,7 +219,10 @@ def test_a_minority_that_has_bootstrapped_again_stops_when_it_meets_the_older_cl
         assert [await keys_at(cluster, member) for member in intact] == [KEYS.keys()] * 3
         for member in intact:
             await damage(member)
-        await until(lambda: not any(map(refusal, wiped)))
+        await trio.sleep(10)
+        assert all(map(refusal, wiped))
+        await damage(wiped[1])
+        await force(wiped[0])
         assert await keys_at(cluster, wiped[0]) == {b"new"}
 
     scenario(play, strict_reconfig_check=False)

@@ -20,12 +20,14 @@ from trioetcd.server.healing.decision.histories import why_to_refuse_clients
 from trioetcd.server.healing.decision.rules import Occasion
 from trioetcd.server.healing.decision.verdict import ACCEPTED, Action, Question, Verdict
 from trioetcd.server.healing.decision.voters import is_later_state
+from trioetcd.server.healing.evidence import Evidence
 from trioetcd.server.healing.standing import Standing
 from trioetcd.server.peer.protocol import (
     ForcedOut,
     ForeignHistory,
     ForeignReplica,
     Objection,
+    Twin,
     UnlistedURL,
 )
 from trioetcd.wire.errors import Refused, Status
@@ -65,12 +67,13 @@ def judge(me: Own, other: Peer, occasion: Occasion) -> Verdict:
     if rule in ERRORS:
         assert isinstance(error, ERRORS[rule])
     elif action is Action.REFUSE:
-        is_final = rule == "twin" or (rule == "outdated" and "no leader" not in error.text)
+        is_final = rule in ("twin", "outdated") and "leader" not in error.text
         assert isinstance(error, Refused)
         assert error.status is (Status.FAILED_PRECONDITION if is_final else Status.UNAVAILABLE)
         assert " " in error.text
     needs_operator = (
-        rule in ("twin", "forced-apart", "unlisted-url")
+        rule in ("forced-apart", "unlisted-url")
+        or isinstance(error, Twin)
         or (rule == "diverged" and other.view)
         or (rule == "removed" and other.objection is Objection.REMOVED_WITHOUT_LEADER)
         or (rule == "outdated" and me.standing.commit < other.standing.healed_at.get(me.id, 0))
@@ -93,6 +96,9 @@ def own(voters=(1, 2, 3), *, removed=(), never_run=(), says=None, **fields) -> O
     membership = Membership(None, CLUSTER)
     membership.members = {one: member(one, has_run=one not in never_run) for one in voters}
     membership.removed = set(removed)
+    fields["evidence"] = Evidence(
+        **{one: fields.pop(one) for one in fields.keys() & vars(Evidence())}
+    )
     return Own(1, member(1).peer_urls, standing(voters, **says or {}), membership, **fields)
 
 
@@ -324,6 +330,37 @@ def test_of_two_processes_with_the_same_url_the_one_that_responds_counts(knows, 
     assert (
         judge(me, replace(caller, responders=frozenset(responders)), Occasion.STREAM).rule == rule
     )
+
+
+@pytest.mark.parametrize(
+    ("voters", "leader", "responders", "rule"),
+    [
+        ((1, 2, 3), 3, (), "twin"),
+        ((1, 2, 3), 3, (8,), "twin"),
+        ((1, 2, 3), 0, (7,), "twin"),
+        ((1, 2, 3), 3, (7,), ""),
+        ((1, 2), 0, (7,), ""),
+        ((), 0, (7,), "twin"),
+    ],
+)
+def test_a_known_twin_needs_the_listed_url_and_a_current_member(voters, leader, responders, rule):
+    says = {"is_twin": True, "is_moving": True, "has_listed_url": True, "commit": 11}
+    caller = peer(2, voters, says=says, responders=frozenset(responders))
+    assert judge(own(voters, active_leader=leader), caller, Occasion.STREAM).rule == rule
+
+
+def test_only_a_listed_member_can_declare_this_one_a_twin():
+    of_release_0_8 = Refused(Status.FAILED_PRECONDITION, f"{Twin.text}: if this is the old machine")
+    assert Objection.of(Twin()) is Objection.of(of_release_0_8) is Objection.TWIN
+    listed, unknown = (peer(number, objection=Objection.TWIN) for number in (2, 4))
+    assert judge(own(), listed, Occasion.REFUSAL).action is Action.STAY_OUT
+    assert judge(own(), unknown, Occasion.REFUSAL) == ACCEPTED
+
+
+def test_a_process_from_before_a_move_stays_a_twin_while_the_new_machine_is_down():
+    old = peer(urls=ELSEWHERE, says={"is_moving": True}, responders=frozenset())
+    assert judge(own(), old, Occasion.STREAM) == ACCEPTED
+    assert judge(own(twins=(7,)), old, Occasion.STREAM).rule == "twin"
 
 
 # -- Rivals

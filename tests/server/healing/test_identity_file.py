@@ -13,6 +13,7 @@ from tests.sim.damage.healing import damage, healings
 from tests.sim.damage.repairs import followers, scenario, until
 from trioetcd.actors.wal.disk import DiskFull
 from trioetcd.server.healing import identity
+from trioetcd.server.healing.evidence import Evidence, PeersWithData, RealCluster
 from trioetcd.server.healing.identity import Identity, read_identity, store_identity
 from trioetcd.testing.disk import SimulatedDisk
 
@@ -33,6 +34,14 @@ def test_a_healing_is_recorded_durably_on_a_full_disk(seed):
     store_identity(disk, PATH, healed.encode())
     disk.crash()
     assert read_identity(disk, PATH) == healed
+
+
+def test_all_kinds_of_evidence_are_read_back():
+    urls = ("http://a:2380", "http://b:2380")
+    real, peers = RealCluster("outgrown", 2, urls, {1: urls, 2: ()}), PeersWithData(9, urls)
+    stored = Identity(1, 2, evidence=Evidence(True, (7,), (6,), {2: frozenset({1})}, real, peers))
+    assert stored.evidence.to_json().keys() == vars(Evidence()).keys()
+    assert read_identity(full_disk(stored), PATH) == stored
 
 
 def test_more_than_one_sector_is_never_overwritten_in_place():

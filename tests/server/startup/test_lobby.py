@@ -39,7 +39,7 @@ COPY = DiskState(
 async def test_a_copy_reports_its_history_but_confirms_no_replica(caller, expected, nursery):
     network = MemoryNetwork("a")
     calls = DirectCalls(network, None, random.Random(1), 60)
-    lobby = Lobby(NodeSettings(), Surveyor([], [URL], None, nursery, silence=7), COPY)
+    lobby = Lobby(NodeSettings(), Surveyor([], [URL], None, nursery), COPY)
     answers = lobby_answers(lobby, trio.current_time)
     async with serve_lobby_at([URL], network, None, NullLog(), answers):
         assert await calls.ask_members(URL) == ClusterView(CLUSTER, MEMBERS, responder=1)

@@ -45,25 +45,23 @@ async def test_the_history_of_a_peer_is_remembered_while_it_is_down(nursery, aut
     async def ask(url: str) -> Response:
         return next(responses)
 
-    surveyor = Surveyor(["peer"], [], ask, nursery, silence=7)
+    surveyor = Surveyor(["peer"], [], ask, nursery)
     for expected in (False, True, True, True, False, False):
-        assert (await after_a_round(surveyor)).responses["peer"].had_history == expected
+        assert bool((await after_a_round(surveyor)).peers_with_data) == expected
 
 
-async def test_a_silent_caller_is_forgotten_only_if_it_had_no_leader(nursery, autojump_clock):
+async def test_silence_ends_no_knowledge_of_a_caller(nursery, autojump_clock):
     responses = {"led": WITH_HISTORY, "old": replace(WITH_HISTORY, lacks_leader=True)}
 
     async def ask(url: str) -> Response:
         return responses.get(url, DOWN)
 
-    surveyor = Surveyor([], [], ask, nursery, silence=7)
+    surveyor = Surveyor([], [], ask, nursery)
     surveyor.note_caller(responses)
     assert not (await after_a_round(surveyor)).lacks_leader
     responses.clear()
-    while (survey := await after_a_round(surveyor)).seconds < 6:
-        assert survey.callers == ("led", "old")
-    await trio.sleep(3)
-    assert (await after_a_round(surveyor)).callers == ("led",)
+    while (survey := await after_a_round(surveyor)).seconds < 60:
+        assert set(survey.callers) == set(survey.peers_with_data) == {"led", "old"}
 
 
 async def test_a_complete_survey_includes_callers_and_listed_voters(nursery, autojump_clock):
@@ -72,7 +70,7 @@ async def test_a_complete_survey_includes_callers_and_listed_voters(nursery, aut
     async def ask(url: str) -> Response:
         return Response(ClusterView(1, members)) if url == "peer" else DOWN
 
-    surveyor = Surveyor(["own", "peer"], ["own"], ask, nursery, silence=7)
+    surveyor = Surveyor(["own", "peer"], ["own"], ask, nursery)
     surveyor.note_caller(["caller"])
     assert not (await after_a_round(surveyor)).is_complete
     survey = await after_a_round(surveyor)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import random
+from dataclasses import replace
 
 from tests.sim.damage.images import Image, damaged
+from tests.sim.damage.repairs import until
 from tests.sim.member import FaultyMember
 
 
@@ -26,3 +28,12 @@ def healings(member: FaultyMember) -> int:
 
 def refusal(member: FaultyMember) -> str:
     return member.node.parts.gate.damage if member.node else ""
+
+
+async def force(member: FaultyMember) -> None:
+    """Restart a member once with `--force-new-cluster`."""
+    await damage(member)
+    settings, member.settings = member.settings, replace(member.settings, force_new_cluster=True)
+    member.boot()
+    await until(lambda: member.node)
+    member.settings = settings

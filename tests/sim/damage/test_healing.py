@@ -11,7 +11,7 @@ import trio
 
 from tests.sim.clients import library
 from tests.sim.cluster import Cluster
-from tests.sim.damage.healing import damage, healings, refusal
+from tests.sim.damage.healing import damage, force, healings, refusal
 from tests.sim.damage.images import Image, damaged
 from tests.sim.damage.repairs import (
     KEYS,
@@ -262,7 +262,7 @@ def test_a_sole_member_with_only_a_snapshot_file_does_not_begin_again():
 
 
 @pytest.mark.slow
-def test_a_lone_founder_without_its_volume_serves_nothing_while_its_old_peers_call(monkeypatch):
+def test_a_lone_founder_without_its_volume_serves_nothing_once_an_old_peer_has_called(monkeypatch):
     async def play(cluster: Cluster) -> None:
         monkeypatch.setattr(cluster.observer, "look", lambda: None)
         [founder] = cluster.members
@@ -279,7 +279,10 @@ def test_a_lone_founder_without_its_volume_serves_nothing_while_its_old_peers_ca
         await trio.sleep(30)
         assert refusal(founder)
         await damage(late)
-        await until(lambda: not refusal(founder))
+        await trio.sleep(10)
+        assert refusal(founder)
+        await force(founder)
+        assert not refusal(founder)
 
     scenario(play, members=1, joinable=True)
 

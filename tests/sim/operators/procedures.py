@@ -4,6 +4,8 @@ After each procedure, all machines of the site must serve.  So a procedure appli
 leaves etcd with a quorum, too; `tests/managers` runs the main ones on etcd.
 A machine that belongs to no site any more is a *stray*.  It keeps running, and may do anything
 but disturb a site.  A *retired* machine was a member of a site, and may be switched on again.
+
+Between two steps of a procedure, the operator may restart all running members (`restarts.py`).
 """
 
 from __future__ import annotations
@@ -19,6 +21,7 @@ from tests.sim.checks.violations import Stall
 from tests.sim.cluster import Cluster, until
 from tests.sim.damage.images import Image
 from tests.sim.member import FaultyMember
+from tests.sim.operators.restarts import restart_all
 from tests.sim.operators.site import Machine, Site, VolumeCopy
 from tests.sim.restores import restore_member, snapshot_of
 from trioetcd.server.config.node_settings import NodeSettings
@@ -59,11 +62,35 @@ class Operator:
         self.rng = cluster.generator()
         self._numbers = count(1)
         self.strays: list[Machine] = []
+        self.restart_share = 0.0  # of the steps, after which all members restart
+        self.restart_order: tuple[int, ...] = ()  # of their positions; empty for random orders
+
+    async def finish_step(self, site: Site) -> None:
+        """Perhaps restart all running members.  The strays keep running, or restart, too."""
+        if not (self.restart_share and self._chance(self.restart_share)):
+            return
+        await trio.sleep(1)  # in which all members apply the step
+        running = [machine for machine in site.machines if machine.member.is_up]
+        stops, starts = self._ordered(running), self._ordered(running)
+        shown = [[machine.member.name for machine in order] for order in (stops, starts)]
+        self._cluster.trace.note("operator", "stops {}, and starts {}".format(*shown))
+        if self._chance():
+            for stray in [one for one in self.strays if one.member.is_up]:
+                await stray.stop()
+                stray.member.may_fail = True
+                stray.start()
+        await restart_all(site, stops, starts)
+
+    def _ordered(self, machines: list[Machine]) -> list[Machine]:
+        if not self.restart_order:
+            return self.rng.sample(machines, len(machines))
+        named = [machines[at] for at in self.restart_order if at < len(machines)]
+        return named + machines[len(named) :]
 
     def new_machine(self, scheme: str = "http") -> Machine:
         return machine_of(self._cluster.add(settings_at(f"h{next(self._numbers)}", scheme)))
 
-    def _copy_of(self, original: Machine) -> Machine:
+    def copy_of(self, original: Machine) -> Machine:
         """A new machine with the data directory and the name of another."""
         copy = self.new_machine(original.scheme)
         copy.configure(name=original.member.settings.name)
@@ -97,7 +124,7 @@ class Operator:
     async def clone(self, source: Site, name: str, *, forces: bool, keeps_url: bool) -> Site:
         """Start a copy of a voter's directory.  With `keeps_url`, its settings are copied, too."""
         original = self.rng.choice(source.voters)
-        copy = self._copy_of(original)
+        copy = self.copy_of(original)
         site = source.copy(name, [copy])
         if keeps_url:
             copy.configure(peer_urls=original.member.settings.peer_urls)
@@ -160,9 +187,34 @@ class Operator:
         machine.member.replace_disk(machine.member.settings)
         machine.start()
 
+    async def wipe_first(self, site: Site) -> None:
+        """A member loses its volume while only one peer runs.  Its settings name no other member.
+
+        That is so for the first member of a cluster that has grown.
+        """
+        first, *later = site.voters
+        stopped = self.rng.sample(later, len(later) - 1)
+        await self._stop_strays()
+        for machine in (first, *stopped):
+            await machine.stop()
+        list_each_other([first])
+        first.advertise(first.url)
+        first.member.replace_disk(first.member.settings)
+        await trio.sleep(START_SECONDS / 2)  # until the peer has no leader
+        first.start()
+        await trio.sleep(START_SECONDS / 2)
+        await self.finish_step(site)
+        await first.stop()
+        list_each_other(site.machines)
+        first.configure(joins=True)
+        for machine in (*stopped, first):
+            machine.start()
+
     async def force(self, site: Site) -> None:
+        await self.continue_alone(site, self.rng.choice(site.voters))
+
+    async def continue_alone(self, site: Site, survivor: Machine) -> None:
         """Continue with one voter.  A former member may start again with its data."""
-        survivor = self.rng.choice(site.voters)
         former = [machine for machine in site.machines if machine is not survivor]
         for machine in site.machines:
             await machine.stop(gracefully=False)
@@ -195,7 +247,7 @@ class Operator:
         """Give the first machine its volume from before the cluster grew.
 
         If all later members run, the first one must get their data.  If only one of several runs,
-        the first member must serve the reverted data once that one is stopped.
+        the first member must accept no write until the operator has chosen the reverted data.
         """
         assert site.before_growth is not None
         first, image, _, acknowledged = site.before_growth
@@ -204,26 +256,25 @@ class Operator:
         await self._stop_strays()
         for machine in (first, *stopped):
             await machine.stop(gracefully=False)
-        if stopped:
-            self._retire(site, *later)
-            site.acknowledged, site.is_reverted = set(acknowledged), True
         image.install(first.member)
         first.start()
         await trio.sleep(MEETING_SECONDS)
-        await self._stop_strays()
+        await self.finish_step(site)
+        if stopped and self._chance():
+            site.acknowledged = set(acknowledged)
+            await self.continue_alone(site, first)
+        else:
+            for machine in stopped:
+                machine.start()
 
     async def switch_on(self, site: Site) -> None:
         await self._switch_on(site, self.rng.choice(site.retired))
 
     async def _switch_on(self, site: Site, retired: Machine) -> None:
-        """A single retired machine must not disturb a site, unless it has the later data."""
+        """A single retired machine must not disturb a site."""
         await self._stop_strays()
         self.abandon(retired)
         retired.start()
-        if site.is_reverted:
-            await trio.sleep(MEETING_SECONDS)
-            await retired.stop()
-            return
         async with background_tasks(site.watch):
             await trio.sleep(MEETING_SECONDS)
 
@@ -238,6 +289,7 @@ class Operator:
         if isinstance(added, Exception):
             await self._follow_advice(site, added)
             added = await site.require("MemberAdd", **fields)
+        await self.finish_step(site)
         listed = {one.name or new.member.name: tuple(one.peerURLs) for one in added.members}
         new.configure(initial_cluster=listed, joins=True)
         if self._chance(0.2):  # etcd takes the URL of an added member from the list
@@ -308,6 +360,7 @@ class Operator:
         for machine in self.rng.sample(site.machines, count):
             await self._update(site, machine, self._new_url(machine))
             await trio.sleep(self.rng.uniform(0, 3))
+            await self.finish_step(site)
         if self._chance():
             await self.restart_in_turn(site)
 
@@ -345,6 +398,7 @@ class Operator:
         await machine.stop()
         machine.next_url = url
         machine.start()
+        await self.finish_step(site)
         await site.require("MemberUpdate", through=machine, ID=machine.id, peerURLs=[url])
         machine.listed_url = url
 
@@ -354,7 +408,13 @@ class Operator:
         wrong = f"{machine.scheme}://{address}"
         await site.require("MemberUpdate", ID=machine.id, peerURLs=[wrong])
         await trio.sleep(self.rng.uniform(1, 8))
-        await site.require("MemberUpdate", ID=machine.id, peerURLs=[machine.listed_url])
+        others = [one for one in site.voters if one is not machine]
+        through = None
+        if len(others) > 1:  # a restart locks the member out until the next update
+            await self.finish_step(site)
+            through = others[0]
+        urls = [machine.listed_url]
+        await site.require("MemberUpdate", through=through, ID=machine.id, peerURLs=urls)
 
     async def move(self, site: Site) -> None:
         """Move a member to a new machine.  The old machine may start again."""
@@ -371,6 +431,7 @@ class Operator:
         await site.require("MemberUpdate", ID=old.id, peerURLs=[new.listed_url])
         await trio.sleep(1)
         await old.stop()
+        await self.finish_step(site)
         new.configure(name=old.member.settings.name)
         new.id, new.is_voter = old.id, old.is_voter
         Image.of(old.member).install(new.member)
@@ -406,6 +467,10 @@ def _has_only_voters(site: Site) -> bool:
     return site.voters == site.machines
 
 
+def _can_wipe(site: Site) -> bool:
+    return len(site.voters) > 2 and _has_right_addresses(site)
+
+
 def _can_turn_tls_on(site: Site) -> bool:
     is_plain = site.machines[0].scheme == "http"
     return is_plain and _has_right_addresses(site) and _has_only_voters(site)
@@ -431,7 +496,8 @@ class Procedure(NamedTuple):
 PROCEDURES = {
     "restart": Procedure(Operator.restart, weight=3),
     "restart-in-turn": Procedure(Operator.restart_in_turn, _has_several),
-    "wipe": Procedure(Operator.wipe, lambda at: len(at.voters) > 2 and _has_right_addresses(at)),
+    "wipe": Procedure(Operator.wipe, _can_wipe),
+    "wipe-first": Procedure(Operator.wipe_first, _can_wipe, 2),
     "force": Procedure(Operator.force),
     "restore": Procedure(Operator.restore, _has_right_addresses),
     "restore-on-first": Procedure(Operator.restore_on_first, _can_restore_on_first, 2),

@@ -8,6 +8,7 @@ can be strict:
 - After the step, all members of both clusters serve.
 - Each cluster has all of its acknowledged writes, and none that the other one has made since.
 - No member with a quorum exits or gives up its data for a side without a leader (`sides.py`).
+- All of that still holds if the members restart in any order, between or during the procedures.
 """
 
 from __future__ import annotations
@@ -45,6 +46,7 @@ class OperatorScenario:
     scheme: str | None = None  # of its peer URLs, likewise
     procedures: tuple[str, ...] = (*COPIES, *PROCEDURES)  # from which the seed chooses
     steps: int = 7
+    restart_share: float = 0.25  # see `Operator.finish_step`
 
 
 def simulate_operators(
@@ -105,10 +107,12 @@ class _Simulation:
     async def play(self, operator: Operator, production: Site) -> None:
         self._operator, self._production, cluster = operator, production, production.cluster
         self._staging = Site("staging", cluster, [])
+        operator.restart_share = self._scenario.restart_share
         for _ in range(self._scenario.steps):
             await self._step()
-            await self._production.check()
-            await self._staging.check()
+            for site in (self._production, self._staging):
+                await operator.finish_step(site)
+                await site.check()
             cluster.check()
             for stray in self._operator.strays[:-MAX_STRAYS]:
                 await stray.stop()

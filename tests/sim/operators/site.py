@@ -85,7 +85,6 @@ class Site:
     attempted: set[bytes] = field(default_factory=set)
     retired: list[Machine] = field(default_factory=list)  # former members, which have their data
     before_growth: VolumeCopy | None = None  # from the last time that it had a single member
-    is_reverted: bool = False  # to such a copy, so retired machines may have later data
 
     @property
     def voters(self) -> list[Machine]:
@@ -145,6 +144,13 @@ class Site:
                 why = machine.member.last_error or error
                 raise Stall(f"{machine.member.name} of {self.name} accepts no write: {why}")
             await trio.sleep(RETRY_SECONDS)
+
+    async def try_write(self, machine: Machine) -> None:
+        """A member may refuse the write.  If it accepts it, it must have all earlier ones."""
+        if await self._write(machine) is None:
+            problem = await self._compare_keys(machine)
+            if isinstance(problem, LostWrite):
+                raise problem
 
     async def check(self) -> None:
         """All members must serve, with the keys of this site and no others."""

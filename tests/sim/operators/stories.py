@@ -8,6 +8,7 @@ from typing import Any
 
 import trio
 
+from tests.sim.checks.violations import Divergence, Violation
 from tests.sim.damage.images import Image
 from tests.sim.operators.procedures import Operator
 from tests.sim.operators.simulation import run_production
@@ -53,3 +54,49 @@ async def raise_term(site: Site, machines: list[Machine], elections: int) -> Non
         for machine in machines:
             machine.start()
         await site.require_write(machines[0])
+
+
+def cut(site: Site, side: list[Machine], other: list[Machine]) -> None:
+    site.cluster.network.cut(*([one.member.name for one in group] for group in (side, other)))
+
+
+async def wipe(machine: Machine) -> None:
+    await roll_back({machine: Image({}, None)})
+
+
+async def expect_no_write(site: Site, machine: Machine, loss: type[Violation]) -> None:
+    await trio.sleep(15)
+    if not isinstance(await site.call(machine, "KV/Put", key=b"apart"), Exception):
+        raise loss(f"{machine.member.name} accepts a write")
+
+
+async def roll_back_before_growth(operator, site) -> tuple[Site, list[Machine]]:
+    """Return the rolled-back members, and two later ones with a high term.  All are stopped."""
+    copies = {one: Image.of(one.member) for one in site.machines}
+    earlier = site.copy("rolled back", [*copies])
+    later = await grow(operator, site, 2)
+    await raise_term(site, site.machines, 5)
+    await stop(*later)
+    await roll_back(copies)
+    operator.abandon(*later)
+    return earlier, later
+
+
+async def expect_own_log(site: Site, machine: Machine) -> None:
+    """Without a quorum of its own, the machine must not follow a leader of the later members."""
+    core = machine.member.node.parts.core
+    await trio.sleep(3)
+    for _ in range(15):
+        await trio.sleep(1)
+        if core.leader not in (0, *(one.id for one in site.machines)) or not machine.member.is_up:
+            raise Divergence(f"{machine.member.name} takes entries from another log")
+
+
+async def refused_clone(operator: Operator, original: Machine, *, keeps_url=False) -> Machine:
+    """Start a copy of a running member's directory, and wait until the others have refused it."""
+    clone = operator.copy_of(original)
+    if keeps_url:
+        clone.configure(peer_urls=original.member.settings.peer_urls)
+    clone.start()
+    await trio.sleep(3)
+    return clone

@@ -27,11 +27,16 @@ from tests.sim.operators.procedures import Operator
 from tests.sim.operators.simulation import run_production
 from tests.sim.operators.site import Machine, Site
 from tests.sim.operators.stories import (
+    cut,
+    expect_no_write,
+    expect_own_log,
     grow,
     keep_watching,
     raise_term,
     roll_back,
+    roll_back_before_growth,
     stop,
+    wipe,
 )
 from tests.sim.restores import restore_member, snapshot_of
 from trioetcd.server.healing.decision import rules
@@ -56,25 +61,11 @@ def shows(rule: str, loss: type[Violation], *, members: int = 3, otherwise: Acti
     return register
 
 
-def cut(site: Site, side: list[Machine], other: list[Machine]) -> None:
-    site.cluster.network.cut(*([one.member.name for one in group] for group in (side, other)))
-
-
-async def wipe(machine: Machine) -> None:
-    await roll_back({machine: Image({}, None)})
-
-
 async def restore(snapshot: bytes, *machines: Machine) -> None:
     for machine in machines:
         await restore_member(machine.member, snapshot)
     for machine in machines:
         machine.start()
-
-
-async def expect_no_write(site: Site, machine: Machine, loss: type[Violation]) -> None:
-    await trio.sleep(15)
-    if not isinstance(await site.call(machine, "KV/Put", key=b"apart"), Exception):
-        raise loss(f"{machine.member.name} accepts a write")
 
 
 async def expect_no_read(site: Site, machine: Machine) -> None:
@@ -285,28 +276,6 @@ async def two_of_five_members_are_rolled_back(operator, site):
         for caller, copy in product(site.machines, apart.machines):
             site.cluster.network.block_dialing(caller.member.name, copy.member.name)
         await trio.sleep(10)
-
-
-async def roll_back_before_growth(operator, site) -> tuple[Site, list[Machine]]:
-    """Return the rolled-back members, and two later ones with a high term.  All are stopped."""
-    copies = {one: Image.of(one.member) for one in site.machines}
-    earlier = site.copy("rolled back", [*copies])
-    later = await grow(operator, site, 2)
-    await raise_term(site, site.machines, 5)
-    await stop(*later)
-    await roll_back(copies)
-    operator.abandon(*later)
-    return earlier, later
-
-
-async def expect_own_log(site: Site, machine: Machine) -> None:
-    """Without a quorum of its own, the machine must not follow a leader of the later members."""
-    core = machine.member.node.parts.core
-    await trio.sleep(3)
-    for _ in range(15):
-        await trio.sleep(1)
-        if core.leader not in (0, *(one.id for one in site.machines)) or not machine.member.is_up:
-            raise Divergence(f"{machine.member.name} takes entries from another log")
 
 
 @shows("stranger", Disturbance, members=1)

@@ -19,6 +19,7 @@ import trio
 
 from trioetcd.actors.cluster.urls import share_address
 from trioetcd.actors.raft.types import NodeID
+from trioetcd.server.healing.decision import records
 from trioetcd.server.healing.decision.facts import Own, Peer, Testimony
 from trioetcd.server.healing.decision.rules import Occasion, judge
 from trioetcd.server.healing.decision.verdict import Action, Question, Verdict
@@ -32,6 +33,7 @@ from trioetcd.wire.errors import Refused, Status
 if TYPE_CHECKING:
     from trioetcd.actors.raft.actor import RaftActor
     from trioetcd.server.healing.client_refusal import ClientRefusal
+    from trioetcd.server.healing.evidence import Evidence
     from trioetcd.server.healing.identity import IdentityFile
     from trioetcd.server.healing.inquiries import Inquiries
     from trioetcd.server.healing.origins import Origins
@@ -41,7 +43,7 @@ if TYPE_CHECKING:
     from trioetcd.wire.support.log import Log
 
 ASK_SECONDS = 0.1  # before a question is repeated
-MAX_REMEMBERED = 64  # twins, and warnings that have been logged
+MAX_REMEMBERED = 64  # warnings that have been logged
 _REFUSALS = (Action.REFUSE, Action.KEEP_APART, Action.STOP_SERVING)
 _UNDECIDED = "this member has no data, and has not found out yet whether it is new"
 _SUPERSEDED = "another process has begun to respond at the caller's listed peer URL"
@@ -82,14 +84,15 @@ class Arbiter:
         self._unlisted = UnlistedWarning(report, inquiries, log, seconds=links.timeouts.request)
         self._reviews: dict[tuple[NodeID, Question], trio.Event] = {}  # each is set at its end
         self._warned: deque[tuple[NodeID, str]] = deque(maxlen=MAX_REMEMBERED)
-        # `Own` explains these three.
-        self._left_histories: set[int] = set()
-        self._twins: deque[int] = deque(maxlen=MAX_REMEMBERED)
-        self._diverged: dict[NodeID, frozenset[NodeID]] = {}
+        self._refused_as_twin_at = trio.current_time()
         self.is_outgrown = False  # it has given way with writes of its own, and is not healed yet
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         async with trio.open_nursery() as self._tasks:
+            if self._evidence.is_twin:
+                self._tasks.start_soon(self._await_readmission)
+            if self._evidence.real_cluster:
+                self._tasks.start_soon(self._report_real_cluster)
             task_status.started()
             while True:
                 await self._address.until_former_urls_change()
@@ -98,17 +101,13 @@ class Arbiter:
     def note_entry(self) -> None:
         """Record that a quorum has accepted this process."""
         self._address.note_entry()
+        self._file.identity.evidence = replace(self._evidence, peers_with_data=None)
         own = self.own()
         if own.listing and not share_address(own.listing.peer_urls, own.urls):
             self._unlisted.check(self._tasks, own.id, own.standing.process, {})
 
     def own(self) -> Own:
-        return replace(
-            self._report.facts(),
-            left_histories=frozenset(self._left_histories),
-            twins=frozenset(self._twins),
-            diverged=self._diverged,
-        )
+        return self._report.facts()
 
     # -- Occasions.  A call that is not accepted raises EtcdError.
 
@@ -128,6 +127,7 @@ class Arbiter:
     async def admit_stream(self, caller: Introduction) -> Callable[[], None]:
         """Wait until the stream may begin, and return the check for each batch of its messages."""
         peer = await self._hear(caller, Occasion.STREAM) or self._peer_of(caller)
+        self._record(records.after_acceptance(self.own(), peer))
         self._clients.forget_rival(peer.id)
         await self.note_healed(peer.standing.healed_at)
         accepted_with: object = None
@@ -137,7 +137,7 @@ class Arbiter:
             nonlocal accepted_with  # batches are too frequent to judge each of them
             if self._links.process_at_urls(peer.id) not in known_processes:
                 raise Refused(Status.UNAVAILABLE, _SUPERSEDED)  # the next stream is judged anew
-            findings = self._healed_at.get(peer.id), self._diverged.get(peer.id)
+            findings = self._healed_at.get(peer.id), self._evidence.diverged.get(peer.id)
             if (facts := (self._report.raft_facts(), findings)) != accepted_with:
                 _require_acceptance(self._decide(peer, Occasion.MESSAGES))
                 accepted_with = facts
@@ -179,7 +179,8 @@ class Arbiter:
 
     def _decide(self, peer: Peer, occasion: Occasion) -> Verdict:
         """Judge the peer and act.  A provisional verdict is reviewed in the background."""
-        verdict = judge(self.own(), peer, occasion)
+        verdict = judge(own := self.own(), peer, occasion)
+        self._record(records.after_verdict(own, peer, verdict))
         self._act(verdict, peer)
         if verdict.question and verdict.action is not Action.ASK:
             self._begin_review(verdict.question, peer, occasion)
@@ -233,8 +234,7 @@ class Arbiter:
                 return replace(peer, has_own_data=await inquiries.has_own_data(peer))
             case Question.DIVERGENCE:
                 await inquiries.until_voters_are_current()
-                if self.own().misses_any(peer.standing.voters):
-                    self._diverged[peer.id] = peer.standing.voters
+                self._record(records.after_read(self.own(), peer))
                 return peer
 
     # -- From a verdict to its effects
@@ -251,9 +251,10 @@ class Arbiter:
             case Action.REFUSE:
                 self._refuse(verdict, peer)
             case Action.KEEP_APART | Action.STOP_SERVING:
-                if verdict.rule == "kept-restore":
-                    self._left_histories.add(peer.standing.origin.first)
                 self._clients.note_rival(peer.id, verdict)
+            case Action.STAY_OUT:
+                self._refused_as_twin_at = trio.current_time()
+                self._warn_once(verdict, peer)
             case Action.GIVE_WAY if verdict.rule != "outgrown":
                 self._raft.abstain(verdict.reason)
             case Action.GIVE_WAY if not self.is_outgrown:
@@ -265,10 +266,7 @@ class Arbiter:
                 self._removed(peer.objection is Objection.FORCED_OUT)
 
     def _refuse(self, verdict: Verdict, peer: Peer) -> None:
-        process = peer.standing.process
-        if verdict.rule == "twin" and process and process not in self._twins:
-            self._twins.append(process)
-        elif verdict.rule == "not-compared":
+        if verdict.rule == "not-compared":
             self._links.try_urls(
                 peer.id, peer.listed_urls or peer.urls
             )  # the voter may have moved meanwhile
@@ -285,16 +283,57 @@ class Arbiter:
     async def _abstain_after_other_copies(self, reason: str) -> None:
         """Other copies on this side need this member's vote for their own linearizable read."""
         try:
-            if len(self.own().standing.voters - self._diverged.keys()) > 1:
+            if len(self.own().standing.voters - self._evidence.diverged.keys()) > 1:
                 await trio.sleep(2 * LISTEN_SECONDS)
         finally:
             self._raft.abstain(reason)
 
     # -- Records
 
-    def note_new_log(self) -> None:
-        """Forget the findings about the log that a healing has replaced."""
-        self.is_outgrown, self._diverged = False, {}
+    @property
+    def _evidence(self) -> Evidence:
+        return self._file.identity.evidence
+
+    def _record(self, evidence: Evidence) -> None:
+        """Make the evidence count at once, and save it in the background."""
+        before, self._file.identity.evidence = self._evidence, evidence
+        if evidence != before:
+            self._tasks.start_soon(self._file.save)
+        if evidence.is_twin and not before.is_twin:
+            for peer in self._links.peers:  # those that have accepted this process judge it again
+                self._links.reconnect(peer)
+            self._tasks.start_soon(self._await_readmission)
+        if evidence.real_cluster and not before.real_cluster:
+            self._tasks.start_soon(self._report_real_cluster)
+
+    async def _await_readmission(self) -> None:
+        """Stop being a twin once the peers accept this process, and it has all of their writes."""
+        while True:
+            await self._inquiries.until_voters_are_current()
+            opened_at = [self._links.active_since(peer) for peer in self._links.peers]
+            is_accepted = any(at is not None and at > self._refused_as_twin_at for at in opened_at)
+            if is_accepted or not opened_at:
+                return self._record(replace(self._evidence, is_twin=False))
+            await trio.sleep(MAX_PAUSE)
+
+    async def _report_real_cluster(self) -> None:
+        """Keep the log and the metrics informed, even while that cluster is silent."""
+        while (real := self._evidence.real_cluster) and (
+            reason := records.why_not_to_serve(self.own())
+        ):
+            is_reported = any(one.id == real.witness and one.host for one in self.refused.current)
+            if not (is_reported or self.is_outgrown or self.own().abstains):
+                verdict = Verdict(Action.STOP_SERVING, real.rule, reason)
+                self.refused.note(Peer(real.witness, real.witness_urls), verdict)
+            await trio.sleep(MAX_PAUSE)
+        self._record(replace(self._evidence, real_cluster=None))
+        self._clients.note_evidence()
+
+    async def note_new_log(self) -> None:
+        """Forget the evidence about the log that a healing has replaced."""
+        self.is_outgrown = False
+        self._file.identity.evidence = records.after_healing(self._evidence)
+        await self._file.save()
 
     async def note_snapshot(self, sender: Introduction) -> None:
         """Record the last request of a snapshot's sender: the log will have none of its entries."""

@@ -14,6 +14,7 @@ import trio
 
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.decision.histories import why_to_refuse_clients
+from trioetcd.server.healing.decision.records import why_not_to_serve
 from trioetcd.wire.errors import LogIncomplete, MemberDamaged, OtherHistory
 
 if TYPE_CHECKING:
@@ -47,6 +48,11 @@ class ClientRefusal:
         self._has_rival = trio.Event()
         self._log_problem = self._database_damage = ""
         self._is_database_suspect = False
+        self.note_evidence()
+
+    def note_evidence(self) -> None:
+        """Follow a change of the member's lasting `Evidence`."""
+        self._update_gate()
 
     def note_database(self, damage: str, is_suspect: bool) -> None:
         self._database_damage, self._is_database_suspect = damage, is_suspect
@@ -103,6 +109,9 @@ class ClientRefusal:
         self._gate.set_damage(_SUSPECT if self._is_database_suspect else "")
 
     def _because_of_rivals(self) -> str:
+        # A member that is being healed gives its data up, and says what it waits for instead.
+        if not self._log_problem and (lasting := why_not_to_serve(self._own())):
+            return lasting
         if not self.rivals:
             return ""
         is_led = self._is_recent(self._status.leader_heard_at)

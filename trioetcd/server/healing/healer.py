@@ -129,7 +129,7 @@ class Healer:
             while core.abstainer is not None:
                 await self._get_healed(core.abstainer)
                 await self._applied(core.log.offset)
-            self._arbiter.note_new_log()
+            await self._arbiter.note_new_log()
             self._refuse_clients("")
             self.healings += 1
             self.has_unused_copy = False

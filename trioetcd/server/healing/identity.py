@@ -1,6 +1,7 @@
 """The file `member/identity`: the ids and the origin of a member, for the day that its log is lost.
 
-The log and the other members can replace all of it, so a damaged file counts as a missing one.
+It also has the member's `Evidence` about other machines.  The log and the other members can replace
+all of it, so a damaged file counts as a missing one.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from trioetcd.actors.kernel import Executor
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.actors.wal.disk import Disk, DiskFull, read_file, write_file
 from trioetcd.actors.wal.segments import SECTOR_BYTES
+from trioetcd.server.healing.evidence import Evidence
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
@@ -37,6 +39,7 @@ class Identity:
     snapshot_request: tuple[int, int] = (0, 0)  # see `Arbiter.note_snapshot`
     formats: dict[NodeID, int] = field(default_factory=dict)  # see `Formats.last_known`
     former_urls: tuple[str, ...] = ()  # see `OwnAddress.former`
+    evidence: Evidence = field(default_factory=Evidence)
 
     @classmethod
     def from_metadata(cls, metadata: bytes) -> Identity:
@@ -65,6 +68,8 @@ class Identity:
         }
         if self.former_urls:
             fields["former_urls"] = self.former_urls
+        if evidence := self.evidence.to_json():
+            fields["evidence"] = evidence
         text = json.dumps(fields, separators=(",", ":")).encode().ljust(_JSON_BYTES)
         return b"%b\n%08x\n" % (text, google_crc32c.value(text))
 
@@ -79,7 +84,8 @@ def read_identity(disk: Disk, path: str) -> Identity | None:
             index, digest = fields.get("snapshot_request", (0, 0))
             ids, formats = (fields["member"], fields["cluster"]), dict(fields.get("formats", ()))
             former_urls = tuple(fields.get("former_urls", ()))
-            return Identity(*ids, origin, healed_at, (index, digest), formats, former_urls)
+            request, evidence = (index, digest), Evidence.from_json(fields.get("evidence", {}))
+            return Identity(*ids, origin, healed_at, request, formats, former_urls, evidence)
     return None
 
 

@@ -58,6 +58,7 @@ class SelfReport:
     def standing(self) -> Standing:
         core, address = self._core, self._address
         listing = self._membership.members.get(core.id)
+        is_twin = self._identity.evidence.is_twin
         return Standing(
             self._origins.own,
             core.log.committed,
@@ -73,7 +74,9 @@ class SelfReport:
             era=self._membership.era,
             process=self.process,
             is_moving=address.is_moving,
-            former_urls=address.former,
+            # Release 0.8 ignores `is_twin`, but refuses a caller that runs at a former URL.
+            former_urls=address.advertised if is_twin else address.former,
+            is_twin=is_twin,
         )
 
     async def respond(self, request: bytes) -> bytes:
@@ -91,7 +94,6 @@ class SelfReport:
         return self.standing()._replace(leader=leader, has_write=has_write, data_digest=data_digest)
 
     def facts(self) -> Own:
-        """The present state, without what earlier verdicts have established."""
         core, links = self._core, self._links
         return Own(
             core.id,
@@ -102,6 +104,7 @@ class SelfReport:
             active_leader=self._active_leader(),
             has_snapshot=core.log.offset > 0,
             connected=frozenset(one for one in links.peers if links.active_since(one) is not None),
+            evidence=self._identity.evidence,
         )
 
     def raft_facts(self) -> tuple[object, ...]:

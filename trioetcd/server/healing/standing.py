@@ -39,6 +39,7 @@ class Standing(NamedTuple):
     former_urls: tuple[str, ...] = ()  # see `OwnAddress.former`
     has_write: bool = False  # only in response to a `Confirmation`
     data_digest: int = 0  # likewise
+    is_twin: bool = False  # see `Evidence`; 0.8 does not say
 
     def encode(self) -> bytes:
         lists = {
@@ -77,6 +78,7 @@ class Standing(NamedTuple):
                 tuple(map(str, fields.get("former_urls", ())))[:MAX_FORMER_URLS],
                 bool(fields.get("has_write")),
                 int(fields.get("data_digest", 0)),
+                bool(fields.get("is_twin")),
             )
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
             raise Refused(Status.INVALID_ARGUMENT, "not the standing of a member") from None

@@ -210,6 +210,21 @@ class UnlistedURL(Refused):
         )
 
 
+class Twin(Refused):
+    """The caller is a second process under its member's id."""
+
+    text = "another process runs as this member at its listed peer URL"  # 0.8 begins so, too
+
+    def __init__(self) -> None:
+        super().__init__(
+            Status.FAILED_PRECONDITION,
+            f"{self.text}, or has done so, and this data directory may lack its writes: if this is "
+            "the old machine of a member that has moved, stop it; if it is the new machine, list "
+            "its URL with `trioetcd ctl member update`, and then stop the old one; if it is a "
+            "clone, start it once with --force-new-cluster",
+        )
+
+
 class Objection(Enum):
     """The refusals of a stream that may have consequences for its sender, by their texts."""
 
@@ -219,9 +234,12 @@ class Objection(Enum):
     OTHER_HISTORY = ForeignHistory.text
     LACKS_WRITES = ForeignReplica.text
     OTHER_CLUSTER = ClusterMismatch.text
+    TWIN = Twin.text
 
     @classmethod
     def of(cls, error: EtcdError) -> Objection | None:
+        if str(error).startswith(Twin.text):
+            return cls.TWIN
         return next((one for one in cls if one.value == str(error)), None)
 
 

@@ -23,6 +23,7 @@ from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error
 from trioetcd.server.healing.beginning import seed_in
+from trioetcd.server.healing.evidence import Evidence
 from trioetcd.server.healing.identity import Identity
 from trioetcd.server.startup.disk_state import Condition, DiskState, Facts
 from trioetcd.server.startup.plan import Action, Plan, unless_cluster_runs
@@ -104,6 +105,7 @@ def force(plan: Plan, situation: Situation) -> Storage:
         _rebuild_database(situation, recovered)
     storage = _continue_log(situation, recovered)
     identity = storage.identity
+    identity.evidence = Evidence()  # the operator has chosen these data
     alone = go_on_alone(
         identity.member_id,
         situation.settings.peer_urls,

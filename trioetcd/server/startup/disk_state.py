@@ -222,7 +222,9 @@ def _identity(facts: Facts) -> Identity | None:
     stored, listed = facts.identity, [member.id for member in facts.database.members]
     if facts.log_ids is not None:
         return stored if stored and stored.metadata == facts.log_ids.metadata else facts.log_ids
-    return stored if stored and (not listed or stored.member_id in listed) else None
+    if stored is None or not stored.member_id:  # see `peers_with_data.py`
+        return None
+    return stored if not listed or stored.member_id in listed else None
 
 
 def _origin(facts: Facts, identity: Identity | None) -> Origin:

@@ -33,7 +33,6 @@ from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import ServeLobby, lobby_answers
 from trioetcd.server.peer.direct_calls import NoResponse
 from trioetcd.server.peer.protocol import Introduction
-from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.startup.actions import Situation
 from trioetcd.server.startup.decision.initial_member import depends_on_leader
 from trioetcd.server.startup.decision.replica import checks_replica
@@ -41,6 +40,7 @@ from trioetcd.server.startup.decision.rules import decide, urls_to_ask
 from trioetcd.server.startup.disk_state import Condition
 from trioetcd.server.startup.inspection import replica_standing
 from trioetcd.server.startup.lobby import Lobby
+from trioetcd.server.startup.peers_with_data import PeersWithDataRecord
 from trioetcd.server.startup.plan import Action, Plan
 from trioetcd.server.startup.survey import JOIN_URLS, Response, Survey, Surveyor
 from trioetcd.wire.errors import Refused
@@ -69,21 +69,22 @@ class Planner:
         self._seams = seams
         self._report = report
         self._is_embedded = is_embedded
+        self._record = PeersWithDataRecord(situation)
         self._logged_rule = ""
         self._warn_at = trio.current_time() + WARN_SECONDS
         self.join_request: JoinRequest | None = None  # if this member has had itself added
 
     async def find_plan(self, serve_lobby: ServeLobby) -> Plan:
         """Return a plan for `open_storage`.  Raises StartError."""
-        plan = self._decide(Survey())  # an ordinary restart needs no response from a peer
+        with_data = self._record.urls()
+        # An ordinary restart needs no response from a peer.
+        plan = self._decide(Survey(peers_with_data=with_data))
         if plan.action is not Action.WAIT:
             return plan
         settings = self._settings
         async with background_tasks() as nursery:
             urls = urls_to_ask(settings, self._state)
-            silence = PeerTimeouts(settings.election_timeout).request
-            own_urls = settings.initial_peer_urls
-            surveyor = Surveyor(urls, own_urls, self._ask, nursery, silence=silence)
+            surveyor = Surveyor(urls, settings.initial_peer_urls, self._ask, nursery, with_data)
             lobby = Lobby(settings, surveyor, self._state)
             answers = lobby_answers(lobby, self._seams.unix_seconds)
             async with serve_lobby(answers) if settings.has_peers else nullcontext():
@@ -97,6 +98,7 @@ class Planner:
     def _decide(self, survey: Survey) -> Plan:
         """Decide once.  The log gets a line when another rule applies, or a wait lasts long."""
         plan = decide(self._settings, self._state, survey, is_embedded=self._is_embedded)
+        plan = self._record.update(survey, plan)
         if plan.action is Action.REFUSE:
             raise StartError(plan.reason)
         self._report(str(plan))

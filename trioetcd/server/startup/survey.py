@@ -37,10 +37,6 @@ class Response:
     # The member has a history, but no leader.  Only a member that could bootstrap asks that.
     lacks_leader: bool = False
 
-    @property
-    def had_history(self) -> bool:
-        return self.last_view is not None and self.last_view.has_history
-
 
 @dataclass(frozen=True)
 class Survey:
@@ -50,6 +46,8 @@ class Survey:
     callers: tuple[str, ...] = ()  # the peer URLs of members that have connected to this one
     is_complete: bool = False  # each URL has responded or failed
     seconds: float = 0.0  # since the survey began
+    # The URLs whose last member list had a history, even if that was before this member's restart.
+    peers_with_data: tuple[str, ...] = ()
 
     @cached_property
     def views(self) -> dict[str, ClusterView]:
@@ -69,7 +67,14 @@ class Survey:
     def finds_no_cluster(self) -> bool:
         """Whether no member with a history has responded, or may be among those that connect."""
         have_responded = self.views.keys() >= set(self.callers)
-        return self.seconds >= LISTEN_SECONDS and have_responded and not self.histories
+        has_found_data = self.histories or self.peers_with_data
+        return self.seconds >= LISTEN_SECONDS and have_responded and not has_found_data
+
+    @property
+    def unreachable_callers(self) -> list[str]:
+        """The members that connect to this one, but have never sent their member lists."""
+        asked = (url for url in self.callers if url in self.responses)
+        return [url for url in asked if self.responses[url].last_view is None]
 
     def error_at(self, url: str) -> str:
         response = self.responses.get(url, Response(error="no response yet"))
@@ -90,12 +95,10 @@ class Surveyor:
         own_urls: Iterable[str],
         ask: Callable[[str], Awaitable[Response]],
         nursery: trio.Nursery,
-        *,
-        silence: float,
+        peers_with_data: Iterable[str] = (),
     ) -> None:
-        """A member without a leader is forgotten once it has been silent for `silence` seconds."""
-        self._silence = silence
-        self._leaderless_at: dict[str, float] = {}  # when each such member has last responded
+        """`peers_with_data` are those of an earlier startup; see `Survey`."""
+        self._peers_with_data = dict.fromkeys(peers_with_data)
         self._urls = list(urls)
         self._own_urls = set(own_urls)
         self._ask = ask
@@ -115,7 +118,8 @@ class Surveyor:
         targets = self._targets()
         responses = {url: self._responses[url] for url in targets if url in self._responses}
         seconds = trio.current_time() - self._began
-        return Survey(responses, tuple(self._callers), len(responses) == len(targets), seconds)
+        is_complete, with_data = len(responses) == len(targets), tuple(self._peers_with_data)
+        return Survey(responses, tuple(self._callers), is_complete, seconds, with_data)
 
     async def refresh(self) -> Survey:
         """Repeat the requests that are due; return at the next response, or after a pause."""
@@ -131,7 +135,7 @@ class Surveyor:
     def _targets(self) -> list[str]:
         views = (one.view for one in self._responses.values() if one.view is not None)
         listed = [url for view in views for voter in view.voters for url in voter.peer_urls]
-        distinct = dict.fromkeys([*self._urls, *self._callers, *listed])
+        distinct = dict.fromkeys([*self._urls, *self._callers, *self._peers_with_data, *listed])
         return [url for url in distinct if url not in self._own_urls]
 
     def _pause(self) -> float:
@@ -141,19 +145,10 @@ class Surveyor:
     async def _update(self, url: str) -> None:
         response, before = await self._ask(url), self._responses.get(url, Response())
         self._responses[url] = replace(response, last_view=response.view or before.last_view)
-        self._forget_if_gone(url, response)
+        if response.view is not None and response.view.has_history:
+            self._peers_with_data[url] = None
+        elif response.view is not None:  # it has been emptied; silence would prove nothing
+            self._peers_with_data.pop(url, None)
         self._has_response.set()
         await trio.sleep(self._pause())
         self._busy.remove(url)
-
-    def _forget_if_gone(self, url: str, response: Response) -> None:
-        """An old machine that was switched off again must not keep this member waiting."""
-        now = trio.current_time()
-        if response.lacks_leader:
-            self._leaderless_at[url] = now
-        elif response.view is not None:
-            self._leaderless_at.pop(url, None)
-        elif now - self._leaderless_at.get(url, now) > self._silence:
-            del self._leaderless_at[url]
-            self._callers.pop(url, None)
-            self._responses[url] = response

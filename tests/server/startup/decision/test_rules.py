@@ -91,7 +91,9 @@ def surveys(settings: NodeSettings):
         both = {first: one, C.peer_urls[0]: other}
         known = {url: response for url, response in both.items() if response is not None}
         if len(known) == 2 or seconds < 1:  # each request has a timeout
-            yield Survey(known, C.peer_urls if seconds > 1 else (), len(known) == 2, seconds)
+            callers = C.peer_urls if seconds > 1 else ()
+            with_data = tuple(url for url, response in known.items() if response.last_view)
+            yield Survey(known, callers, len(known) == 2, seconds, with_data)
 
 
 class Case(NamedTuple):
@@ -121,7 +123,7 @@ def test_nothing_bootstraps_over_data_or_next_to_a_history_that_does_not_expect_
         assert disk.condition is Condition.EMPTY
         assert (settings.join, settings.joins) == ((), False)
         assert all(view.awaits(A.id) for view in survey.histories.values())
-        assert survey.histories or not any(one.had_history for one in survey.responses.values())
+        assert survey.histories or not survey.peers_with_data
         assert survey.histories or not any(view.is_restored for view in survey.views.values())
 
 

@@ -20,14 +20,16 @@ _SEPARATE = (
 _RULES = {
     "other-history": ("runs with data from another bootstrap or restore", _STOP),
     "older-history": (
-        "still runs the cluster from before this member was bootstrapped or restored",
-        "# to keep this member's data, stop the members of that cluster",
+        "belongs to the cluster from before this member was bootstrapped or restored",
+        "# to keep this member's data, stop the members of that cluster; unless this member was "
+        "restored or forced, also start it once with --force-new-cluster",
         "# to give up this member's writes and return to that cluster, move its data directory "
         "away and start it again",
     ),
     "outgrown": (
         "has later data than this member's copy, but no leader",
-        "# to continue with this member's copy, stop that machine",
+        "# to continue with this member's copy, stop that machine, and start this member once "
+        "with --force-new-cluster",
         "# to continue with the later data, start the other members of its cluster",
         "# if there are none, or they are lost, make that machine the survivor, whatever its "
         "term: see docs/operate/recovery.md, The majority is lost",
@@ -35,6 +37,8 @@ _RULES = {
     "twin": (
         "runs as a second process of a member",
         "# stop that process; if it is a clone, see docs/reference/data-directory.md",
+        "# if the member has moved there, list it, and then stop the old machine: trioetcd ctl "
+        "member update {id} --peer-urls={urls}",
     ),
     "unlisted-url": (
         "was left behind by a `member update`",
@@ -94,7 +98,7 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
         evidence = [f"member {refusal.id}"]
         evidence += [f"it calls from {refusal.host}"] if refusal.host else []
         evidence += [f"refused by {', '.join(names)}"]
-        evidence += ["clients are refused while it runs"] if stops_clients else []
+        evidence += ["clients are refused until you choose a side"] if stops_clients else []
         yield Finding(
             Severity.CRITICAL if stops_clients else Severity.WARNING,
             f"the machine at {refusal.urls} {what}",

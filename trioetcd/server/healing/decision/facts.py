@@ -11,6 +11,7 @@ from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.origin import EMPTY, Origin, Relation, relation
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.actors.raft.types import NodeID
+from trioetcd.server.healing.evidence import Evidence
 from trioetcd.server.healing.standing import Standing
 from trioetcd.server.peer.protocol import Objection
 
@@ -33,12 +34,7 @@ class Own:
     active_leader: NodeID = 0
     has_snapshot: bool = False  # its log begins with one; before any request, that means a restore
     connected: frozenset[NodeID] = frozenset()  # the peers that accept its streams
-
-    # What earlier verdicts have established:
-    left_histories: frozenset[int] = frozenset()  # their first requests; see `kept-restore`
-    twins: frozenset[int] = frozenset()  # processes; see `twin`
-    # The peers that still knew more voters after a linearizable read here, with those voters.
-    diverged: Mapping[NodeID, frozenset[NodeID]] = field(default_factory=dict)
+    evidence: Evidence = field(default_factory=Evidence)  # from earlier verdicts
 
     @property
     def abstains(self) -> bool:
@@ -61,7 +57,7 @@ class Own:
 
     def relation_to(self, origin: Origin) -> Relation:
         found = relation(self.standing.origin, origin)
-        has_left = found is Relation.UNPROVEN and origin.first in self.left_histories
+        has_left = found is Relation.UNPROVEN and origin.first in self.evidence.left_histories
         return Relation.FOREIGN if has_left else found
 
     def misses_any(self, voters: frozenset[NodeID]) -> bool:

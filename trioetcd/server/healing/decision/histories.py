@@ -20,7 +20,7 @@ Pure.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from trioetcd.actors.cluster.origin import Relation
@@ -85,13 +85,23 @@ def _against_rival(own: Own, peer: Peer) -> Verdict:
         return replace(verdict, question=Question.VIEW)
     # A restore or a force is the usual answer to the loss of the older cluster's majority.
     is_superseded = own.was_restored_or_forced and not peer.has_leader
-    if (
-        _is_own_cluster(own, peer, peer.view)
-        and _is_minority_of(own, peer.view)
-        and not is_superseded
-    ):
-        return replace(verdict, action=Action.STOP_SERVING, rule="older-history", reason=_OLDER)
-    return verdict
+    is_minority = is_minority_of(own, [voter.peer_urls for voter in peer.view.voters])
+    if is_superseded or not (is_minority and _is_own_cluster(own, peer, peer.view)):
+        return verdict
+    lasting = why_newer_history_refuses(peer.id, peer.shown_urls)
+    reason = _OLDER if own.was_restored_or_forced else lasting
+    return replace(verdict, action=Action.STOP_SERVING, rule="older-history", reason=reason)
+
+
+def why_newer_history_refuses(witness: NodeID, urls: Sequence[str]) -> str:
+    """The message of a member that has bootstrapped again next to its real cluster."""
+    return (
+        f"its data have another history than those of {witness:x} at {','.join(urls)}, in whose "
+        "cluster it ran before it bootstrapped again, so this member refuses clients: to give up "
+        "its writes and return to that cluster, move its data directory away and start it again; "
+        "to keep its data instead, stop the members of that cluster, and start this one once with "
+        "--force-new-cluster"
+    )
 
 
 def _is_own_cluster(own: Own, peer: Peer, theirs: ClusterView) -> bool:
@@ -113,8 +123,8 @@ def _is_own_cluster(own: Own, peer: Peer, theirs: ClusterView) -> bool:
     return theirs.has_history and here is not None and share_url(here.peer_urls, peer.addresses)
 
 
-def _is_minority_of(own: Own, theirs: ClusterView) -> bool:
-    """Whether this history lacks a majority of the older cluster's voters.
+def is_minority_of(own: Own, voters: Sequence[Sequence[str]]) -> bool:
+    """Whether this history lacks a majority of the older cluster's voters, given by their URLs.
 
     With a majority, the operator has restored the cluster, and the rest of it has no quorum.
     """
@@ -124,8 +134,13 @@ def _is_minority_of(own: Own, theirs: ClusterView) -> bool:
         if member.id == own.id or member.has_published or member.id in own.connected
         for url in member.peer_urls
     ]
-    taken_over = sum(share_url(voter.peer_urls, urls) for voter in theirs.voters)
-    return 2 * taken_over <= len(theirs.voters)
+    taken_over = sum(share_url(voter, urls) for voter in voters)
+    return 2 * taken_over <= len(voters)
+
+
+def counts_as_rival(own: Own, peer: NodeID) -> bool:
+    """If its member was removed or is connected, a rival is only a copy under the same id."""
+    return not (own.membership.is_removed(peer) or peer in own.connected)
 
 
 def why_to_refuse_clients(own: Own, rivals: Mapping[NodeID, Verdict], *, is_led: bool) -> str:
@@ -134,17 +149,11 @@ def why_to_refuse_clients(own: Own, rivals: Mapping[NodeID, Verdict], *, is_led:
     `is_led`: it has heard a leader within a request timeout.
 
     If half of the voters are rivals, this member has no quorum anyway.  It then also refuses
-    serializable reads, which would show data that the cluster does not have.  A rival does not
-    count if it was removed, or if its member accepts this one's streams: the rival is then only a
-    copy that runs under the same id.
+    serializable reads, which would show data that the cluster does not have.
     """
     if outgrown := [verdict for verdict in rivals.values() if verdict.rule == "outgrown"]:
         return outgrown[0].reason
-    counted = {
-        peer: verdict
-        for peer, verdict in rivals.items()
-        if not (own.membership.is_removed(peer) or peer in own.connected)
-    }
+    counted = {peer: verdict for peer, verdict in rivals.items() if counts_as_rival(own, peer)}
     voters = {voter.id for voter in own.membership.voters}
     is_outvoted = 2 * len(voters & counted.keys()) >= len(voters) > 0
     if _DISOWNED in counted.values():
@@ -290,4 +299,5 @@ def weigh_objection(own: Own, peer: Peer) -> Verdict | None:
     is_credible = peer.id in own.membership.members or not own.is_voter
     if is_credible and peer.objection is Objection.REMOVED_WITHOUT_LEADER:
         return Verdict(Action.REFUSE, "removed", _REMOVED_BY_LEADERLESS, RemovedWithoutLeader())
-    return Verdict(Action.EXIT, "removed") if is_credible else None
+    is_removed = peer.objection in (Objection.REMOVED, Objection.FORCED_OUT)
+    return Verdict(Action.EXIT, "removed") if is_credible and is_removed else None

@@ -2,7 +2,9 @@
 
 Two processes under one id have two votes.  In a cluster of A, B and C, the old machine of A could
 form a majority with B, and its new machine another with C.  The member list says which process
-counts: the one at the member's peer URL.
+counts: the one at the member's peer URL.  The other one is a *twin*.  It records that in its data
+directory, and says so in every call.  Even a member that has never met both processes then refuses
+the twin while the real member is down.
 
 A member that has lost its log is *healed*: a leader sends it a snapshot, and it votes again.  If
 its old disk then turns up, the healed process counts, because only it has the later entries.
@@ -16,18 +18,19 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.urls import share_address
 from trioetcd.server.healing.decision.facts import Own, Peer
 from trioetcd.server.healing.decision.verdict import Action, Question, Verdict, ask, refuse
-from trioetcd.server.peer.protocol import UnlistedURL
+from trioetcd.server.peer.protocol import Objection, Twin, UnlistedURL
 from trioetcd.wire.errors import Refused, Status
 
 _ABSTAINS = "one of the two members abstains: its log is incomplete"
 _OUTDATED = "another process was healed under the caller's name, or its disk is an older copy"
-_TWIN = (
-    "another process runs as this member at its listed peer URL: if this is the old machine of a "
-    "member that has moved, stop it; if it is a clone, start it once with --force-new-cluster"
-)
 _TWIN_REFUSED = (
-    "refused a second process that runs under the ID of another member: stop it, or, if it is a "
-    "clone, start it once with --force-new-cluster"
+    "refused a second process that runs under the ID of another member: stop it; if it is a clone, "
+    "start it once with --force-new-cluster; if the member has moved there, run `trioetcd ctl "
+    "member update`, and then stop its old machine"
+)
+_TWIN_NEEDS_LEADER = (
+    "this data directory has run as a second process of its member, and may lack that member's "
+    "writes, so it takes part only once the other voters have a leader: start them"
 )
 _OLD_MACHINE_REFUSED = (
     "refused a member that does not respond at its listed peer URL: if this is the old machine of "
@@ -52,6 +55,8 @@ def check_address(own: Own, peer: Peer) -> Verdict | None:
     A caller that advertises the listed URL is dialed only if another process was seen there.
     """
     listed, theirs = own.membership.members.get(peer.id), peer.standing
+    if theirs.is_twin:
+        return _check_known_twin(own, peer)
     if listed is None or own.listing is None:
         return None  # this member's list is from before one of the two was added
     if theirs.process and theirs.process == peer.process_at_urls:
@@ -59,7 +64,7 @@ def check_address(own: Own, peer: Peer) -> Verdict | None:
     is_advertised = share_address(listed.peer_urls, peer.urls)
     if not is_advertised and _has_other_url_by_right(own, peer, listed):
         return None
-    is_twin = theirs.process in own.twins
+    is_twin = theirs.process in own.evidence.twins
     is_contested = peer.process_at_urls and peer.id in own.connected
     if is_advertised and not (is_twin or is_contested):
         return None
@@ -69,12 +74,35 @@ def check_address(own: Own, peer: Peer) -> Verdict | None:
         return None
     # A twin stays one while the real member restarts; otherwise it would take that member's place.
     if peer.responders or is_twin:
-        return refuse("twin", Refused(Status.FAILED_PRECONDITION, _TWIN), _TWIN_REFUSED)
+        return refuse("twin", Twin(), _TWIN_REFUSED)
     if is_advertised:
         return None
     if _is_left_behind(peer, listed):
         return refuse("unlisted-url", UnlistedURL(listed.peer_urls), _OLD_MACHINE_REFUSED)
     return Verdict(Action.ACCEPT, reason=takes_part_unlisted(listed))
+
+
+def _check_known_twin(own: Own, peer: Peer) -> Verdict | None:
+    """Let a twin back in once it responds at the listed URL, and a leader can bring it up to date.
+
+    It lacks what the other process has acknowledged.  Without a leader, this member may lack those
+    writes, too, or may have missed the `member update` that has taken the URL away.  That cannot
+    happen with two voters, because every quorum includes both.
+    """
+    if peer.id in own.membership.members:
+        if peer.responders is None:
+            return ask(Question.RESPONDERS)
+        if peer.standing.process in peer.responders:
+            is_current = own.active_leader or len(own.standing.voters) <= 2
+            return None if is_current else refuse("twin", _TWIN_NEEDS_LEADER)
+    return refuse("twin", Twin(), _TWIN_REFUSED)
+
+
+def weigh_twin_objection(own: Own, peer: Peer) -> Verdict | None:
+    """Believe only a listed member: to the members of a clone, its original is the twin."""
+    if peer.objection is Objection.TWIN and peer.id in own.membership.members:
+        return Verdict(Action.STAY_OUT, "twin", str(Twin()))
+    return None
 
 
 def takes_part_unlisted(listed: Member) -> str:
@@ -100,7 +128,8 @@ def _has_other_url_by_right(own: Own, peer: Peer, listed: Member) -> bool:
     theirs = peer.standing
     has_other_list = theirs.has_listed_url or _lists_itself_elsewhere(peer, listed)
     has_later_list = has_other_list and theirs.commit > own.standing.commit
-    return has_later_list or (theirs.is_moving and not peer.process_at_urls)
+    is_replaced = peer.process_at_urls or theirs.process in own.evidence.twins
+    return has_later_list or (theirs.is_moving and not is_replaced)
 
 
 def _lists_itself_elsewhere(peer: Peer, listed: Member) -> bool:

@@ -23,11 +23,14 @@ lists it at its real address, and that `--force-new-cluster` has not split off. 
 doubt, it merely refuses the peer.  A member also gives way if a caller that has passed all three
 checks reports that another process was healed under this member's id.
 
-Two principles hold for all rules:
+Three principles hold for all rules.  Where they conflict, the first one wins, because losing no
+acknowledged write matters more than serving wherever etcd serves.
 
-1. A side without a leader decides nothing for good.  It may be one forgotten machine.  A member
+1. Evidence lasts until an operator or better evidence ends it.  Silence and restarts do not end it
+   (`records.py`).
+2. A side without a leader decides nothing for good.  It may be one forgotten machine.  A member
    with a quorum gives way, exits or records a healing only on the word of a side with a leader.
-2. An advertised peer URL is not an identity, since etcd ignores it after the bootstrap.  A process
+3. An advertised peer URL is not an identity, since etcd ignores it after the bootstrap.  A process
    is refused only on evidence of a second one under its id.
 
 Pure; `Arbiter` acts on the verdicts.  docs/internals/peers.md has all rules in one table.
@@ -60,9 +63,10 @@ _OPENING = Occasion.STREAM | Occasion.SNAPSHOT
 _RAFT = Occasion.STREAM | Occasion.MESSAGES
 
 # The order matters: what a caller says about this member counts only after the caller is checked.
-# A REFUSAL has no caller, so `weigh_objection` checks the dialed peer itself.
+# A REFUSAL has no caller, so its rules check the dialed peer themselves.
 RULES: tuple[tuple[Occasion, Rule], ...] = (
     (Occasion.REFUSAL, histories.weigh_objection),
+    (Occasion.REFUSAL, processes.weigh_twin_objection),
     (Occasion.CALL, histories.compare_replica),
     (Occasion.CALL, histories.compare_origins),
     (Occasion.CALL, histories.compare_removed_member),

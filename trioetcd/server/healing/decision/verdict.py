@@ -16,7 +16,8 @@ class Action(Enum):
     ADOPT = "adopt"  # take the peer's origin as this member's own, and judge again
     REFUSE = "refuse the peer"
     KEEP_APART = "refuse the rival"  # and count it in `why_to_refuse_clients`
-    STOP_SERVING = "refuse clients"  # for as long as the peer keeps calling
+    STOP_SERVING = "refuse clients"  # `records.py` says for how long
+    STAY_OUT = "stay out"  # tell all peers from now on that this data directory is a twin
     GIVE_WAY = "give way"  # abstain until a leader has replaced this member's data
     EXIT = "exit"
 

@@ -11,7 +11,7 @@ Two different stories end with B calling A, which has never heard of B:
 
 - A was rolled back.  Its clients miss all writes since the copy, so it has to *give way*: it stops
   serving, saves its own writes in a snapshot file, and takes over the data of B's leader.  While B
-  has no leader, A only refuses clients, and it serves again when B stops.
+  has no leader, A keeps its data, and refuses clients until an operator chooses a side.
 - A is production, and B has joined a clone of A in staging.  A has to keep serving.
 
 A can tell the stories apart, because a clone accepts new members only after `--force-new-cluster`,
@@ -23,6 +23,7 @@ Pure.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 from trioetcd.actors.cluster.urls import share_url
@@ -68,7 +69,7 @@ def compare_members(own: Own, peer: Peer) -> Verdict | None:
 
 
 def _diverged(own: Own) -> set[NodeID]:
-    return {peer for peer, voters in own.diverged.items() if own.misses_any(voters)}
+    return {peer for peer, voters in own.evidence.diverged.items() if own.misses_any(voters)}
 
 
 def _against_diverged(own: Own, peer: Peer) -> Verdict:
@@ -77,28 +78,37 @@ def _against_diverged(own: Own, peer: Peer) -> Verdict:
         return replace(refuse("diverged", _OTHER_VOTERS), question=Question.VIEW)
     if not _has_outgrown(own, peer.standing, peer.view):
         return refuse("diverged", _SEPARATE, _SEPARATE)
-    found = (
-        "its data are an earlier copy, from before its cluster grew "
-        f"(member {peer.id:x} at {','.join(peer.shown_urls)} knows more voters)"
-    )
     can_heal = is_only_source(own, peer.id, peer.standing)
     loses_nothing = peer.has_own_writes or peer.has_own_data
     if peer.has_leader or (can_heal and loses_nothing):
+        found = _earlier_copy(peer.id, peer.shown_urls)
         effect = (
             "recovery sets aside the writes that it has accepted since it started from that copy"
         )
         return Verdict(Action.GIVE_WAY, "outgrown", f"{found}; {effect}")
     # The other members may be gone for good, and this copy all that the operator has left.
-    reason = (
-        f"{found}; that member has no leader, so this one keeps its data, and refuses clients "
-        "while that member runs; to continue with this copy, stop that member; to continue with "
-        "the later data, start the other members or, if there are none, restart that member with "
-        "--force-new-cluster, and let this one join it with an empty data directory"
-    )
+    reason = why_copy_refuses(peer.id, peer.shown_urls)
     # Comparing the databases takes long, so clients are refused meanwhile.
     question = Question.DATA if can_heal and peer.has_own_data is None else None
     error = Refused(Status.UNAVAILABLE, _NO_LEADER)
     return Verdict(Action.STOP_SERVING, "outgrown", reason, error, question)
+
+
+def _earlier_copy(witness: NodeID, urls: Sequence[str]) -> str:
+    return (
+        "its data are an earlier copy, from before its cluster grew "
+        f"(member {witness:x} at {','.join(urls)} knows more voters)"
+    )
+
+
+def why_copy_refuses(witness: NodeID, urls: Sequence[str]) -> str:
+    return (
+        f"{_earlier_copy(witness, urls)}; that member has no leader, so this one keeps its data, "
+        "and refuses clients; to continue with the later data, start the other members or, if "
+        "there are none, restart that member with --force-new-cluster, and let this one join it "
+        "with an empty data directory; to continue with this copy, stop that member, and start "
+        "this one once with --force-new-cluster"
+    )
 
 
 def is_only_source(own: Own, peer: NodeID, theirs: Standing) -> bool:
@@ -125,9 +135,13 @@ def _has_outgrown(own: Own, theirs: Standing, view: ClusterView) -> bool:
     """
     listing = view.member(own.id)
     is_listed_here = listing is not None and share_url(listing.peer_urls, own.addresses)
-    own_side = (own.standing.voters - _diverged(own)) & theirs.voters
-    is_minority = 2 * len(own_side) <= len(theirs.voters)
-    return is_listed_here and is_minority and is_later_state(own, theirs)
+    return is_listed_here and is_minority_of(own, theirs.voters) and is_later_state(own, theirs)
+
+
+def is_minority_of(own: Own, voters: frozenset[NodeID]) -> bool:
+    """Whether the members on this side are no majority of the other side's voters."""
+    own_side = (own.standing.voters - _diverged(own)) & voters
+    return 2 * len(own_side) <= len(voters)
 
 
 def is_later_state(own: Own, theirs: Standing) -> bool:

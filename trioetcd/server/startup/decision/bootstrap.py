@@ -16,6 +16,7 @@ from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.startup.decision.initial_member import InitialCluster
 from trioetcd.server.startup.decision.own_member import (
     ASKING,
+    how_to_begin_anew,
     join_as,
 )
 from trioetcd.server.startup.disk_state import DiskState
@@ -29,10 +30,10 @@ def decide_on_bootstrap(settings: NodeSettings, disk: DiskState, survey: Survey)
     for view in survey.views.values():
         if view.is_restored and (own := view.member_at(settings.peer_urls)):
             return join_as(view, own)  # an empty store must not outvote the restore
-    if silent := [url for url, response in survey.responses.items() if response.had_history]:
+    if survey.peers_with_data:
         reason = (
-            f"it has no data, and the member at {silent[0]} has data but has stopped responding: "
-            "start that member, or restart this one to bootstrap a new cluster without those data"
+            f"it has no data, and the member at {survey.peers_with_data[0]} has data but has "
+            f"stopped responding: start that member; {how_to_begin_anew(settings)}"
         )
         return Plan(Action.WAIT, "missing-members", reason)
     initial = InitialCluster(settings)

@@ -16,6 +16,7 @@ from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.startup.decision.own_member import (
     BOOTSTRAP_LATE,
+    how_to_begin_anew,
     join_as,
     recover_as,
 )
@@ -49,14 +50,14 @@ def decide_as_initial_member(settings: NodeSettings, survey: Survey) -> Plan:
     for view, listed in listings:
         if initial.expects_back(view, listed):
             if _recovery_needs_leader(initial, view) and survey.lacks_leader:
-                return _awaiting_leader(survey)
+                return _awaiting_leader(settings, survey)
             return recover_as(settings, view, listed)
     if all(view.cluster_id == initial.id and view.awaits(own.id) for view in views):
         return BOOTSTRAP_LATE
     for view, listed in listings:
         if not listed.is_started or view.awaits(own.id):
             return join_as(view, listed)
-    return _not_expected(survey)
+    return _not_expected(settings, survey)
 
 
 def depends_on_leader(settings: NodeSettings, view: ClusterView) -> bool:
@@ -84,20 +85,19 @@ def _recovery_needs_leader(initial: InitialCluster, view: ClusterView) -> bool:
     return not initial.others and len(view.voters) > 1
 
 
-def _awaiting_leader(survey: Survey) -> Plan:
+def _awaiting_leader(settings: NodeSettings, survey: Survey) -> Plan:
     reason = (
         f"it has no data, and the member at {next(iter(survey.histories))} has seen it run but has "
-        "no leader: to recover the data, start the other members of that cluster; to begin a new "
-        "cluster, stop that member"
+        "no leader: to recover the data, start the other members of that cluster; "
+        f"{how_to_begin_anew(settings)}"
     )
     return Plan(Action.WAIT, "missing-members", reason, is_warning=True)
 
 
-def _not_expected(survey: Survey) -> Plan:
+def _not_expected(settings: NodeSettings, survey: Survey) -> Plan:
     reason = (
         f"it has no data, and the member at {next(iter(survey.histories))} belongs to a running "
         "cluster that does not expect it: restart it with --join and a client URL of that cluster, "
-        "or run `trioetcd ctl member add` there; to begin a new cluster, stop the running one and "
-        "restart this member"
+        f"or run `trioetcd ctl member add` there; {how_to_begin_anew(settings)}"
     )
     return Plan(Action.WAIT, "not-expected", reason, is_warning=True)

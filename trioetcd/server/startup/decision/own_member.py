@@ -22,6 +22,12 @@ BOOTSTRAP_LATE = Plan(
 )
 
 
+def how_to_begin_anew(settings: NodeSettings) -> str:
+    """The advice to a member that remembers a peer with data; see `peers_with_data.py`."""
+    deletion = f"delete {settings.data_dir}/member/identity, " if settings.data_dir else ""
+    return f"to begin a new cluster instead, stop all old members, {deletion}and restart this one"
+
+
 def started_member(view: ClusterView, settings: NodeSettings) -> Member | None:
     """The member that has run under this one's name and peer URL."""
     listed = map(view.member_at, (settings.peer_urls, settings.initial_peer_urls))

@@ -72,12 +72,13 @@ def test_a_member_that_has_bootstrapped_again_keeps_either_history(kept: str):
         await operator.ctl("put key new")
         operator.network.heal()
         await operator.expect(
-            "m2:2380 still runs the cluster from before",
-            "m3:2380 still runs the cluster from before",
+            "m2:2380 belongs to the cluster from before",
+            "m3:2380 belongs to the cluster from before",
             advice=["to keep this member's data", "to give up this member's writes"],
         )
         if kept == "new":
             await operator.stop("m2", "m3")
+            await operator.recover_from("m1")
             await operator.expect_health()
         else:
             await operator.wipe("m1")
@@ -107,20 +108,24 @@ def test_the_second_of_two_voters_is_the_survivor_although_the_copy_has_the_high
     operate(play, 1, joinable=True)
 
 
-def test_a_copy_from_before_the_growth_serves_alone_or_gives_way():
+@pytest.mark.parametrize("keeps_copy", [False, True])
+def test_a_copy_from_before_the_growth_serves_alone_or_gives_way(keeps_copy: bool):
     async def play(operator: Operator) -> None:
         copy = await operator.copy("m1")
         await operator.join("m2", "m3")
         await operator.stop("m2", "m3")
         await operator.roll_back("m1", copy)
+        await operator.ctl("put key given-up")
         operator.start("m2")
         await operator.expect(
             "m2:2380 has later data than this member's copy",
             advice=["to continue with this member's copy", "to continue with the later data"],
         )
         await operator.stop("m2")
-        await operator.expect_health()
-        await operator.ctl("put key given-up")
+        if keeps_copy:
+            await operator.recover_from("m1")
+            await operator.expect_value("given-up", "m1")
+            return
         operator.start("m2", "m3")
         await operator.expect(
             "m1 has given up data from before its cluster grew",

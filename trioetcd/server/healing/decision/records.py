@@ -1,0 +1,78 @@
+"""Decides what a verdict adds to a member's lasting `Evidence`, and what better evidence ends.
+
+For example, A has lost its volume, and has bootstrapped again.  B of the real cluster calls, so A
+refuses clients, and records why.  When B reboots, A must not take the silence for permission to
+serve its empty store.  A serves again once it has the real cluster's data, or an operator has
+chosen A's data with `--force-new-cluster`.
+
+Pure.  docs/internals/peers.md lists each fact, and what ends it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from trioetcd.server.healing.decision import histories, voters
+from trioetcd.server.healing.decision.facts import Own, Peer
+from trioetcd.server.healing.decision.verdict import Action, Verdict
+from trioetcd.server.healing.evidence import Evidence, RealCluster
+
+MAX_TWINS = 4  # only those of releases up to 0.8, or with a failing disk, need this record
+
+
+def after_verdict(own: Own, peer: Peer, verdict: Verdict) -> Evidence:
+    evidence, theirs = own.evidence, peer.standing
+    if verdict.action is Action.STAY_OUT:
+        return replace(evidence, is_twin=True)
+    if verdict.rule == "twin" and not theirs.is_twin and theirs.process not in (0, *evidence.twins):
+        return replace(evidence, twins=(*evidence.twins, theirs.process)[-MAX_TWINS:])
+    if verdict.rule == "kept-restore" and theirs.origin.first not in evidence.left_histories:
+        return replace(evidence, left_histories=(*evidence.left_histories, theirs.origin.first))
+    if verdict.rule in ("older-history", "outgrown") and not why_not_to_serve(own):
+        assert peer.view is not None
+        listed = {voter.id: voter.peer_urls for voter in peer.view.voters}
+        real = RealCluster(verdict.rule, peer.id, peer.shown_urls, listed)
+        return replace(evidence, real_cluster=real if _still_counts(own, real) else None)
+    return evidence
+
+
+def after_read(own: Own, peer: Peer) -> Evidence:
+    """A quorum has just confirmed that this member's voters are current."""
+    evidence, theirs = own.evidence, peer.standing.voters
+    if not own.misses_any(theirs):
+        return evidence
+    return replace(evidence, diverged={**evidence.diverged, peer.id: theirs})
+
+
+def after_acceptance(own: Own, peer: Peer) -> Evidence:
+    """A peer has passed all rules, so it has been listed, emptied or rolled back since."""
+    evidence = own.evidence
+    return replace(
+        evidence,
+        twins=tuple(one for one in evidence.twins if one != peer.standing.process),
+        diverged={one: known for one, known in evidence.diverged.items() if one != peer.id},
+    )
+
+
+def after_healing(evidence: Evidence) -> Evidence:
+    """The log and the database have been replaced, so only the facts about processes remain."""
+    return Evidence(is_twin=evidence.is_twin, twins=evidence.twins)
+
+
+def why_not_to_serve(own: Own) -> str:
+    """Why this member refuses clients even while no other machine calls; empty if it need not."""
+    real = own.evidence.real_cluster
+    if real is None or not _still_counts(own, real):
+        return ""
+    if real.rule == "outgrown":
+        return voters.why_copy_refuses(real.witness, real.witness_urls)
+    return histories.why_newer_history_refuses(real.witness, real.witness_urls)
+
+
+def _still_counts(own: Own, real: RealCluster) -> bool:
+    """It does not once the operator has brought most of its voters over to this side."""
+    if real.rule == "outgrown":
+        theirs = frozenset(real.voters)
+        return own.misses_any(theirs) and voters.is_minority_of(own, theirs)
+    is_chosen = own.was_restored_or_forced or not histories.counts_as_rival(own, real.witness)
+    return not is_chosen and histories.is_minority_of(own, list(real.voters.values()))
