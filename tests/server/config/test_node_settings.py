@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import is_dataclass
+from dataclasses import fields, is_dataclass
 from datetime import timedelta
 from typing import get_args, get_type_hints
+from unittest.mock import Mock
 
 import pytest
 
 import trioetcd
 from trioetcd import CompactionSettings, NodeSettings, open_node
 from trioetcd.actors.snapshot.actor import Retention
+from trioetcd.server.config.embedded_checks import log_doubtful_settings
 from trioetcd.server.config.node_settings import TracingSettings
 from trioetcd.server.config.server import load
 from trioetcd.server.config.sources import ConfigError, UsageError
@@ -20,9 +22,8 @@ from trioetcd.wire.support.log import NullLog
 @pytest.mark.parametrize(
     "times",
     [
-        {"election_timeout": 1000, "heartbeat_interval": 100},
-        {"election_timeout": 1000},
-        {"election_timeout": 500},
+        {"heartbeat_interval": 100},
+        {"election_timeout": float("inf")},
         {"election_timeout": 0},
         {"election_timeout": 0.1},
         {"election_timeout": float("nan")},
@@ -135,7 +136,11 @@ async def test_usual_values_get_no_warning(settings):
         (NodeSettings, "election_timeout", "2s"),
         (NodeSettings, "election_timeout", timedelta(seconds=2)),
         (NodeSettings, "quota_bytes", "8GB"),
-        (NodeSettings, "name", None),
+        (NodeSettings, "name", 1),
+        (NodeSettings, "max_learners", "many"),
+        (NodeSettings, "scrub_interval", "often"),
+        (NodeSettings, "max_txn_ops", None),
+        (NodeSettings, "quota_bytes", None),
         (NodeSettings, "root_password", None),
         (NodeSettings, "retention", 3600),
         (NodeSettings, "compaction", 3600),
@@ -145,6 +150,58 @@ async def test_usual_values_get_no_warning(settings):
 def test_a_value_of_the_wrong_type_is_refused_with_its_field(kind, name, value):
     with pytest.raises(TypeError, match=f"`{name}` must be"):
         kind(**{name: value})
+
+
+@pytest.mark.parametrize("heartbeat", [0.1, 100])
+async def test_an_election_timeout_in_milliseconds_runs_with_a_warning(heartbeat):
+    [problem] = await problems_of(election_timeout=1000, heartbeat_interval=heartbeat)
+    assert "`election_timeout` is 1000 seconds, not milliseconds" in problem
+
+
+@pytest.mark.parametrize(
+    ("name", "given", "meant"),
+    [
+        ("name", None, ""),
+        ("max_learners", "3", 3),
+        ("max_learners", None, 1),
+        ("scrub_interval", "2.5", 2.5),
+        ("scrub_interval", "1m", 60),
+        ("retention", Retention(max_wals="3", max_snapshots=None), Retention(max_wals=3)),
+        ("compaction", CompactionSettings(pause="2"), CompactionSettings(pause=2)),
+    ],
+)
+async def test_a_value_with_which_release_0_7_ran_is_converted(name, given, meant):
+    assert getattr(NodeSettings(**{name: given}), name) == meant
+    assert await problems_of(**{name: given}) == []
+
+
+@pytest.mark.parametrize(("name", "joinable"), [(None, True), (None, False), ("a", True)])
+def test_only_a_member_with_peers_is_warned_of_a_missing_name(name, joinable):
+    log_doubtful_settings(NodeSettings(name=name, joinable=joinable), log := Mock())
+    assert log.warning.called == (joinable and name is None)
+
+
+@pytest.mark.parametrize(
+    ("kind", "name"),
+    [
+        (kind, one.name)
+        for kind in (NodeSettings, CompactionSettings, Retention)
+        for one in fields(kind)
+        if type(one.default) in (int, float)
+    ],
+)
+async def test_none_in_place_of_a_number_is_refused_by_name_or_works(kind, name, tmp_path):
+    settings, refusal = {name: None}, ""
+    try:
+        if kind is not NodeSettings:
+            settings = {"retention" if kind is Retention else "compaction": kind(**settings)}
+        NodeSettings(**settings)
+    except TypeError as error:
+        refusal = str(error)
+    if refusal:
+        assert f"`{name}` must be a number" in refusal
+    else:
+        assert await problems_of(data_dir=tmp_path, fsync=False, **settings) == []
 
 
 async def test_a_switch_that_is_given_as_text_causes_a_warning():

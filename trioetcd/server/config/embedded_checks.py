@@ -25,6 +25,8 @@ NOT_FILES = ("-", "stdout", "stderr", "default", "true", "false")  # as values o
 def log_doubtful_settings(settings: NodeSettings, log: Log) -> None:
     for problem in chain(_numbers(settings), _texts(settings), _urls(settings)):
         log.warning("running with a setting that `trioetcd serve` would refuse", problem=problem)
+    if settings.has_peers and not settings.name:
+        log.warning("`name` is empty or None, but each member of a cluster needs a unique name")
 
 
 def _numbers(settings: NodeSettings) -> Iterator[str]:
@@ -52,7 +54,7 @@ def _texts(settings: NodeSettings) -> Iterator[str]:
             yield f"`{one.name}` should be True or False: the text {value!r} counts as True"
     if str(settings.audit_log) in NOT_FILES:
         yield f"`audit_log` is a path, so the member writes to a file named {settings.audit_log}"
-    if ":" in (settings.join_user or "") or any("@" in url for url in settings.join):
+    if ":" in str(settings.join_user) or any("@" in url for url in settings.join):
         yield "`join` and `join_user` take no password: give it in `join_password`"
 
 

@@ -6,8 +6,10 @@ field continues that description in the Python reference.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass, field, fields
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field, fields, replace
 from numbers import Number
 from os import PathLike
 from pathlib import Path
@@ -24,18 +26,22 @@ from trioetcd.server.api.pipeline.proposals import DEFAULT_MAX_REQUEST_BYTES
 from trioetcd.server.config import flag
 from trioetcd.server.config.feature_gates import all_gates
 from trioetcd.server.config.flag import Flag, flags_of, set_by
-from trioetcd.wire.go import parse_days, parse_uint
+from trioetcd.wire.go import BadValue, parse_days, parse_uint, read_duration
 from trioetcd.wire.support.field_types import Texts, TextsByName, no_names
 from trioetcd.wire.support.paths import expand_data_path
 from trioetcd.wire.tls.settings import TLSSettings
 from trioetcd.wire.version import ETCD_VERSION
 
 DEFAULT_TOKEN = "etcd-cluster"
-# An election timeout of this many seconds was meant in milliseconds: the number is the smallest
-# that etcd's flag accepts with the default heartbeat interval.
-MISTAKEN_ELECTION_SECONDS = 500
 # Counts with which a member runs although they are negative; see `embedded_checks.py`.
 TOLERATED_COUNTS = ("max_learners", "bcrypt_cost", "defrag_threshold_bytes")
+# Numbers that may be None, which turns their feature off as 0 does.
+OPTIONAL_NUMBERS = (
+    "compact_hash_check_interval",
+    "corrupt_check_interval",
+    "defrag_threshold_bytes",
+    "retention",
+)
 
 
 @dataclass(frozen=True)
@@ -55,6 +61,7 @@ class CompactionSettings:
     pause: float = 0  # The time between two steps. 0 selects a hundredth of a second.
 
     def __post_init__(self) -> None:
+        _convert_seconds(self, "pause")
         _check_numbers(self)
         _check_not_negative(
             "retention", self.retention, "revisions" if self.by_revision else "seconds"
@@ -94,6 +101,7 @@ class TracingSettings:
     sampling_ratio: float = 0.0
 
     def __post_init__(self) -> None:
+        _check_numbers(self)
         if not 0 <= self.sampling_ratio <= 1:
             raise ValueError(f"`sampling_ratio` must be from 0 to 1, but is {self.sampling_ratio}")
 
@@ -369,17 +377,33 @@ class NodeSettings:
             raise ValueError("a `replica` does not vote: it cannot be a founder, or use `replace`")
         if self.replica and not (self.join or self.founders):
             raise ValueError("a `replica` needs `join` or `founders`, to find its cluster")
+        self._convert_loose_types()
         self._check_types()
         check_root_password(self.root_password)
         self._check_texts()
         self._check_counts()
         self._check_times()
 
+    def _convert_loose_types(self) -> None:
+        """Convert the values of other types with which programs for earlier releases run.
+
+        Those releases checked no types, and a single member rarely uses these settings.  So such a
+        program may pass what `os.environ.get` returns: a text, or None.
+        """
+        object.__setattr__(self, "name", "" if self.name is None else self.name)
+        _convert_count(self, "max_learners")
+        _convert_seconds(self, "scrub_interval")
+        if isinstance(self.retention, Retention):
+            object.__setattr__(self, "retention", replace(self.retention))  # not the caller's
+            for name in ("catchup_entries", "max_snapshots", "max_wals"):
+                _convert_count(self.retention, name)
+
     def _check_types(self) -> None:
         _check_numbers(self)
         for name in ("name", "cluster_token", "release", "root_password"):
             _check_type(name, getattr(self, name), str)
         _check_type("retention", self.retention, Retention)
+        _check_numbers(self.retention)
         _check_type("compaction", self.compaction, CompactionSettings)
 
     def _check_texts(self) -> None:
@@ -402,15 +426,13 @@ class NodeSettings:
 
     def _check_times(self) -> None:
         for name in ("heartbeat_interval", "election_timeout"):
-            if not 0 < (seconds := getattr(self, name)) < MISTAKEN_ELECTION_SECONDS:
-                raise ValueError(
-                    f"`{name}` must be more than 0 and less than {MISTAKEN_ELECTION_SECONDS} "
-                    f"seconds, but is {seconds}: unlike etcd's flag, it is not in milliseconds"
-                )
+            if not 0 < (seconds := getattr(self, name)) < math.inf:
+                raise ValueError(f"`{name}` must be a positive number of seconds, but is {seconds}")
         if self.election_timeout <= self.heartbeat_interval:
             raise ValueError(
                 f"`election_timeout` ({self.election_timeout} seconds) must be longer than "
                 f"`heartbeat_interval` ({self.heartbeat_interval} seconds), best ten times as long"
+                "; unlike etcd's flags, they are not in milliseconds"
             )
         for name in ("corrupt_check_interval", "compact_hash_check_interval"):
             _check_not_negative(name, getattr(self, name), "seconds")
@@ -460,20 +482,43 @@ def _is_utf_8(text: str) -> bool:
     return not any("\ud800" <= character <= "\udfff" for character in text)
 
 
+def _convert_count(settings: object, name: str) -> None:
+    """Replace None by the default, and a text such as "3" by its number."""
+    value = getattr(settings, name)
+    if value is None:
+        value = getattr(type(settings), name)
+    elif isinstance(value, str):
+        with suppress(ValueError):  # `_check_numbers` refuses the text by name
+            value = int(value)
+    object.__setattr__(settings, name, value)
+
+
+def _convert_seconds(settings: object, name: str) -> None:
+    """Replace None by 0, and a text such as "3" or "3s" by its seconds."""
+    value = getattr(settings, name)
+    if isinstance(value, str):
+        with suppress(BadValue):  # `_check_numbers` refuses the text by name
+            value = read_duration(f"{value}s" if value[-1:].isdigit() else value)
+    object.__setattr__(settings, name, 0 if value is None else value)
+
+
 def _check_type(setting: str, value: object, kind: type) -> None:
     if not isinstance(value, kind):
         raise TypeError(f"`{setting}` must be a {kind.__name__}, not {type(value).__name__}")
 
 
-def _check_numbers(settings: NodeSettings | CompactionSettings) -> None:
-    """Refuse the forms with a unit that flags and the client accept, such as "2s".
+def _check_numbers(
+    settings: NodeSettings | CompactionSettings | Retention | TracingSettings,
+) -> None:
+    """Refuse None, and the forms with a unit that flags and the client accept, such as "2s".
 
     The backup checks its own settings at startup, and only if it is turned on.
     """
     for one in fields(settings):
         value = getattr(settings, one.name)
         is_checked = type(one.default) in (int, float) and not one.name.startswith("backup_")
-        if is_checked and not isinstance(value, Number | None):
+        is_off = value is None and one.name in OPTIONAL_NUMBERS
+        if is_checked and not (is_off or isinstance(value, Number)):
             raise TypeError(
                 f"`{one.name}` must be a number, but is {value!r}: give times in seconds, and "
                 "sizes in bytes"
