@@ -1,13 +1,14 @@
-"""No flag of `serve` is accepted and then silently ignored, and no setting is left unread."""
+"""No flag of `serve` is accepted and then silently ignored.
+
+This file follows each flag to its setting, and `test_every_setting.py` continues from there.
+"""
 
 from __future__ import annotations
 
-import re
-from dataclasses import fields, is_dataclass, replace
+from dataclasses import is_dataclass, replace
 
 import pytest
 
-from tests.architecture.source import ROOT
 from trioetcd.server.config import checks, node_settings, server, server_settings
 from trioetcd.server.config.flag import Flag, flags_of, parse_urls, show_value
 from trioetcd.server.config.flags import BY_NAME, FLAGS
@@ -115,18 +116,3 @@ def test_serve_and_an_embedded_member_have_the_same_defaults():
         initial_cluster={"default": ("http://localhost:2380",)},
         joinable=True,
     )
-
-
-def test_every_setting_is_read():
-    """Validating a setting, or logging it at startup, does not count."""
-    paths = {*(ROOT / "trioetcd/server").rglob("*.py"), ROOT / "trioetcd/cli/serve/main.py"}
-    source = "".join(path.read_text() for path in paths if not path.name.endswith("checks.py"))
-    read = set(re.findall(r"\.(\w+)", source))
-    read |= {one.name for one in fields(node_settings.TracingSettings)}  # passed on with `asdict`
-    unread = [
-        f"{kind.__name__}.{one.name}"
-        for kind in SETTINGS
-        for one in fields(kind)
-        if one.name not in read
-    ]
-    assert unread == [], "nothing reads these settings"
