@@ -1,19 +1,34 @@
-"""Back-pressure for responses: how many of their bytes a member holds for its clients.
+"""Limits the memory that a member spends on responses which its clients have not read yet.
 
-1. A connection is always read, and no call is refused because of unsent bytes.
-2. A call that may return much is admitted to an `Account` of its connection before its response is
-   built, and waits while that account is full.  Short and long responses have an account each, so a
-   list delays no get or update.  Calls that return little never wait.
-3. Events of a watch wait while the streams of its connection have much unsent.  Streams that the
-   client does not read delay no stream that it reads.
-4. When the connections whose clients lag hold more than TOTAL_BYTES together, the one that holds
-   most and reads least is closed.  Each kind of `Reader` pays for itself, so a large response is
-   not given up for many small ones that nobody reads.  A large event that many connections
-   share counts once.
-5. A client also lags if it sends its unfinished requests as slowly.  Requests that wait for the
-   member, for a window or in the socket never make a client lag.
+A request of twenty bytes can ask for a list of a hundred megabytes.  If a client sends many such
+requests and reads slowly, or freezes, the responses pile up until the member runs out of memory.
 
-Pure: callers pass the time or the clock.
+The usual remedy is to stop reading that client's socket.  Here that would do harm, because one
+HTTP/2 connection carries all calls of a client: the renewals of its leases would wait behind its
+lists, and it would lose its locks.  Refusing calls would fail clients that are merely busy.  So the
+member keeps reading, and protects itself in two other ways.
+
+First, it delays building responses.  Each connection has a `Backlog`, which counts its unsent bytes
+in three `Account`s: for short responses, for long ones, and for streams such as watches.  A list
+therefore delays no get.  A call whose response may be large asks its account for admission:
+
+    if backlog.long.admit(call, LIST_BYTES, len(request), resume):
+        backlog.long.unsent += len(build_response(call))
+        backlog.long.leave(call)
+    # Otherwise the account calls `resume(call)` when the client has read enough.
+
+A watch asks `Backlog.accepts` instead, and leaves its events in the store if the answer is no.
+After each write to its socket, the connection lowers `unsent` and calls `Backlog.report`.
+
+That bounds each connection, but not their sum.  So, second, the member closes connections as a last
+resort.  The hard part is to choose them, since a healthy client in the middle of a large list holds
+more than a frozen one.  `report` measures how fast the client reads.  A client *lags* if it would
+need more than RATE_SECONDS for its unsent bytes, or if it sends a request as slowly.  When lagging
+clients together hold more than TOTAL_BYTES, the server's `Backlogs` closes the connections that
+hold most and read least.  A client that does not lag is never closed.
+
+The module does no I/O, and callers pass the time or the clock.  docs/internals/back-pressure.md
+shows how it fits in with the limits on requests.
 """
 
 from __future__ import annotations
@@ -31,23 +46,27 @@ LIST_BYTES = 32 << 20  # for a response of any length
 RESERVED_BYTES = 128 << 20  # in one account; further calls wait
 # Unsent bytes at which an account is full.
 SHORT_BYTES, LONG_BYTES, STREAMS_BYTES = 8 << 20, 1 << 20, 8 << 20
-LITTLE_BYTES = 16 << 10  # that any stream may have unsent
-SHARED_BYTES = 64 << 10  # of a piece of a message, from which its sharers are counted
+LITTLE_BYTES = 16 << 10  # any stream may have so much unsent, even if its account is full
+SHARED_BYTES = 64 << 10  # the smallest piece of a message that `Backlog.share` tracks
 
-TOTAL_BYTES = 512 << 20  # of all connections that lag
+TOTAL_BYTES = 512 << 20  # the limit for all lagging connections together
 OWN_PART = 8  # each kind of `Reader` may hold TOTAL_BYTES / OWN_PART, whatever the others hold
-REPORT_SECONDS = 1.0  # between two reports of a connection that holds bytes, at most
-JUDGED_SECONDS = 0.25  # for which a connection has held bytes before it can lag
-SOCKET_BYTES = 4 << 20  # that the kernel may accept although the client reads nothing
+REPORT_SECONDS = 1.0  # the longest time between two reports of a connection that holds bytes
+JUDGED_SECONDS = 0.25  # a connection cannot lag before it has held bytes for so long
+SOCKET_BYTES = 4 << 20  # the kernel may accept so much although the client reads nothing
 RATE_SECONDS = 5.0  # over which reading is averaged; a client lags if it needs longer for the rest
 FROZEN_RATE = 65_536 / RATE_SECONDS  # bytes a second, below which a client reads next to nothing
-SLOW_CHECKS = 3  # in a row in which a client sends too little; then its requests count
+SLOW_CHECKS = 3  # a client lags if it sends too little in so many checks in a row
 
 T = TypeVar("T")
 
 
 class Reader(IntEnum):
-    """What is known of a client that lags; the first kind has the first claim to TOTAL_BYTES."""
+    """The kinds of lagging clients, in the order in which they may use up TOTAL_BYTES.
+
+    Without this order, many frozen clients with small responses would get the connection of a slow
+    client closed, only because its one response is larger than any of theirs.
+    """
 
     SLOW = 0
     # In a client's first RATE_SECONDS the delay may be the member's own.
@@ -84,13 +103,14 @@ class Account:
 
     @property
     def is_full(self) -> bool:
-        """If not, a response that is built in this very step needs no admission."""
+        """Whether calls have to wait.  If not, a response that is built at once skips `admit`."""
         return self.unsent >= self.limit
 
     def admit(self, call: T, size: int, request_bytes: int, resume: Callable[[T], object]) -> bool:
         """Reserve `size` bytes for a call's response; False if the call has to wait.
 
-        `resume` gets it once it is admitted, and must only schedule the work.  It may ask again.
+        A waiting call is passed to `resume` once it is admitted, which must only schedule the work.
+        An admitted call may ask again with another size, and then skips the queue.
         """
         earlier = self._admitted.pop(call, 0)
         self._reserved -= earlier
@@ -122,15 +142,15 @@ class Account:
 
 
 class Backlog:
-    """What one connection holds for its client."""
+    """The bytes that one connection holds for its client, and how fast the client reads them."""
 
     def __init__(
         self, total: Backlogs | None = None, close: Callable[[int], object] = lambda held: None
     ) -> None:
-        """`close` closes the connection, when `total` has chosen it; it gets the bytes held."""
+        """To close the connection, `total` calls `close` with the number of bytes that it holds."""
         self.short = Account(SHORT_BYTES)  # also all frames that wait only for the socket
         self.long = Account(LONG_BYTES)
-        self.streams = Account(STREAMS_BYTES)  # see `accepts`
+        self.streams = Account(STREAMS_BYTES)  # events of watches; see `accepts`
         self.stalled = 0  # bytes of `streams` that wait for their own window, while it is full
         self.held = 0  # bytes, at the last report
         self.received = 0  # bytes of input; `check_input` resets it
@@ -154,13 +174,21 @@ class Backlog:
         return self.streams.unsent - self.stalled < self.streams.limit
 
     def accepts(self, size: int, unsent: int) -> bool:
-        """Whether a stream that has `unsent` bytes may add a message of `size` bytes."""
+        """Whether a stream that has `unsent` bytes may add a message of `size` bytes.
+
+        A client may read some of its watches and ignore others.  So even if the ignored ones have
+        filled the account, a stream that has sent everything may continue.
+        """
         if not self.streams.is_full or unsent + size <= LITTLE_BYTES:
             return True
         return not unsent and self.has_capacity
 
     def share(self, pieces: Iterable[bytes]) -> None:
-        """A stream has added bytes that other connections may hold, too, without a copy."""
+        """Note that a stream has added bytes which other connections may hold, too.
+
+        A large event for a thousand watchers is in memory only once.  If each connection counted
+        all of it, many would be closed for nothing, so each counts only its fraction.
+        """
         for piece in pieces:
             if len(piece) >= SHARED_BYTES and not self._is_over:
                 self._shared.append((id(piece), len(piece)))
@@ -183,8 +211,9 @@ class Backlog:
         return sum(size for _, size in self._shared)
 
     def report(self, read: int, clock: Callable[[], float]) -> None:
-        """Apply the rule after a write, of which the client has taken `read` bytes.
+        """Note that the socket has taken `read` more bytes.
 
+        This admits waiting calls, and may close this connection or others.
         Call it at least every REPORT_SECONDS while `held` is not 0.
         """
         short, long = self.short, self.long
@@ -213,6 +242,7 @@ class Backlog:
         self._total.enforce(now)
 
     def _average(self, read: int, now: float) -> None:
+        """Add `read` bytes to a moving average over the last RATE_SECONDS."""
         if read:
             self._read += read
             self._read_at = now
@@ -225,9 +255,10 @@ class Backlog:
     def check_input(
         self, unfinished: int, others: int, has_input: bool, clock: Callable[[], float]
     ) -> None:
-        """Apply the rule to `unfinished` bytes of requests whose rest the client is free to send.
+        """Check whether the client lags because it leaves large requests unfinished.
 
-        Call it every REPORT_SECONDS, up to and including the first time that there are none.
+        `unfinished` counts the bytes of requests whose rest the client is free to send.  Call this
+        every REPORT_SECONDS, up to and including the first time that there are none.
         `others` are bytes of requests that may be waiting for them.  `has_input` says that bytes
         wait in the socket.  Time is counted in checks, so that a pause of the member is not taken
         for one of the client.
@@ -241,7 +272,7 @@ class Backlog:
         self.report(0, clock)
 
     def end(self) -> None:
-        """The connection has closed."""
+        """Stop counting this connection, which has closed."""
         self._is_over = True
         self._drop_shared(self._shared_bytes)
         self._total.update(self, 0)
@@ -261,7 +292,11 @@ class Backlog:
         return Reader.NEW_SLOW if is_new else Reader.SLOW
 
     def _rate(self, now: float) -> float:
-        """Bytes a second.  A socket that still takes bytes is not full, so they all count."""
+        """Estimate how many bytes the client reads in a second.
+
+        The kernel accepts the first megabytes even for a frozen client.  So they are deducted, but
+        only once the socket has stopped taking more.
+        """
         has_paused = now - self._read_at >= JUDGED_SECONDS / 2
         return max(self._read - self._doubtful * has_paused, 1) / (now - self._since)
 
@@ -303,8 +338,8 @@ class Backlogs:
     def _close_worst(self, backlogs: list[Backlog], free_bytes: int, now: float) -> int:
         """Close connections of one kind until the rest fit, and return the bytes that these hold.
 
-        With any bytes free, the long responses of the worst one fit, so a list of any size can be
-        read.
+        While any bytes are free, the long responses of the worst connection are exempt.  Otherwise
+        a slow client could never read a list that is larger than the limit.
         """
 
         def badness(backlog: Backlog) -> float:
