@@ -1,6 +1,7 @@
 """A test under a mock clock takes the same course in every run."""
 
 import os
+import re
 import subprocess
 import sys
 
@@ -44,3 +45,40 @@ def test_the_seed_decides_when_each_task_of_a_cluster_runs(tmp_path):
         return [line for line in printed.splitlines() if line.startswith("step")]
 
     assert steps(1) == steps(1) != steps(2)
+
+
+SEEDED = """
+import random, pytest, trio
+from hypothesis import given, strategies
+
+async def test_quick(autojump_clock, seed_offset):
+    print("\\ndrawn quick", seed_offset, random.Random().random(), trio._core._run._r.random())
+
+@pytest.mark.slow
+async def test_slow(autojump_clock, seed_offset):
+    print("\\ndrawn simulator", seed_offset)
+    print("drawn scheduler", trio._core._run._r.random())
+
+@pytest.mark.slow
+def test_examples():
+    examples = []
+    given(strategies.integers())(lambda number: examples.append(number))()
+    print("\\ndrawn hypothesis", examples)
+"""
+
+
+@pytest.mark.slow
+def test_the_sweeps_seed_is_printed_and_varies_all_but_the_quick_tests(tmp_path):
+    (tmp_path / "test_suite.py").write_text(SEEDED)
+
+    def drawn(seed: int) -> dict[str, str]:
+        options = ["-qs", "-p", "conftest", "-o", "trio_mode=true", f"--sweep-seed={seed}"]
+        command = [sys.executable, "-m", "pytest", *options, str(tmp_path)]
+        printed = subprocess.check_output(command, cwd=ROOT, text=True)
+        assert (f"--sweep-seed={seed}" in printed) == bool(seed)
+        return dict(re.findall(r"drawn (\w+) (.*)", printed))
+
+    fixed, varied = drawn(0), drawn(7)
+    assert drawn(7) == varied
+    differing = {name for name in fixed if fixed[name] != varied[name]}
+    assert differing == {"scheduler", "simulator", "hypothesis"}

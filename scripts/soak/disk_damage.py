@@ -57,8 +57,9 @@ def main() -> int:
     parser.add_argument("--case", type=int, help="only this one, with its trace")
     parser.add_argument("--skip", type=int, default=0, help="cases that an earlier run has done")
     parser.add_argument("--jobs", type=int, default=1, help="processes")
+    parser.add_argument("--seed", type=int, default=0, help="of the sample and the order")
     arguments = parser.parse_args()
-    rng = random.Random(0)
+    rng = random.Random(arguments.seed)
     if arguments.sample:
         cases = [sweep.sample(arguments.members, rng) for _ in range(arguments.sample)]
     else:

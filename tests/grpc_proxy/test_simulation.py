@@ -76,8 +76,8 @@ def violations(error: BaseException) -> list[str]:
 @pytest.mark.slow
 @pytest.mark.sweep(1)
 @pytest.mark.parametrize("seed", range(2))
-def test_the_guarantees_hold_under_faults(seed: int):
-    simulate(seed)
+def test_the_guarantees_hold_under_faults(seed: int, seed_offset: int):
+    simulate(seed + seed_offset)
 
 
 @pytest.mark.parametrize("bug", BUGS)

@@ -18,8 +18,8 @@ from tests.sim.checks.violations import WrongResult
 @pytest.mark.parametrize(
     ("name", "scheme"), [(name, scheme) for name in SCENARIOS for scheme in schemes_of(name)]
 )
-def test_the_cluster_serves_its_keys_afterwards(name: str, scheme: str):
-    simulate(SCENARIOS[name], scheme, seed=1)
+def test_the_cluster_serves_its_keys_afterwards(name: str, scheme: str, seed_offset: int):
+    simulate(SCENARIOS[name], scheme, seed=1 + seed_offset)
 
 
 @pytest.mark.slow

@@ -30,8 +30,9 @@ def test_the_same_seed_is_the_same_run(members: int):
     ("members", "seed"),
     [*((1, seed) for seed in range(ONE)), *((3, seed) for seed in range(THREE))],
 )
-def test_members_keep_what_they_promised_in_bulk(members: int, seed: int):
+def test_members_keep_what_they_promised_in_bulk(members: int, seed: int, seed_offset: int):
     """The leadership of three moves meanwhile, and no call fails of that."""
+    seed += seed_offset
     try:
         outcome = simulate_bulk(seed, Bulk(members=members))
     except Exception as error:

@@ -24,7 +24,8 @@ MAX_SEEDS = 100  # within which everything must have taken effect
         for seed in range(FIRST_SEEDS)
     ],
 )
-def test_a_cluster_keeps_its_promises_under_faults(seed: int):
+def test_a_cluster_keeps_its_promises_under_faults(seed: int, seed_offset: int):
+    seed += seed_offset
     outcome = simulate(seed)
     assert outcome.revision > 2
     assert outcome.faults.keys() >= set(Scenario().decided(seed).faults)
@@ -32,18 +33,18 @@ def test_a_cluster_keeps_its_promises_under_faults(seed: int):
 
 @pytest.mark.quick(2)
 @pytest.mark.parametrize("seed", range(8))
-def test_a_single_member_keeps_its_promises_when_it_loses_power(seed: int):
+def test_a_single_member_keeps_its_promises_when_it_loses_power(seed: int, seed_offset: int):
     scenario = Scenario(members=1, faults=("power-loss", "torn-write"), seconds=1.0, pause=0.2)
-    assert simulate(seed, scenario).faults.total() > 0
+    assert simulate(seed + seed_offset, scenario).faults.total() > 0
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(1500)  # dozens of seeds, each of which can take seconds
 @pytest.mark.scheduled
-def test_every_feature_and_every_fault_takes_effect():
+def test_every_feature_and_every_fault_takes_effect(seed_offset: int):
     """Run the seeds that choose something which has had no effect yet."""
     missing, runs = {*FEATURES, *FAULTS}, 0
-    for seed in range(FIRST_SEEDS, 100 * MAX_SEEDS):
+    for seed in range(seed_offset + FIRST_SEEDS, seed_offset + 100 * MAX_SEEDS):
         scenario = Scenario().decided(seed)
         if missing.intersection(scenario.features + scenario.faults):
             outcome, runs = simulate(seed), runs + 1

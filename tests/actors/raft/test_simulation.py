@@ -14,9 +14,9 @@ SEEDS = 60  # per number of voters; about 10 ms each
 @pytest.mark.quick(8)
 @pytest.mark.parametrize("voters", [1, 2, 3, 5, pytest.param(7, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("first", range(0, SEEDS, 5))
-def test_every_promise_holds_in_random_schedules(voters: int, first: int):
+def test_every_promise_holds_in_random_schedules(voters: int, first: int, seed_offset: int):
     for seed in range(first, first + 5):
-        run_schedule(seed, voters)
+        run_schedule(seed + seed_offset, voters)
 
 
 def test_a_schedule_is_a_function_of_its_seed():
