@@ -1,6 +1,9 @@
 """Waits for conditions that no event announces.
 
 `until` is for Trio, on a real or a simulated clock. `wait_until` and `retry` block their thread.
+
+All raise NotInTime, which earns a real-time test a second run (see `retries.py`). So a condition
+returns False only for "not yet". If it sees something that must never happen, it raises.
 """
 
 import inspect
@@ -9,6 +12,8 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 import trio
+
+from tests.sim.checks.violations import Violation
 
 T = TypeVar("T")
 
@@ -21,6 +26,20 @@ Description = str | Callable[[], object]
 
 class NotInTime(AssertionError):
     """A condition did not hold within its timeout."""
+
+
+def is_violation(error: BaseException) -> bool:
+    """Whether `error` is or contains a failed check, other than one of the elapsed time."""
+    if isinstance(error, BaseExceptionGroup):
+        return any(map(is_violation, error.exceptions))
+    return isinstance(error, AssertionError | Violation) and not isinstance(error, NotInTime)
+
+
+def assert_in_time(is_in_time: bool, what: object) -> None:
+    """Like `assert`, for an upper limit on the elapsed time, which a busy machine can exceed."""
+    __tracebackhide__ = True
+    if not is_in_time:
+        raise NotInTime(what)
 
 
 async def until(
@@ -65,14 +84,19 @@ def retry(
     *,
     interval: float = INTERVAL_SECONDS,
 ) -> T:
-    """Call `function` until it raises none of `errors`. After the timeout, its error propagates."""
+    """Call `function` until it raises none of `errors`, or raise NotInTime.
+
+    A failed check propagates at once, even if it is among `errors`.
+    """
     deadline = time.monotonic() + seconds
     while True:
         try:
             return function()
-        except errors:
-            if time.monotonic() >= deadline:
+        except errors as error:
+            if is_violation(error):
                 raise
+            if time.monotonic() >= deadline:
+                raise _not_in_time(seconds, repr(error)) from error
         time.sleep(interval)
 
 

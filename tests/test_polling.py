@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from tests.polling import NotInTime, retry, until, wait_until
+from tests.sim.checks.violations import LostWrite
 
 
 @pytest.mark.parametrize("kind", [Mock, AsyncMock])
@@ -27,5 +28,17 @@ def test_retry_repeats_only_after_the_given_errors_and_in_time():
     assert retry(Mock(side_effect=[KeyError, 0]), KeyError, interval=0) == 0
     with pytest.raises(IndexError):
         retry(Mock(side_effect=[IndexError, 0]), KeyError)
-    with pytest.raises(KeyError):
+    with pytest.raises(NotInTime, match="KeyError"):
         retry(Mock(side_effect=[KeyError, 0]), KeyError, 0)
+
+
+@pytest.mark.parametrize(
+    "error", [AssertionError(), LostWrite(), ExceptionGroup("", [LostWrite()])]
+)
+async def test_no_helper_waits_for_a_failed_check_to_pass(error, autojump_clock):
+    with pytest.raises(type(error)):
+        retry(Mock(side_effect=[error, 1]), Exception)
+    with pytest.raises(type(error)):
+        wait_until(Mock(side_effect=[error, 1]))
+    with pytest.raises(type(error)):
+        await until(Mock(side_effect=[error, 1]))

@@ -197,6 +197,9 @@ def main(arguments: Sequence[str]) -> int | str:
         play(pages, make_machines(Path(arguments[1])), shows="--show" in arguments)
     except Unlike as error:
         return str(error)
+    except subprocess.TimeoutExpired as error:
+        print(error, error.output, sep="\n")
+        return os.EX_TEMPFAIL
     return 0
 
 

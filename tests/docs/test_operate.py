@@ -16,6 +16,7 @@ import pytest
 from tests.architecture.source import PACKAGES, ROOT, nodes_of, sources
 from tests.docs.machines import OUTER, blocks
 from tests.docs.year import PROCEDURES, year
+from tests.polling import assert_in_time
 from tests.prerequisites import missing, require_program
 from trioetcd.wire import errors
 
@@ -99,6 +100,7 @@ def test_the_commands_do_what_the_pages_say(pages: tuple[str, ...]):
         text=True,
         timeout=SECONDS,
     )
+    assert_in_time(done.returncode != os.EX_TEMPFAIL, done.stdout)
     assert done.returncode == 0, done.stdout
 
 

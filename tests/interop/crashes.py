@@ -17,6 +17,7 @@ from random import Random
 
 from tests.interop.differential.clients import Client
 from tests.interop.differential.history import Change, History
+from tests.interop.etcd_programs import EtcdFailed, EtcdLate
 from tests.interop.processes import Server
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb import mvccpb
@@ -155,7 +156,8 @@ class Crashes:
                 lambda: len(journal.acknowledged) >= enough or journal.doubtful, PROGRESS_SECONDS
             )
         if not arrived or journal.doubtful:
-            raise self._server.failed(f"took {len(journal.acknowledged)} of {enough} writes and")
+            how = f"took {len(journal.acknowledged)} of {enough} writes and"
+            raise self._server.failed(how, EtcdFailed if journal.doubtful else EtcdLate)
         self._server.kill()
         for writer in writers:
             writer.join()

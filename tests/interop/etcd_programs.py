@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
+from tests.polling import NotInTime
 from tests.prerequisites import missing
 
 ROOT = Path(__file__).resolve().parent.parent.parent
@@ -25,6 +26,10 @@ VERSION_SECONDS = 30.0  # for a program to print its version
 
 class EtcdFailed(Exception):
     """It did not start, or ended by itself; the end of its log is the message."""
+
+
+class EtcdLate(EtcdFailed, NotInTime):
+    """It was still running when its time to start, respond or stop was over."""
 
 
 def extra_releases(paths: str) -> dict[str, Path]:

@@ -15,11 +15,15 @@ class NotGotOver(Exception):
     """A misfortune after which not all is well again in time."""
 
 
+class StillUnwell(NotGotOver, NotInTime):
+    """Nothing wrong was seen, but the time is over."""
+
+
 def until(what: str, holds: Callable[[], bool], most: float, logs: Callable[[], str]) -> float:
     """Look until it `holds`, while some may be down; the seconds that it took.
 
     Raises:
-        NotGotOver: it took more than `most`; with the `logs`.
+        StillUnwell: it took more than `most`; with the `logs`.
     """
 
     def holds_yet() -> bool:
@@ -32,5 +36,5 @@ def until(what: str, holds: Callable[[], bool], most: float, logs: Callable[[], 
     try:
         wait_until(holds_yet, most, what, interval=LOOK_SECONDS)
     except NotInTime as error:
-        raise NotGotOver(f"{error}\n{logs()}") from None
+        raise StillUnwell(f"{error}\n{logs()}") from None
     return time.monotonic() - began

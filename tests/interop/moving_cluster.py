@@ -24,7 +24,7 @@ import trioetcd.blocking
 from tests.free_port import free_port
 from tests.interop.peer_cut import PeerCut
 from tests.interop.processes import GO, Server
-from tests.polling import retry
+from tests.polling import assert_in_time, retry
 from trioetcd import op
 from trioetcd.errors import EtcdError
 
@@ -170,7 +170,8 @@ class MovingCluster:
         def check() -> None:
             for server in self.members.values():
                 with urlopen(f"http://{server.address}/version") as response:
-                    assert json.load(response)["etcdcluster"][:3] == self.release[:3]
+                    version = json.load(response)["etcdcluster"]
+                assert_in_time(version[:3] == self.release[:3], f"the version is still {version}")
 
         self._until(check)
 
@@ -189,7 +190,7 @@ class MovingCluster:
         try:
             return retry(done, Exception, Server.ready_seconds, interval=LOOK_SECONDS)
         except Exception as error:
-            error.add_note(str(getattr(error, "stderr", "")))
+            error.add_note(str(getattr(error.__cause__, "stderr", "")))
             raise
 
     # -- What it holds

@@ -29,7 +29,7 @@ from typing import IO
 import trio
 
 from tests.free_port import free_port
-from tests.interop.etcd_programs import EXTRA, ROOT, EtcdFailed, minor_version, program
+from tests.interop.etcd_programs import EXTRA, ROOT, EtcdFailed, EtcdLate, minor_version, program
 
 # The kinds of Go's etcd, each with its minor version.
 GO = {f"etcd-{one}": minor_version(one) for one in ("3.4.23", "3.5.1", *EXTRA)}
@@ -187,7 +187,7 @@ class Server:
         self._reader.start()
         if not settled.wait(self.ready_seconds):
             self.kill()
-            raise self.failed("is not ready")
+            raise self.failed("is not ready", EtcdLate)
         if not any(self.ready_line in line for line in list(self.log)):  # the log is growing
             self.kill()
             raise self.failed("ended")
@@ -236,7 +236,7 @@ class Server:
             return self._wait()
         except subprocess.TimeoutExpired:
             self.kill()
-            raise self.failed(f"did not end in {STOP_SECONDS:.0f} s") from None
+            raise self.failed(f"did not end in {STOP_SECONDS:.0f} s", EtcdLate) from None
 
     def _wait(self) -> int:
         status = self._running().wait(STOP_SECONDS)
@@ -257,9 +257,9 @@ class Server:
         assert self._process is not None, "not started"
         return self._process
 
-    def failed(self, how: str) -> EtcdFailed:
+    def failed(self, how: str, kind: type[EtcdFailed] = EtcdFailed) -> EtcdFailed:
         """An error that shows the end of the log."""
-        return EtcdFailed("\n".join([f"{self.kind} {how}; its log ends:", *self.log]))
+        return kind("\n".join([f"{self.kind} {how}; its log ends:", *self.log]))
 
     # -- Clients
 

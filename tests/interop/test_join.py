@@ -15,7 +15,7 @@ from tests.free_port import free_port
 from tests.interop.joining import join_and_replace, voters
 from tests.interop.moving_cluster import moving_cluster
 from tests.interop.processes import GO, Server, clean_environment, running
-from tests.polling import wait_until
+from tests.polling import assert_in_time, wait_until
 from tests.system.cluster import PATIENCE
 
 
@@ -60,7 +60,7 @@ def test_a_learner_that_runs_etcd_is_promoted_by_the_leader(tmp_path: Path):
         with running("etcd-3.5.1", tmp_path / "b", joining_flags(added, url), name="b") as learner:
             deadline = time.monotonic() + PATIENCE
             while voters(seed) != ["a", "b"]:
-                assert time.monotonic() < deadline
+                assert_in_time(time.monotonic() < deadline, "the learner is not promoted")
             assert learner.is_running
 
 

@@ -16,6 +16,7 @@ from pathlib import Path
 from tests.free_port import free_port
 from tests.interop.processes import Server
 from tests.interop.trio_of_servers import Trio, started, until_one_leads
+from tests.polling import assert_in_time
 
 QUOTA = 8 << 20  # bytes
 VALUE = base64.b64encode(bytes(1 << 20)).decode()
@@ -64,7 +65,7 @@ class Scene:
         deadline = time.monotonic() + PATIENCE
         while self.say(*words):
             self.said.pop()
-            assert time.monotonic() < deadline, words
+            assert_in_time(time.monotonic() < deadline, words)
             time.sleep(LOOK_SECONDS)
 
     def _masked(self, text: str) -> str:

@@ -9,13 +9,14 @@ import pytest
 from tests.interop.commands import make_certificates
 from tests.interop.moving_cluster import moving_cluster, peer_flags
 from tests.interop.processes import GO, READY_SECONDS, Server
+from tests.polling import assert_in_time
 from trioetcd.cli.util.main import util
 
 
 @pytest.mark.parametrize(("kind", "moving"), (dict.fromkeys(GO, 3) | {"etcd-3.5.1": 1}).items())
 def test_killed_members_go_over_and_stopped_ones_back(kind: str, moving: int, tmp_path: Path):
     with moving_cluster([kind] * 3, tmp_path) as (cluster, load):
-        assert load.is_under_way.wait(READY_SECONDS)
+        assert_in_time(load.is_under_way.wait(READY_SECONDS), "no put has succeeded")
         ids = cluster.ids()
         held = f"--reported-version={kind.removeprefix('etcd-')}"  # so that the way back stays open
         members = list(cluster.members.values())[:moving]
@@ -52,7 +53,7 @@ def test_a_member_moves_in_place_where_members_speak_over_tls(tmp_path: Path):
 
 def test_a_cluster_that_was_upgraded_from_3_4_moves(tmp_path: Path):
     with moving_cluster(["etcd-3.4.23"] * 3, tmp_path, ["--snapshot-count=50"]) as (cluster, load):
-        assert load.is_under_way.wait(READY_SECONDS)
+        assert_in_time(load.is_under_way.wait(READY_SECONDS), "no put has succeeded")
         members = list(cluster.members.values())
         for server in members:
             server.stop()

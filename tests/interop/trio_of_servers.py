@@ -12,6 +12,7 @@ from pathlib import Path
 from tests.free_port import free_port
 from tests.interop.processes import READY_SECONDS, Server
 from tests.interop.secure_server import SecureServer
+from tests.polling import assert_in_time
 
 NAMES = ("a", "b", "c")
 LOOK_SECONDS = 0.05  # between two looks
@@ -82,5 +83,5 @@ def until_one_leads(members: Sequence[Server], *flags: str, version: str = "3.4"
             ids = [status["header"]["member_id"] for status in statuses]
             if len(leaders) == 1 and leaders <= set(ids):
                 return members[ids.index(leaders.pop())]
-        assert time.monotonic() < deadline, f"no leader: {shown}"
+        assert_in_time(time.monotonic() < deadline, f"no leader: {shown}")
         time.sleep(LOOK_SECONDS)

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, TypeVar
 import trio
 
 from tests.managers.machines import Driver, Machine
+from tests.polling import NotInTime
 from tests.sim.checks.violations import Stall, WrongResult
 from tests.sim.workloads.rpc import Connection
 from trioetcd.wire.errors import EtcdError
@@ -20,6 +21,10 @@ RETRY_SECONDS = 0.3
 STEP_SECONDS = 60.0  # for which a call is repeated
 
 
+class LateStep(Stall, NotInTime):
+    """A stall in a simulation.  With real processes, the machine may just be busy."""
+
+
 class Snapshot(NamedTuple):
     data: bytes
     keys: frozenset[bytes]
@@ -29,7 +34,7 @@ class Cluster:
     """A cluster as its manager sees it, with the keys that it must have.
 
     Like a manager, it repeats each call until it succeeds, and restarts a server that has exited.
-    Its methods raise Stall if that takes more than `STEP_SECONDS`.
+    Its methods raise LateStep if that takes more than `STEP_SECONDS`.
     """
 
     def __init__(self, driver: Driver) -> None:
@@ -147,7 +152,7 @@ class Cluster:
         deadline = trio.current_time() + STEP_SECONDS
         while machine.is_running:
             if trio.current_time() > deadline:
-                raise Stall(f"{machine.name} does not exit")
+                raise LateStep(f"{machine.name} does not exit")
             await trio.sleep(RETRY_SECONDS)
 
     async def _call(self, machine: Machine, method: str, **fields: Any) -> Any:
@@ -167,7 +172,7 @@ async def _insist(machine: Machine, what: str, call: Callable[[Connection], Awai
                 except EtcdError as error:
                     problem = str(error)
         if trio.current_time() > deadline:
-            raise Stall(f"{what} fails on {machine.name}: {problem}")
+            raise LateStep(f"{what} fails on {machine.name}: {problem}")
         await trio.sleep(RETRY_SECONDS)
 
 

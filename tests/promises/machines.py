@@ -9,6 +9,7 @@ from pathlib import Path
 
 from tests.free_port import free_port
 from tests.interop.processes import READY_SECONDS, Server
+from tests.polling import assert_in_time
 
 RETRY_SECONDS = 0.2
 
@@ -41,7 +42,7 @@ class Machine(Server):
         """Repeat a command through elections and the five seconds of the strict check."""
         deadline = time.monotonic() + READY_SECONDS
         while (done := self.etcdctl(*arguments, check=False)).returncode:
-            assert time.monotonic() < deadline, self.failed(done.stderr)
+            assert_in_time(time.monotonic() < deadline, self.failed(done.stderr))
             time.sleep(RETRY_SECONDS)
         return done.stdout
 

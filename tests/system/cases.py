@@ -98,7 +98,7 @@ async def kill_leader(rounds: int, cluster: Cluster, load: Load, rng: random.Ran
         await cluster.leader(list(cluster.members.values()))
     median = sorted(times)[len(times) // 2]
     if len(times) >= MEDIAN_OF and median > 1.5 * ELECTION_TIMEOUT:
-        raise AssertionError(f"writes resumed after {median:.2f} s in the median")
+        raise NotInTime(f"writes resumed after {median:.2f} s in the median")
     return (
         f"{rounds} kills; writes resumed after {median:.2f} s (median), {max(times):.2f} s (most)"
     )
@@ -244,7 +244,7 @@ def longest_gap(load: Load, since: float) -> float:
     """Without any success; nobody may wait longer than an election takes."""
     gap = load.longest_gap(since, trio.current_time())
     if gap > GAP_SECONDS:
-        raise AssertionError(f"no operation succeeded for {gap:.2f} s")
+        raise NotInTime(f"no operation succeeded for {gap:.2f} s")
     return gap
 
 
@@ -334,7 +334,7 @@ async def big_snapshot(cluster: Cluster, load: Load, rng: random.Random) -> str:
     )
     for what in before:
         if during[what] > MAX_SLOWER * before[what]:
-            raise AssertionError(f"p99 of others: {figures}")
+            raise NotInTime(f"p99 of others: {figures}")
     await cluster.alike()
     return f"{BIG_MEGABYTES} MB in {ended - began:.1f} s; p99 of others: {figures}"
 

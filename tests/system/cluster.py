@@ -15,7 +15,8 @@ import trio
 
 from tests.free_port import free_port
 from tests.interop.processes import clean_environment, serve_command, spawn
-from tests.polling import until
+from tests.polling import NotInTime, until
+from tests.sim.checks.violations import Divergence
 from tests.system.proxy import Network
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import open_channel
@@ -190,19 +191,27 @@ class Cluster:
         await until(leads, PATIENCE, f"{target.name} leads")
 
     async def alike(self, within: float = PATIENCE) -> tuple[int, int]:
-        """Until all members that run have the same revision and hash."""
+        """Until all members that run have the same revision and hash.
+
+        Raises:
+            Divergence: members have stayed at one revision with different hashes.
+            NotInTime: a member lags, or does not respond.
+        """
         seen: list[tuple[int, int]] = []
 
         async def same() -> bool:
-            seen.clear()
-            for one in self.running:
-                try:
-                    seen.append(await one.hash())
-                except EtcdError:
-                    return False
+            try:
+                seen[:] = [await one.hash() for one in self.running]
+            except EtcdError:
+                return False
             return len(set(seen)) == 1
 
-        await until(same, within, lambda: f"the members hold the same: {seen}")
+        try:
+            await until(same, within, lambda: f"the members hold the same: {seen}")
+        except NotInTime:
+            if len(set(seen)) > len({revision for revision, _ in seen}):
+                raise Divergence(f"members differ at one revision: {seen}") from None
+            raise
         return seen[0]
 
     async def stop(self) -> None:

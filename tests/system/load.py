@@ -9,8 +9,14 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from tests.polling import until
-from tests.sim.checks.final_checks import Findings, check_findings, final_events, hashes
+from tests.polling import NotInTime, until
+from tests.sim.checks.final_checks import (
+    Findings,
+    check_findings,
+    check_operations,
+    final_events,
+    hashes,
+)
 from tests.sim.checks.history import Operation, WatchRecord, WriteResult
 from tests.sim.checks.serializability import log_of
 from tests.sim.workloads.client import LEASED, Client, ClientRecords, open_client
@@ -53,7 +59,7 @@ class Load:
                     if one.called >= since and isinstance(one.result, WriteResult):
                         return one.returned - since
                 await trio.sleep(0.005)
-        raise AssertionError(f"no write succeeded within {within:g} s")
+        raise NotInTime(f"no write succeeded within {within:g} s")
 
     async def progress(self, operations: int) -> None:
         """Wait until so many more operations have succeeded, a write among them."""
@@ -70,7 +76,7 @@ class Load:
         """End the work; then all members are the same, and all that was told is true.
 
         Raises:
-            Wrong, NotInTime
+            Violation, NotInTime
         """
         for worker in self._workers:
             worker.cancel()
@@ -85,7 +91,14 @@ class Load:
                 findings.are_watches_current and self._is_final(findings) and has_run_out(findings)
             )
 
-        await until(final, TOLD_SECONDS, "every lease runs out, every watch is told of everything")
+        await self._cluster.alike()  # outside of `until`, whose timeout would hide a divergence
+        try:
+            await until(final, TOLD_SECONDS, "every lease expires, and every watch has all events")
+        except NotInTime:
+            # A lost write also keeps the watches from agreeing with the members.
+            if findings is not None and max(findings.log, default=1) >= findings.revision:
+                check_operations(self.notes, findings.log)
+            raise
         assert findings is not None
         check_findings(findings)
 

@@ -103,7 +103,9 @@ async def test_no_write_is_lost_and_the_member_heals(faults, stopped_members, tm
         intact.start()
 
         async def all_serve() -> bool:
-            return [await count(one) for one in (intact, damaged, away)] == [KEYS] * 3
+            counts = {await count(one) for one in (intact, damaged, away)}
+            assert counts <= {KEYS, None}, "a member serves without all keys"
+            return counts == {KEYS}
 
         await until(all_serve, PATIENCE, "all members serve all keys")
         await cluster.alike()

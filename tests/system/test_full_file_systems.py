@@ -11,14 +11,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.polling import retry
+from tests.polling import retry, wait_until
 from tests.prerequisites import missing, require_program
 from trioetcd import blocking
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.errors import EtcdError, NoSpace
 from trioetcd.wire.support.portability import free_bytes
 
-NOT_YET = (EtcdError, AssertionError)  # while the member adapts to the disk
+NOT_YET = EtcdError  # while the member adapts to the disk
 RETRY_SECONDS = 40
 
 pytestmark = [pytest.mark.slow, pytest.mark.realtime]
@@ -66,12 +66,12 @@ def serving(volume: Path):
             member.kill()
 
 
-def refuses_puts(client) -> None:
+def refuses_puts(client) -> bool:
     try:
         client.put("probe", "1")
-    except NoSpace:
-        return
-    raise AssertionError("the put was accepted")
+    except EtcdError as error:
+        return isinstance(error, NoSpace)
+    return False
 
 
 @pytest.mark.parametrize("kind", ["ext4", "xfs", "btrfs"])
@@ -82,7 +82,7 @@ def test_a_full_disk_neither_kills_a_member_nor_loses_data(kind, tmp_path, monke
             retry(lambda: client.put("kept", "1"), NOT_YET, RETRY_SECONDS)
             for _ in range(2):
                 fill(volume)
-                retry(lambda: refuses_puts(client), NOT_YET, RETRY_SECONDS)
+                wait_until(lambda: refuses_puts(client), RETRY_SECONDS, "puts are refused")
                 assert client.text("kept") == "1"
                 client.delete("probe")
         assert member.returncode == -signal.SIGKILL

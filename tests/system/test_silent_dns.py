@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from tests.polling import assert_in_time
 from tests.prerequisites import missing, require_program
 
 pytestmark = [pytest.mark.slow, pytest.mark.realtime]
@@ -54,4 +55,4 @@ def test_forward_and_reverse_lookups_do_not_block_the_event_loop(tmp_path):
     command = [*OWN_NETWORK, "sh", "-c", SETUP, configuration, sys.executable, "-c", PROGRAM]
     took, longest_pause = map(float, subprocess.check_output(command).split())
     assert took > 0.9 * LOOKUP_SECONDS
-    assert longest_pause < 0.75 * LOOKUP_SECONDS
+    assert_in_time(longest_pause < 0.75 * LOOKUP_SECONDS, f"a pause of {longest_pause} s")

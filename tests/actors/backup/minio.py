@@ -12,6 +12,7 @@ from unittest.mock import patch
 
 from tests.actors.backup.s3_server import ACCESS_KEY, BUCKET, SECRET_KEY, environment
 from tests.free_port import free_port
+from tests.polling import NotInTime
 
 READY_SECONDS = 60.0
 SETTINGS = {
@@ -48,9 +49,11 @@ def _create_bucket(process: subprocess.Popen[bytes]) -> None:
         try:
             client.create_bucket(Bucket=BUCKET, ObjectLockEnabledForBucket=True)
             break
-        except (ClientError, EndpointConnectionError):
-            if process.poll() is not None or time.monotonic() > deadline:
+        except (ClientError, EndpointConnectionError) as error:
+            if process.poll() is not None:
                 raise
+            if time.monotonic() > deadline:
+                raise NotInTime("MinIO is not ready") from error
             time.sleep(0.05)
     rule = {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}
     client.put_object_lock_configuration(

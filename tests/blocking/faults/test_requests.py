@@ -11,6 +11,7 @@ import pytest
 import trio
 
 from tests.client.interception import intercept
+from tests.polling import assert_in_time
 from trioetcd import blocking
 from trioetcd.errors import EtcdError, MaybeApplied
 from trioetcd.wire.errors import RequestTimeout
@@ -175,5 +176,5 @@ def wait_for_cleanup(admin):
         keys = admin.get_prefix("").items
         if not any(kv.lease_id for kv in keys):
             return keys
-        assert time.monotonic() < deadline, keys
+        assert_in_time(time.monotonic() < deadline, keys)
         time.sleep(0.02)

@@ -11,6 +11,7 @@ import pytest
 from tests.architecture.source import ROOT
 from tests.cli.serve.command_line import DEADLINE, flags, page, serving
 from tests.free_port import free_port
+from tests.polling import assert_in_time
 
 pytestmark = [pytest.mark.realtime, pytest.mark.slow]
 
@@ -55,7 +56,7 @@ def _first_page(port, path):
         try:
             return page(port, path)
         except ConnectionRefusedError:
-            assert time.monotonic() < deadline, "the client port does not open"
+            assert_in_time(time.monotonic() < deadline, "the client port does not open")
             time.sleep(0.05)
 
 

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from tests.polling import NotInTime, assert_in_time
+
 CLIENTS = ("trio", "asyncio", "blocking")
 PATIENCE_SECONDS = 40
 PROGRAMS = Path(__file__).with_name("programs")
@@ -19,11 +21,18 @@ class Process:
         self.output = ""  # of both streams, as far as it has been read
         self.send_signal = popen.send_signal
         self._popen = popen
+        self._is_late = False
+
+    def give_up(self) -> None:
+        self._is_late = self._popen.poll() is None
+        self._popen.kill()
 
     def expect(self, text: str, count: int = 1) -> None:
         while self.output.count(text) < count:
             line = self._popen.stdout.readline()
-            assert line, f"the program has not printed {text!r}:\n{self.output}"
+            if not line:
+                error = NotInTime if self._is_late else AssertionError
+                raise error(f"the program has not printed {text!r}:\n{self.output}")
             self.output += line
 
     def tell(self, line: str) -> None:
@@ -32,6 +41,7 @@ class Process:
     def expect_exit(self, status: int = 0) -> None:
         self.output += self._popen.stdout.read()
         found = self._popen.wait()
+        assert_in_time(not self._is_late, f"the program has not exited:\n{self.output}")
         assert found == status, f"the exit status is {found}:\n{self.output}"
         for noise in ("TrioInternalError", "Exception ignored", "never retrieved", "was destroyed"):
             assert noise not in self.output, f"the exit is not clean:\n{self.output}"
@@ -47,10 +57,11 @@ def started(*arguments: object) -> Iterator[Process]:
         stderr=subprocess.STDOUT,
         text=True,
     ) as popen:
-        watchdog = threading.Timer(PATIENCE_SECONDS, popen.kill)
+        process = Process(popen)
+        watchdog = threading.Timer(PATIENCE_SECONDS, process.give_up)
         watchdog.start()
         try:
-            yield Process(popen)
+            yield process
         finally:
             watchdog.cancel()
             popen.kill()

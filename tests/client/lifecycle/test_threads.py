@@ -10,7 +10,7 @@ import pytest
 
 from tests.client.lifecycle.guarantees import take_all
 from tests.client.lifecycle.process import PATIENCE_SECONDS, output_of
-from tests.polling import wait_until
+from tests.polling import assert_in_time, wait_until
 from tests.prerequisites import require_module
 from trioetcd import LeaseLost, blocking
 from trioetcd.wire.support import portability
@@ -22,7 +22,7 @@ def test_a_claim_is_renewed_after_close_until_its_function_returns(server):
     begun, released = threading.Event(), threading.Event()
     with blocking.open_client(server.url) as client:
         client.run_on_schedule("job", lambda: begun.set() or released.wait(), every=1e9, ttl=2)
-        assert begun.wait(PATIENCE_SECONDS)
+        assert_in_time(begun.wait(PATIENCE_SECONDS), "the job has not begun")
     time.sleep(2.5)
     assert server.client.get("job/running")
     released.set()
@@ -39,7 +39,7 @@ def test_a_function_that_gives_up_at_a_shutdown_has_not_finished_its_item(server
     with blocking.open_client(server.url) as client:
         client.queue("a-queue").put("item")
         client.queue("a-queue").run_worker(work, grace=0)
-        assert begun.wait(PATIENCE_SECONDS)
+        assert_in_time(begun.wait(PATIENCE_SECONDS), "the job has not begun")
     assert take_all(server.client, "a") == [("item", 1)]
 
 
@@ -66,7 +66,7 @@ def test_a_waiting_call_raises_why_its_job_has_ended(server, error):
 def test_a_job_may_close_its_own_client(server):
     closed, client = threading.Event(), blocking.open_client(server.url)
     client.run_on_schedule("job", lambda: client.close() or closed.set(), every=1e9, grace=600)
-    assert closed.wait(PATIENCE_SECONDS)
+    assert_in_time(closed.wait(PATIENCE_SECONDS), "the client has not closed")
     wait_until(lambda: not server.client.leases(), PATIENCE_SECONDS, interval=0.02)
 
 

@@ -46,6 +46,7 @@ from tests.interop.differential.watches import SETTLE_KEY, WatchStream
 from tests.interop.differential.world import LARGEST, World
 from tests.interop.processes import GO, running
 from tests.interop.proxy_process import running_proxy
+from tests.polling import NotInTime
 from trioetcd.actors.cluster.versions import is_below
 from trioetcd.server.api.pipeline.request_parser import (
     Malformed,
@@ -332,7 +333,8 @@ class Differential:
         for kind, conversation in self._keep_alives.items():
             count = known[kind]
             if not conversation.wait(lambda received, count=count: len(received) > count):
-                raise Diverged(f"{kind} does not answer {call}: {conversation.end}")
+                error = NotInTime if conversation.end is None else Diverged
+                raise error(f"{kind} does not answer {call}: {conversation.end}")
             found[kind] = Answer("OK", "", conversation.received[count])
         if found[OURS] != found[REFERENCE]:
             self.report.mismatch(call, {k: describe(call, a) for k, a in found.items()})
@@ -359,7 +361,8 @@ class Differential:
             return self.history.last >= goal
 
         if not record.wait(complete, HISTORY_SECONDS):
-            raise Diverged(f"the history ends at {self.history.last}, not {goal}: {record.end}")
+            error = NotInTime if record.end is None else Diverged
+            raise error(f"the history ends at {self.history.last}, not {goal}: {record.end}")
 
     def _watch_step(self) -> None:
         rng = self.rng

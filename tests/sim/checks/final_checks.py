@@ -124,10 +124,7 @@ def check_findings(findings: Findings) -> None:
     notes = findings.notes
     log = log_of(event for revision in sorted(findings.log) for event in findings.log[revision])
     check_members(findings)
-    ordinary = [one for one in notes.operations if not _is_leased(one)]
-    leased = {key for one in notes.operations if _is_leased(one) for key in keys_of(one.request)}
-    check_replay(notes.operations, log, expired=leased, others=(LOCK, UNRECORDED))
-    check_keys(decided(ordinary, log))
+    check_operations(notes, log)
     for watching in notes.watches:
         watching.drop_fragments()
         check_watch(watching, log, None if watching.is_over else findings.revision)
@@ -137,6 +134,14 @@ def check_findings(findings: Findings) -> None:
     _check_backups(notes, log)
     check_ownerships(notes.lock_ownerships)
     _check_lock_is_free(log)
+
+
+def check_operations(notes: ClientRecords, log: Log) -> None:
+    """Check that the responses to reads and writes fit the log, and are linearizable."""
+    ordinary = [one for one in notes.operations if not _is_leased(one)]
+    leased = {key for one in notes.operations if _is_leased(one) for key in keys_of(one.request)}
+    check_replay(notes.operations, log, expired=leased, others=(LOCK, UNRECORDED))
+    check_keys(decided(ordinary, log))
 
 
 def check_members(findings: Findings) -> None:

@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from tests.free_port import free_port
 from tests.interop.processes import GO, Server, clean_environment, serve_command
+from tests.polling import assert_in_time
 from tests.wire.certificates.cases import Sample
 from tests.wire.certificates.forge import Issued, authority, make, names, write_certificates
 from trioetcd.wire.support.log import NullLog
@@ -109,7 +110,7 @@ def ask_dialer(kind: str, flags: list[str], sent: list[TLSSettings], folder: Pat
         verdicts, servers = {}, [ServerTLS(settings, NullLog()) for settings in sent]
         deadline = time.monotonic() + 2 * TIMEOUT
         while len(verdicts) < len(sent):
-            assert time.monotonic() < deadline, (folder / "dialer.log").read_text()[-2000:]
+            assert_in_time(time.monotonic() < deadline, (folder / "dialer.log").read_text()[-2000:])
             for key, _ in listeners.select(TIMEOUT):
                 # Without an alert, the member has only stopped waiting, and will dial again.
                 with suppress(ConnectionError), key.fileobj.accept()[0] as connection:

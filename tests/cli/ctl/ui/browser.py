@@ -26,6 +26,7 @@ from typing import Any
 
 import trio
 
+from tests.polling import NotInTime
 from tests.prerequisites import missing
 
 PROGRAMS = ("chromium", "chromium-browser", "google-chrome")
@@ -159,7 +160,7 @@ class Page:
                     if "context" not in str(error) and "navigated" not in str(error):
                         raise
         shown = await self.run("document.body.innerText")
-        raise AssertionError(f"never came: {condition}\n{self.complaints}\n{shown[:3000]}")
+        raise NotInTime(f"never came: {condition}\n{self.complaints}\n{shown[:3000]}")
 
     async def shows(self, text: str) -> None:
         """Wait until the page has a text in it."""
