@@ -18,6 +18,7 @@ pytest_plugins = [
     "tests.collection",
     "tests.prerequisites",
     "tests.repeatability",
+    "tests.retries",
     "tests.selection",
     "tests.timing",
 ]
@@ -47,7 +48,7 @@ CPU_SECONDS = 480  # for one test, without the processes that it starts
 COLLECTED_OBJECTS = 20_000  # new objects, after which the garbage collector runs
 
 # The same examples at every run, however slow the machine is at the moment.  Others are found with
-# `--hypothesis-profile=default`.
+# `--sweep-seed`; see tests/repeatability.py.
 settings.register_profile(
     "steady", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]
 )

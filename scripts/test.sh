@@ -5,6 +5,7 @@
 #   ./scripts/test.sh --all               the same, and then scripts/slow-tests.sh
 #   ./scripts/test.sh tests/actors/mvcc   only pytest with these arguments, slow tests included
 #
+# The options --share and --sweep-seed are pytest's; see tests/selection.py and tests/repeatability.py.
 # Without --all it needs only Python and PyPI, and installs nothing outside the clone.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -67,4 +68,4 @@ fi
 echo "Lint, types and the quick tests passed in $SECONDS seconds."
 echo "Left out: the slow tests counted above (long simulations, clusters of real processes, the browser,"
 echo "earlier releases, the manual's procedures), PyPy and other Pythons. ./scripts/test.sh --all runs them,"
-echo "except for most cases of the long sweeps, which ./scripts/slow-tests.sh --sweeps adds."
+echo "with a share of the long sweeps' cases. ./scripts/sweep.sh runs all cases."

@@ -8,9 +8,10 @@
 #   ./scripts/versions.sh lowest short              the clients, and what leans on dependencies most, as in CI
 #   ./scripts/versions.sh 3.14 library              the clients and embedding, as in CI
 #
-# Tests that need other programs (etcd, kubectl) or development tools are left out.
+# By default the scheduled cases are left out, and so are tests that need the tools in .venv.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source scripts/retries.sh
 
 [ $# -gt 0 ] || {
     sed -n '2,11s/^# \{0,1\}//p' "$0"
@@ -29,7 +30,8 @@ LIBRARY=(tests/client tests/compat tests/blocking/test_{client,handles,programs}
 [ $# -gt 0 ] || set -- tests --ignore=tests/interop --ignore=tests/perf --ignore=tests/system \
     --ignore=tests/promises/test_releases.py --ignore=tests/server/api/observe/test_tracing.py \
     --ignore=tests/sim --ignore=tests/cli/ctl/ui --ignore=tests/architecture --ignore=tests/examples \
-    --ignore=tests/fuzz
+    --ignore=tests/fuzz --ignore=tests/deploy --ignore=tests/docs/test_{operate,pages}.py \
+    --ignore-glob='tests/promises/test_old_*' -m "not scheduled"
 
 if [ "$which" = lowest ]; then
     PYTHON=${PYTHON:-python3}
@@ -44,29 +46,32 @@ fi
 TOOLS=(pytest pytest-trio pytest-timeout pytest-xdist pytest-asyncio hypothesis anyio packaging grpcio
     aetcd uvloop fastapi uvicorn freezegun time-machine django gevent eventlet APScheduler
     pyfakefs flask)
+# Tests run these two as programs. Another release of ruff might format the generated files differently.
+mapfile -t -O ${#TOOLS[@]} TOOLS < <(grep -E '^(ruff|uv)==' scripts/requirements.txt)
 
-home=$(mktemp -d)
-trap 'rm -rf "$home"' EXIT
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
 uv=.venv/bin/uv
-python=$home/venv/bin/python
+python=$work/venv/bin/python
 [ -x $uv ] || {
     echo "$uv is missing: run ./scripts/test.sh first" >&2
     exit 1
 }
-"$PYTHON" -m venv --without-pip "$home/venv"
+"$PYTHON" -m venv --without-pip "$work/venv"
 # The package works with these libraries without depending on them, so their bounds are tested too.
-grep -oE '"(pydantic|pydantic-settings)>=[^"]+' pyproject.toml | tr -d '"' >"$home/optional.in"
+grep -oE '"(pydantic|pydantic-settings)>=[^"]+' pyproject.toml | tr -d '"' >"$work/optional.in"
 needs=pyproject.toml
 if [ "$which" = newest ]; then
-    needs=$home/needs.in
+    needs=$work/needs.in
     sed -nE '/^dependencies = /,/^]/s/^ *"([^";]+)",.*/\1/p' pyproject.toml >"$needs"
-    sed -i -E 's/,<[0-9.]+//' "$needs" "$home/optional.in"
+    sed -i -E 's/,<[0-9.]+//' "$needs" "$work/optional.in"
 fi
 $uv pip compile -q --python "$python" --resolution $resolution --no-header --no-annotate \
-    --no-emit-index-url --no-emit-find-links "$needs" "$home/optional.in" --output-file "$home/versions"
-$uv pip install -q --python "$python" -r "$home/versions" -c "$home/versions" \
+    --no-emit-index-url --no-emit-find-links "$needs" "$work/optional.in" --output-file "$work/versions"
+$uv pip install -q --python "$python" -r "$work/versions" -c "$work/versions" \
     hatchling editables "${TOOLS[@]}"
 $uv pip install -q --python "$python" --no-deps --no-build-isolation -e .
-grep -v '^#' "$home/versions" | tr '\n' ' '
+grep -v '^#' "$work/versions" | tr '\n' ' '
 echo
-"$python" -m pytest -q -m "" -n 2 "$@"
+first_run versions "$python" -m "" -n 2 "$@"
+second_runs

@@ -3,18 +3,24 @@
 A test belongs to the slow set if it is marked `slow` or `realtime`. Plain `pytest` runs the quick
 set, `pytest -m slow` the slow set, and `pytest -m ""` both.
 
-CI leaves the slow tests that are marked `scheduled` to a scheduled workflow. The marker `sweep`
-names the cases of a parametrized test that stay in CI, and marks all its other cases `scheduled`:
+All cases of the slow tests would take hours. The marker `sweep` therefore names the cases of a
+parametrized test that every CI run includes, and marks all its other cases `scheduled`:
 
     @pytest.mark.sweep(3)                   # the first case, the last, and one in the middle
     @pytest.mark.sweep("etcd-3.5", "xfs")   # the cases whose ID contains one of these texts
 
 The marker `quick` takes the same arguments. It names the cases that stay in the quick set, and
 marks the others `slow`.
+
+Two options divide the work between N runs, and give each case exactly one number from 1 to N.
+`--share=K/N` divides only the scheduled cases, and is for CI. `--part=K/N` divides all tests, and
+is for the complete sweep. A case's number does not depend on which other files are collected.
 """
 
+from argparse import ArgumentTypeError
 from collections import Counter, defaultdict
 from textwrap import fill
+from zlib import crc32
 
 import pytest
 
@@ -33,17 +39,23 @@ LONGEST = (
     "tests/smoke/",
     "tests/fuzz/",
 )
-ONLY_REALTIME_FAILED = 75  # an exit status: EX_TEMPFAIL
 
 LEFT_OUT = pytest.StashKey[dict[str, int]]()  # the number of deselected slow tests, by folder
 
 
 def pytest_addoption(parser):
-    parser.addoption(
-        "--report-realtime-failures",
-        action="store_true",
-        help=f"exit with {ONLY_REALTIME_FAILED} if all failed tests are marked `realtime`",
-    )
+    for option, purpose in (
+        ("--share", "of the scheduled cases, run only the K-th of N shares"),
+        ("--part", "run only the K-th of N parts of the tests"),
+    ):
+        parser.addoption(option, type=_fraction, default=(1, 1), metavar="K/N", help=purpose)
+
+
+def _fraction(text: str) -> tuple[int, int]:
+    number, _, count = text.partition("/")
+    if not (number.isdecimal() and count.isdecimal() and 1 <= int(number) <= int(count)):
+        raise ArgumentTypeError(f"expected K/N with K from 1 to N, such as 3/16, but got {text!r}")
+    return int(number), int(count)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -59,6 +71,7 @@ def pytest_collection_modifyitems(config, items):
     quick = [item for item in items if not item.get_closest_marker("slow")]
     _keep_samples(quick, "quick", others="slow")
     slow = {item for item in items if item.get_closest_marker("slow")}
+    _divide(config, items)
     yield
     if config.option.markexpr == "not slow":
         config.stash[LEFT_OUT] = dict(Counter(map(_folder, slow)))
@@ -85,6 +98,29 @@ def _sample(cases, *wanted):
     return matching or set(cases)
 
 
+def _divide(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Deselect the cases of other shares and parts.
+
+    The scheduled cases of a test are dealt out like cards, so that each run gets equally many.
+    The other tests of a file stay together, because they share servers.
+    """
+    kept, others, dealt = [], [], Counter[str]()
+    for item in items:
+        if item.get_closest_marker("scheduled"):
+            test = item.nodeid.partition("[")[0]
+            dealt[test] += 1
+            place = crc32(test.encode()) + dealt[test]
+            fractions = [config.option.part, config.option.share]
+        else:
+            place = crc32(item.nodeid.partition("::")[0].encode())
+            fractions = [config.option.part]
+        is_kept = all(place % count + 1 == number for number, count in fractions)
+        (kept if is_kept else others).append(item)
+    items[:] = kept
+    if others:
+        config.hook.pytest_deselected(items=others)
+
+
 def _folder(item):
     return "/".join(item.nodeid.partition("::")[0].split("/")[:2])
 
@@ -93,23 +129,12 @@ def pytest_sessionfinish(session):
     config = session.config
     if hasattr(config, "workeroutput"):  # with pytest-xdist, only the workers collect tests
         config.workeroutput["left_out"] = config.stash.get(LEFT_OUT, {})
-    elif config.option.report_realtime_failures and _only_realtime_tests_failed(session):
-        session.exitstatus = ONLY_REALTIME_FAILED
 
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_testnodedown(node, error):
     if not error:
         node.config.stash[LEFT_OUT] = node.workeroutput["left_out"]
-
-
-def _only_realtime_tests_failed(session):
-    """The reports of collection errors and of crashed workers have no markers."""
-    stats = session.config.pluginmanager.get_plugin("terminalreporter").stats
-    failures = [*stats.get("failed", ()), *stats.get("error", ())]
-    return session.exitstatus == pytest.ExitCode.TESTS_FAILED and all(
-        "realtime" in getattr(report, "keywords", ()) for report in failures
-    )
 
 
 def pytest_terminal_summary(terminalreporter, config):

@@ -1,6 +1,7 @@
 """Each test is in exactly one of the two sets, and none drops out of CI."""
 
 import re
+from itertools import chain
 
 import pytest
 
@@ -68,12 +69,40 @@ def test_the_cases_outside_a_quick_sample_are_slow_and_stay_in_ci(run):
     run(source, "-m", "slow and not scheduled").assert_outcomes(passed=3)
 
 
-@pytest.mark.parametrize(
-    ("failing", "status"),
-    [("", 0), ("realtime", selection.ONLY_REALTIME_FAILED), ("slow", 1), ("quick realtime", 1)],
-)
-def test_only_failures_of_realtime_tests_allow_a_rerun(run, failing, status):
-    assert run(f"{SUITE}FAILING = {failing!r}", "--report-realtime-failures").ret == status
+SWEEPS = """
+    import pytest
+
+    @pytest.mark.sweep(1)
+    @pytest.mark.parametrize("number", range(8))
+    def test_sweep(number): pass
+    @pytest.mark.scheduled
+    def test_alone(): pass
+    def test_always(): pass
+"""
+
+
+def collected(run, *arguments):
+    return [line for line in run(SWEEPS, "--co", "-q", *arguments).outlines if "::" in line]
+
+
+def test_the_shares_have_each_scheduled_case_once_and_equally_many_of_a_sweep(run):
+    always, scheduled = (collected(run, "-m", one) for one in ("not scheduled", "scheduled"))
+    shares = [collected(run, f"--share={number}/3") for number in (1, 2, 3)]
+    assert sorted(chain(*shares)) == sorted(3 * always + scheduled)
+    assert sorted(sum("test_sweep[" in case for case in share) for share in shares) == [3, 3, 4]
+
+
+def test_the_parts_have_each_test_once_whichever_other_files_are_collected(run, pytester):
+    before = collected(run, "--part=1/3")
+    pytester.makepyfile(test_another=SWEEPS)
+    parts = [collected(run, f"--part={number}/3") for number in (1, 2, 3)]
+    assert sorted(chain(*parts)) == sorted(collected(run))
+    assert [case for case in parts[0] if "test_another" not in case] == before
+
+
+@pytest.mark.parametrize("share", ["0/3", "4/3", "3"])
+def test_a_share_that_does_not_exist_is_refused(run, share):
+    assert run(SWEEPS, f"--share={share}").ret == pytest.ExitCode.USAGE_ERROR
 
 
 @pytest.mark.parametrize(("ci", "outcome"), [("", "skipped"), ("true", "failed")])

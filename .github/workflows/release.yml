@@ -12,6 +12,9 @@ jobs:
   tests:
     uses: ./.github/workflows/ci.yml
 
+  sweeps:
+    uses: ./.github/workflows/sweeps.yml
+
   build:
     runs-on: ubuntu-24.04
     steps:
@@ -38,7 +41,7 @@ jobs:
           retention-days: 35
 
   image-and-chart:
-    needs: [tests, build]
+    needs: [tests, sweeps, build]
     runs-on: ubuntu-24.04
     environment: release
     env:

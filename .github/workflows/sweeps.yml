@@ -5,14 +5,33 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read
 
 jobs:
   sweeps:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: # ./scripts/sweep.sh --list
+          - tests-1
+          - tests-2
+          - tests-3
+          - tests-4
+          - tests-5
+          - tests-6
+          - tests-7
+          - tests-8
+          - soak-1
+          - soak-2
+          - soak-3
+          - pypy
+          - newest-python
+          - lowest-dependencies
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
+    timeout-minutes: 45
     # The tests compare with this Debian release's etcd, and create network namespaces and mounts.
     container:
       image: debian:bookworm
@@ -30,4 +49,4 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: .ci/run --sweeps
+      - run: .ci/run --sweeps ${{ matrix.part }}

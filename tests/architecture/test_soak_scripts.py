@@ -30,8 +30,8 @@ for run in sys.argv[1:]:
 
 
 def scheduled_runs() -> list[str]:
-    """Return the name and the arguments of each script that `slow-tests.sh --sweeps` runs."""
-    script = (ROOT / "scripts/slow-tests.sh").read_text("utf-8")
+    """Return the name and the arguments of each script that `sweep.sh` runs."""
+    script = (ROOT / "scripts/sweep.sh").read_text("utf-8").replace("SEED", "1")
     return re.findall(r'"(.+)"', script.partition("\nSOAK=(")[2].partition("\n)")[0])
 
 

@@ -13,7 +13,9 @@ import tempfile
 from pathlib import Path
 
 from tests.architecture.source import ROOT
+from tests.polling import assert_in_time
 from tests.promises.history import unpack
+from tests.retries import ONLY_DEADLINES_MISSED
 
 OF_THE_RELEASE = ("README.md", "docs", "examples", "tests/examples", "tests/docs")
 OF_TODAY = (".venv", "scripts", "trioetcd", "actors", "wire", "conftest.py", "pyproject.toml")
@@ -45,9 +47,16 @@ def run_tests_of(release: str, clone: Path, *arguments: str) -> int:
         text = (clone / page).read_text()
         assert text.count(shown) == 1
         (clone / page).write_text(text.replace(shown, printed))
+    return run_pytest(clone, "--all-realtime", *arguments)
+
+
+def run_pytest(clone: Path, *arguments: str) -> int:
+    """Return how many tests passed.  Raises NotInTime if all failures are missed deadlines."""
     with tempfile.TemporaryDirectory() as short_path:  # for Unix sockets
         options = ["-q", "-m", "", "--tb=short", f"--basetemp={short_path}"]
+        options += [f"--missed-deadlines={clone}/late"]
         command = [sys.executable, "-m", "pytest", *options, *arguments]
         done = subprocess.run(command, cwd=clone, capture_output=True, text=True)
+    assert_in_time(done.returncode != ONLY_DEADLINES_MISSED, done.stdout + done.stderr)
     assert done.returncode == 0, done.stdout + done.stderr
     return sum(map(int, re.findall(r"(\d+) passed", done.stdout.splitlines()[-1])))

@@ -1,0 +1,117 @@
+# shellcheck shell=bash
+# The stages that slow-tests.sh and sweep.sh share. Both set $work to an empty folder.
+#
+# What the machine cannot provide is skipped with a message. If CI is set, that is a failure.
+source scripts/retries.sh
+unset PYTHONDONTWRITEBYTECODE
+
+# Each program that the slow tests need, and the Debian package that has it.
+PROGRAMS=(etcd:etcd-server etcdctl:etcd-client h2load:nghttp2-client chromium:chromium
+    openssl:openssl curl:curl git:git ip:iproute2 systemd-analyze:systemd
+    mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs pgrep:procps buildah:buildah
+    haproxy:haproxy make:build-essential) # the last one compiles LMDB for PyPy
+# The same for programs that Debian lacks, with their packages in conda-forge.
+FROM_CONDA_FORGE=(minio:minio-server helm:kubernetes-helm=4 kube-apiserver:kubernetes-server=1.34
+    kube-controller-manager:kubernetes-server=1.34 actionlint:actionlint traefik:traefik)
+# Whole members, and what depends on PyPy's garbage collector or on its builds of the libraries.
+ON_PYPY=(tests/cli/serve/test_whole_life.py tests/testing/test_nodes.py tests/client/test_kv.py
+    tests/server/test_collector.py tests/server/api/pipeline/test_gogo_decoding.py
+    tests/actors/backend/test_{actor,cursors,slow_snapshots}.py tests/actors/wal/test_disk.py
+    tests/wire/pb/test_lenient_parser.py tests/wire/tls/test_engine.py)
+TORCH=torch==2.13.0 # for tests/interop/torchrun; too large for scripts/requirements.txt
+
+stage() {
+    echo "== $1 (started after $SECONDS seconds)"
+}
+
+skip() {
+    echo "Skipped: $1" >&2
+    [ -z "${CI:-}" ]
+}
+
+install_system_packages() {
+    local entry packages=()
+    for entry in "${PROGRAMS[@]}"; do
+        PATH=/usr/bin:/usr/sbin:/bin:/sbin command -v "${entry%:*}" >/dev/null || packages+=("${entry#*:}")
+    done
+    # The stand-in for the image's base has Debian's Python.
+    /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || packages+=(python3-venv)
+    [ ${#packages[@]} -gt 0 ] || return 0
+    echo "== The slow tests need these system packages: ${packages[*]}"
+    if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
+        apt-get update -qq
+        DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${packages[@]}"
+    else
+        skip "installing them, which needs root and apt-get. The tests that use them will be skipped."
+    fi
+}
+
+# Takes the program at path $2 from Debian's package $1, whose installation would start a server.
+unpack() {
+    PATH=.venv/bin:$PATH command -v "${2##*/}" >/dev/null ||
+        { (cd "$work" && apt-get download -qq "$1" && dpkg -x "$1"_*.deb "$1") && cp "$work/$1/$2" .venv/bin/; } ||
+        skip "${2##*/}, which is not in PATH and could not be taken from Debian's packages."
+}
+
+# Each of these programs is a single file, which needs none of its package's dependencies.
+install_from_conda_forge() {
+    local entry files=() packages=()
+    for entry in "${FROM_CONDA_FORGE[@]}"; do
+        PATH=.venv/bin:$PATH command -v "${entry%:*}" >/dev/null && continue
+        files+=("$work/conda/bin/${entry%:*}")
+        packages+=("${entry#*:}")
+    done
+    [ ${#packages[@]} -gt 0 ] || return 0
+    echo "== The slow tests need these packages from conda-forge: ${packages[*]}"
+    micromamba create -q -y --no-deps -p "$work/conda" -c conda-forge "${packages[@]}" &&
+        cp "${files[@]}" .venv/bin/
+}
+
+install_tools() {
+    install_system_packages
+    unpack prometheus usr/bin/promtool
+    unpack nginx usr/sbin/nginx
+    install_from_conda_forge || skip "those packages, which could not be installed with micromamba."
+    # Unlike uv, pip follows the machine's pip configuration, which may offer the smaller CPU build.
+    .venv/bin/pip install -q --disable-pip-version-check --no-compile "$TORCH" ||
+        skip "$TORCH, which could not be installed."
+    .venv/bin/uv pip install -q --python .venv -r tests/fuzz/requirements.txt ||
+        skip "atheris, which could not be installed. It has no wheel for some platforms and Pythons."
+    # Some tests run members as a user who may not write bytecode.
+    .venv/bin/python -m compileall -q trioetcd actors wire
+}
+
+# The arguments of the next four functions are for pytest.
+slow_tests() {
+    stage "Slow tests"
+    # One worker more than there are cores, because real-time tests wait for half of their time.
+    first_run slow .venv/bin/python -m slow --slowest-files 40 -n $(($(nproc) + 1)) --maxprocesses 7 "$@"
+}
+
+pypy_tests() {
+    stage "PyPy"
+    if ./scripts/pypy.sh; then
+        first_run pypy .venv-pypy/bin/python "${ON_PYPY[@]}" "$@"
+    else
+        skip "PyPy, which could not be installed."
+    fi
+}
+
+newest_python_tests() {
+    stage "Python 3.14"
+    if ./scripts/cpython.sh 3.14; then
+        ./scripts/versions.sh 3.14 library "$@"
+    else
+        skip "Python 3.14, which could not be installed."
+    fi
+}
+
+lowest_dependencies_tests() {
+    stage "The lowest versions of the dependencies"
+    ./scripts/versions.sh lowest short "$@"
+}
+
+check_types_on() {
+    stage "Types on $1"
+    .venv/bin/mypy --platform "$1" --cache-dir ".mypy_cache/$1"
+}

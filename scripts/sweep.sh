@@ -1,0 +1,147 @@
+#!/usr/bin/env bash
+# Runs the complete sweep with a new seed: all cases of the slow tests, more tests in the other
+# environments, and the soak scripts. It needs the .venv that ./scripts/test.sh has made.
+#
+#   ./scripts/sweep.sh                     all parts, one after the other
+#   ./scripts/sweep.sh tests-3 pypy        some parts
+#   ./scripts/sweep.sh --seed 17 tests-3   with the seed of an earlier run
+#   ./scripts/sweep.sh --list              the names of the parts
+#   ./scripts/sweep.sh --status            whether all parts have passed on this commit
+set -euo pipefail
+cd "$(dirname "$0")/.."
+source scripts/stages.sh
+export CI=1 # a part that skips tests has not passed
+
+TEST_PARTS=8
+SOAK_PARTS=3
+PART_MINUTES=45 # the workflow's limit; if a part comes close, raise the numbers above
+mapfile -t PARTS < <(seq -f tests-%g $TEST_PARTS && seq -f soak-%g $SOAK_PARTS)
+PARTS+=(pypy newest-python lowest-dependencies)
+SCHEDULED_ON_PYPY=(tests/server/node/test_embedded_node.py tests/actors/mvcc/test_store.py
+    tests/actors/raft/test_{raft,thesis}.py tests/actors/wal/test_log.py)
+SOAK_SECONDS=900 # after which a soak script has failed
+# A brief run of each script in scripts/soak.
+SOAK=(
+    "auto_reclaim --megabytes 8 --quotas 4 --seed SEED"
+    "backup --seconds 20 --seed SEED"
+    "bit_flips --rounds 3 --seed SEED"
+    "certificates --count 20 --first SEED"
+    "client_faults --server trioetcd --cuts 100 --seed SEED"
+    "client_suites aetcd"
+    "disk_damage --faults 2 --sample 50 --seed SEED"
+    "join_pauses"
+    "leases --seconds 40 --leases 5000 --connections 50"
+    "mixed_cluster"
+    "move_pauses --kind etcd-3.5.1 --rounds 1"
+    "replica_costs further"
+    "simulate_raft --seeds 100 --first SEED"
+    "stutter .venv/bin/python -m pytest -q tests/wire/tls"
+)
+
+commit=$(git rev-parse HEAD)
+# Each run leaves PART.SEED.log here, and also PART.SEED.passed if it passes.
+records=build/sweeps/$commit
+
+soak() {
+    local index run status=0
+    for ((index = $1 - 1; index < ${#SOAK[@]}; index += SOAK_PARTS)); do
+        run=${SOAK[index]/SEED/$seed}
+        stage "Soak: $run"
+        # shellcheck disable=SC2086 # a script's name and its arguments
+        timeout $SOAK_SECONDS .venv/bin/python -m scripts.soak.$run && continue
+        echo "Failed: soak: $run"
+        status=1
+    done
+    return $status
+}
+
+run_part() {
+    case $1 in
+    tests-*) slow_tests --part="${1#tests-}/$TEST_PARTS" --sweep-seed="$seed" && second_runs ;;
+    soak-*) soak "${1#soak-}" ;;
+    pypy) pypy_tests "${SCHEDULED_ON_PYPY[@]}" -m "" && second_runs ;;
+    newest-python) newest_python_tests -m "not realtime" && check_types_on darwin && check_types_on win32 ;;
+    lowest-dependencies) lowest_dependencies_tests -m "not realtime" ;;
+    esac
+}
+
+tests_the_commit() {
+    [ "$(git rev-parse HEAD)" = "$commit" ] && [ -z "$(git status --porcelain)${PYTEST_ADDOPTS:-}" ]
+}
+
+run_and_record() {
+    local work=$work/$1 record=$records/$1.$seed began=$SECONDS status=0
+    tests_the_commit || record=$work/unrecorded
+    mkdir -p "$work" "$records" && rm -f "$record.passed" || return
+    echo "== Part $1 with seed $seed. To repeat it: ./scripts/sweep.sh --seed $seed $1"
+    run_part "$1" 2>&1 | tee "$record.log" || status=1
+    [ $((SECONDS - began)) -le $((PART_MINUTES * 60)) ] || echo "Part $1 took more than $PART_MINUTES minutes."
+    if ! tests_the_commit; then
+        echo "This run does not count for a release: the checkout has changes, or PYTEST_ADDOPTS is set."
+    elif [ $status = 0 ]; then
+        echo "$1: passed with seed $seed in $((SECONDS - began)) seconds" >"$record.passed" || status=1
+    fi
+    return $status
+}
+
+# A pass with one seed does not make up for a failure with another.
+show_status() {
+    local part log run status=0
+    for part in "${PARTS[@]}"; do
+        for log in "$records/$part".*.log; do
+            run=${log%.log}
+            if [ -e "$run.passed" ]; then
+                cat "$run.passed"
+                sed -nE 's/^([0-9]+ (passed|failed).*|Retried after.*|== Soak.*)/    &/p' "$log"
+            elif [ -e "$log" ]; then
+                echo "$part: FAILED or unfinished with seed ${run##*.}; see $log"
+                status=1
+            else
+                echo "$part: NOT RUN"
+                status=1
+            fi
+        done
+    done
+    [ $status != 0 ] || echo "All parts have passed on $commit."
+    return $status
+}
+
+usage() {
+    sed -n '5,9s/^# //p' scripts/sweep.sh >&2
+    exit 2
+}
+
+seed=$((RANDOM * 32768 + RANDOM + 1))
+case ${1:-} in
+--list)
+    printf '%s\n' "${PARTS[@]}"
+    exit
+    ;;
+--status)
+    show_status
+    exit
+    ;;
+--seed)
+    [[ ${2:-} =~ ^[0-9]+$ ]] || usage
+    seed=$2
+    shift 2
+    ;;
+esac
+[ $# -gt 0 ] || set -- "${PARTS[@]}"
+for part; do
+    [[ $part != *" "* && " ${PARTS[*]} " == *" $part "* ]] || usage
+done
+
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+tests_the_commit || echo "The checkout has changes, or PYTEST_ADDOPTS is set, so nothing is recorded."
+install_tools
+failed=()
+for part; do
+    run_and_record "$part" || failed+=("$part")
+done
+if [ ${#failed[@]} -gt 0 ]; then
+    echo "Failed: ./scripts/sweep.sh --seed $seed ${failed[*]}" >&2
+    exit 1
+fi
+echo "Passed with seed $seed in $SECONDS seconds: $*"

@@ -1,0 +1,115 @@
+"""Only a missed deadline earns a second run. `test_ci_scripts.py` shows the second run itself."""
+
+import asyncio
+import subprocess
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+import trio
+
+from tests import retries
+from tests.interop.etcd_programs import EtcdFailed, EtcdLate
+from tests.polling import NotInTime, retry, until
+from tests.retries import ONLY_DEADLINES_MISSED, is_missed_deadline
+from tests.sim.checks.violations import Divergence, LostWrite
+from tests.system.cluster import Cluster
+from trioetcd import errors, open_client
+from trioetcd.wire.net.memory_network import MemoryNetwork
+
+
+def group(*members: Exception) -> Exception:
+    return ExceptionGroup("", members)
+
+
+def chained(error: Exception, *, cause=None, context=None) -> Exception:
+    error.__cause__, error.__context__ = cause, context
+    return error
+
+
+@pytest.mark.parametrize(
+    ("error", "is_late"),
+    [
+        (NotInTime("a lost write"), True),
+        (EtcdLate(), True),
+        (subprocess.TimeoutExpired("etcd", 1), True),
+        (group(NotInTime(), group(trio.TooSlowError())), True),
+        (chained(NotInTime(), context=TimeoutError()), True),
+        (AssertionError("not within 60 s: TimeoutError"), False),
+        (pytest.fail.Exception("Timeout (>1s) from pytest-timeout."), False),
+        (EtcdFailed(), False),
+        (group(NotInTime(), group(LostWrite())), False),
+        (chained(LostWrite(), cause=NotInTime()), False),
+        (chained(NotInTime(), cause=group(AssertionError())), False),
+        (chained(TimeoutError(), context=KeyError()), False),
+        (group(chained(TimeoutError(), context=chained(NotInTime(), context=LostWrite()))), False),
+        (chained(group(NotInTime()), context=LostWrite()), False),
+    ],
+)
+def test_the_types_of_an_error_and_of_all_errors_behind_it_decide(error, is_late):
+    assert is_missed_deadline(error) == is_late
+
+
+async def test_real_timeouts_are_missed_deadlines(autojump_clock):
+    async def in_nursery():
+        with trio.fail_after(1):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(trio.sleep_forever)
+
+    async with open_client("http://server:1", network=MemoryNetwork(), timeout=1) as client:
+        for wait in (
+            in_nursery,
+            lambda: until(lambda: False, 1),
+            lambda: retry(Mock(side_effect=errors.NoLeader), errors.NoLeader, 0),
+            lambda: client.get("a"),
+            lambda: client.put("a", "1"),
+        ):
+            with pytest.raises((trio.TooSlowError, NotInTime, errors.NoAnswer)) as raised:
+                await wait()
+            assert is_missed_deadline(raised.value)
+
+
+def test_a_timeout_of_asyncio_is_a_missed_deadline():
+    with pytest.raises(TimeoutError) as raised:
+        asyncio.run(asyncio.wait_for(asyncio.Event().wait(), 0.001))
+    assert is_missed_deadline(raised.value)
+
+
+@pytest.mark.parametrize(("revision", "error"), [(4, NotInTime), (5, Divergence)])
+async def test_members_that_differ_at_one_revision_are_not_late(revision, error, autojump_clock):
+    members = [Mock(hash=AsyncMock(return_value=one)) for one in [(5, 111), (revision, 222)]]
+    with pytest.raises(error):
+        await Cluster.alike(Mock(running=members), 1)
+
+
+SUITE = """
+import pytest
+
+@pytest.fixture
+def late_teardown():
+    yield
+    raise TimeoutError
+
+@pytest.mark.realtime
+def test_late(): raise TimeoutError
+@pytest.mark.realtime
+def test_wrong(late_teardown): assert False
+def test_unmarked(): raise TimeoutError
+"""
+
+
+@pytest.mark.parametrize(
+    ("arguments", "status"),
+    [
+        (["-k", "test_late"], ONLY_DEADLINES_MISSED),
+        (["-k", "test_late or test_wrong"], 1),
+        (["-k", "test_unmarked"], 1),
+        (["-k", "test_unmarked", "--all-realtime"], ONLY_DEADLINES_MISSED),
+        (["-x"], 1),
+    ],
+)
+def test_any_other_failure_prevents_the_second_run(pytester, monkeypatch, arguments, status):
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    pytester.makeini("[pytest]\nmarkers = realtime")
+    pytester.makepyfile(SUITE)
+    options = ["--missed-deadlines=list", "--tb=no", *arguments]
+    assert pytester.runpytest_inprocess(*options, plugins=[retries]).ret == status
