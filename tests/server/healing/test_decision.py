@@ -19,7 +19,7 @@ from trioetcd.server.healing.decision.facts import Own, Peer
 from trioetcd.server.healing.decision.histories import why_to_refuse_clients
 from trioetcd.server.healing.decision.rules import Occasion
 from trioetcd.server.healing.decision.verdict import ACCEPTED, Action, Question, Verdict
-from trioetcd.server.healing.decision.voters import is_later_state
+from trioetcd.server.healing.decision.voters import is_later_state, is_other_of_two
 from trioetcd.server.healing.evidence import Evidence
 from trioetcd.server.healing.standing import Standing
 from trioetcd.server.peer.protocol import (
@@ -633,6 +633,26 @@ def test_a_member_is_outvoted_by_its_only_voter_but_not_without_voters():
 def test_a_later_state_has_more_voters_and_no_force_in_between():
     others = standing(GROWN), standing((1, 2, 3)), standing(GROWN, era=FORCED_ERA)
     assert [is_later_state(own(), theirs) for theirs in others] == [True, False, False]
+
+
+@pytest.mark.parametrize(
+    ("of_peer", "third", "heals"),
+    [
+        ({}, None, True),
+        ({}, standing((1, 2), commit=12), True),  # a learner
+        ({}, standing((1, 2), commit=13), False),
+        ({}, standing((1, 2, 3)), False),
+        ({"removed": frozenset({3})}, standing((1, 2, 3)), True),
+        ({"voters": frozenset({1, 2, 3})}, None, False),
+        ({"token": 5}, None, False),
+        ({"commit": 0}, None, False),
+    ],
+)
+def test_one_of_two_voters_heals_unless_another_member_knows_more(of_peer, third, heals):
+    standings = {2: standing((1, 2), last_entry=(2, 12))._replace(**of_peer)}
+    standings |= {3: third} if third else {}
+    assert is_other_of_two(own((), says={"commit": 0}), 2, standings) == heals
+    assert not is_other_of_two(own((1, 2, 3), says={"commit": 0}), 2, standings)
 
 
 def test_the_testimony_is_about_this_members_own_id():

@@ -468,7 +468,7 @@ def _has_only_voters(site: Site) -> bool:
 
 
 def _can_wipe(site: Site) -> bool:
-    return len(site.voters) > 2 and _has_right_addresses(site)
+    return len(site.voters) > 1 and _has_right_addresses(site)
 
 
 def _can_turn_tls_on(site: Site) -> bool:

@@ -81,7 +81,7 @@ def test_the_members_remember_a_clone_of_an_earlier_release(monkeypatch):
     run_story(play, 3)
 
 
-@pytest.mark.parametrize("members", [3])
+@pytest.mark.parametrize("members", [2, 3])
 def test_a_clone_that_is_listed_becomes_an_ordinary_member(members):
     async def play(operator, site):
         original = site.machines[-1]

@@ -11,7 +11,7 @@ Restarts  no: it fails only when the member cannot be healed, and has to stop.
 4. The leader commits an entry, and so is confirmed by a quorum without the member.
 5. It sends a snapshot that includes this entry.  Raft begins a new log with it, as a follower.
 
-The other one of only two voters heals a copy from before it was added without being a leader.
+The other one of only two voters can never lead without the member, so it heals without a quorum.
 docs/internals/recovery.md says why this loses nothing.
 """
 
@@ -25,8 +25,16 @@ import trio
 
 from trioetcd.actors.cluster.origin import Relation
 from trioetcd.actors.raft.actor import Propose
-from trioetcd.actors.raft.types import HEALING, Message, MessageType, NodeID
-from trioetcd.server.healing.decision.voters import is_later_state, is_only_source
+from trioetcd.actors.raft.types import (
+    HEALING,
+    ConfChangeType,
+    Entry,
+    Message,
+    MessageType,
+    NodeID,
+    conf_change_of,
+)
+from trioetcd.server.healing.decision.voters import is_later_state, is_only_source, is_other_of_two
 from trioetcd.server.healing.standing import Standing, ask_standing, ask_standings
 from trioetcd.server.peer.direct_calls import lacks_method
 from trioetcd.server.peer.link import PeerLink
@@ -53,6 +61,7 @@ PADDING_ENTRIES = 1000  # in one proposal; see `_pad_log`
 _DIVERGED = b" diverged"  # ends the request of a member that gives up what it has committed
 LAST_RESORT = "restore a backup, or save the readable data with `trioetcd util salvage`"
 _REPLACE = "move its data directory away, and start it with --join URL --replace"
+_FORCE_OTHER = "restart the other voter with --force-new-cluster"
 
 
 class CannotHeal(Exception):
@@ -177,7 +186,9 @@ class Healer:
             self._leader_seen_at = trio.current_time()
             return await self._request_healing(abstainer, leader, standings[leader])
         for peer, standing in standings.items():
-            if is_only_source(own, peer, standing):
+            # Only after some attempts have all running members connected, and been asked.
+            can_heal = may_give_up and is_other_of_two(own, peer, standings)
+            if can_heal or is_only_source(own, peer, standing):
                 return await self._request_healing(abstainer, peer, standing)
         for peer in list(standings)[:1]:
             await self._links.add_members_of(peer)  # to name those that do not call
@@ -213,6 +224,8 @@ class Healer:
         try:
             await self._links.call(leader, HEAL, request)
         except EtcdError as error:
+            if not theirs.leader:
+                return f"the other voter {leader:x} ({error}); if that lasts, {_FORCE_OTHER}"
             return f"the leader {leader:x} ({error})"
         if theirs.origin.is_settled:
             self._origins.adopt(theirs.origin)
@@ -228,7 +241,7 @@ class Healer:
             raise Refused(Status.INVALID_ARGUMENT, "not a member's id and a token") from None
         core, term = self._core, self._core.leading_term
         if not term:
-            await self._check_without_leader(peer, token, has_diverged=request.endswith(_DIVERGED))
+            await self._check_without_leader(peer, token)
             term = core.term
         elif self._confirmed.get(peer) != token:
             await self._reads.current()  # a new leader's commit index may still be too low
@@ -249,23 +262,25 @@ class Healer:
             raise Refused(Status.UNAVAILABLE, "the transfer failed; see the logs of both members")
         return b""
 
-    async def _check_without_leader(self, peer: NodeID, token: int, *, has_diverged: bool) -> None:
+    async def _check_without_leader(self, peer: NodeID, token: int) -> None:
         """Check that this member can do without steps 3 and 4; see `is_only_source`.
 
         Raises:
             EtcdError: it cannot.
         """
-        if not (has_diverged and self._is_in_every_quorum(peer)):
+        if not self._is_in_every_quorum(peer):
             raise NotLeader
         standing = await ask_standing(self._links, peer, may_tunnel=False)
         self._check(peer, token, standing, has_diverged=True)
         if standing.commit >= self._core.log.applied or not self._is_in_every_quorum(peer):
             raise NotLeader
+        self._log.warning("healing a member whose log is incomplete", peer_id=f"{peer:x}")
 
     def _is_in_every_quorum(self, peer: NodeID) -> bool:
         """Whether this intact member and the peer are the only voters, whatever is committed."""
         core = self._core
-        may_change = any(one.type and one.index > core.log.applied for one in core.log.entries())
+        pending = (one for one in core.log.entries() if one.type and one.index > core.log.applied)
+        may_change = any(_may_bypass(entry, core.id) for entry in pending)
         is_intact = core.has_state and core.abstainer is None
         return is_intact and core.configuration.voters == {core.id, peer} and not may_change
 
@@ -292,6 +307,15 @@ class Healer:
             why = f"it lacks entry {standing.commit}, which this member has applied"
         if why:
             raise Refused(Status.FAILED_PRECONDITION, why)
+
+
+def _may_bypass(entry: Entry, voter: NodeID) -> bool:
+    """Whether a change of the members could make a quorum possible that lacks this voter."""
+    return any(
+        change.type is ConfChangeType.ADD_NODE
+        or (change.node_id == voter and change.type is not ConfChangeType.UPDATE_NODE)
+        for change in conf_change_of(entry).as_v2().changes
+    )
 
 
 def _is_older(response: Standing | EtcdError) -> bool:
@@ -324,5 +348,8 @@ def _awaited(
             "if it was the only voter, stop it, and start one of them with --force-new-cluster"
         )
     if len(responses) == 1:
-        return "a leader; with only two voters, restart the other voter with --force-new-cluster"
+        return (
+            "a leader; with only two voters, move this member's data directory away and start it "
+            f"again, or {_FORCE_OTHER}"
+        )
     return "a leader" if responses else "another member to connect"

@@ -23,7 +23,7 @@ Pure.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from trioetcd.actors.cluster.urls import share_url
@@ -124,6 +124,27 @@ def is_only_source(own: Own, peer: NodeID, theirs: Standing) -> bool:
         and not theirs.token
         and theirs.commit > own.standing.last_entry[1]
         and is_later_state(own, theirs)
+    )
+
+
+def is_other_of_two(own: Own, peer: NodeID, standings: Mapping[NodeID, Standing]) -> bool:
+    """Whether this member has lost its log, and the peer is the intact one of two voters.
+
+    Like `is_only_source`, that peer heals without a leader.  It could also be a forgotten machine
+    from a time when there were two voters.  So none of the other responders may be a voter, or have
+    committed what the peer lacks.  `standings` must have `removed` filled in.
+    """
+    theirs = standings[peer]
+    has_other_voters = own.standing.origin.is_settled and own.standing.voters - {own.id, peer}
+    return (
+        theirs.voters == {own.id, peer}
+        and not (theirs.token or theirs.is_copy or has_other_voters)
+        and theirs.commit > own.standing.commit
+        and all(
+            other.commit <= theirs.last_entry[1] and (one == peer or one not in other.voters)
+            for one, other in standings.items()
+            if one not in theirs.removed
+        )
     )
 
 

@@ -80,9 +80,10 @@ def _recovery_needs_leader(initial: InitialCluster, view: ClusterView) -> bool:
 
     A sole initial member could begin a new cluster by itself, and leaderless peers may be leftovers
     of an old one.  One of several initial members has no such choice.  Nor does an only voter wait:
-    its replicas can have no other leader, and may have the only copy of the data.
+    its replicas can have no other leader, and may have the only copy of the data.  Nor does one of
+    two voters, because the other one heals it without a leader.
     """
-    return not initial.others and len(view.voters) > 1
+    return not initial.others and len(view.voters) > 2
 
 
 def _awaiting_leader(settings: NodeSettings, survey: Survey) -> Plan:

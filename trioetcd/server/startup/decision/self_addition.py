@@ -13,6 +13,7 @@ from trioetcd.actors.cluster.initial_cluster import (
 )
 from trioetcd.actors.cluster.join_checks import awaited_voter
 from trioetcd.actors.cluster.member import Member
+from trioetcd.actors.cluster.urls import share_address
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.peer.timeouts import PeerTimeouts
@@ -39,12 +40,24 @@ def decide_with_join_urls(settings: NodeSettings, disk: DiskState, survey: Surve
         return _find_place(settings, disk, [view])
     if not response.error:
         return ASKING
+    # A member that has restarted opens its client port only with a leader.  If it is one of two
+    # voters, it needs this member for that, and is found because it connects to this one.
+    for view in survey.histories.values():
+        if _is_at_join_url(settings, view) and len(view.voters) == 2:
+            own = started_member(view, settings)
+            if own is not None and _keeps_id(own, settings, disk):
+                return recover_as(settings, view, own)
     reason = f"{','.join(settings.join)}: {response.error}"
     if survey.seconds > PeerTimeouts(settings.election_timeout).join_progress:
         return Plan(Action.REFUSE, "cannot-join", f"cannot join the cluster: {reason}")
     return Plan(
         Action.WAIT, "missing-members", f"{reason}; start a member there, or correct --join"
     )
+
+
+def _is_at_join_url(settings: NodeSettings, view: ClusterView) -> bool:
+    responder = view.member(view.responder)
+    return responder is not None and share_address(responder.client_urls, settings.join)
 
 
 def decide_with_founders(settings: NodeSettings, disk: DiskState, survey: Survey) -> Plan:

@@ -1,0 +1,103 @@
+"""One of two voters loses its data, and the other one heals it without a leader."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from tests.sim.checks.violations import LostWrite
+from tests.sim.damage.healing import damage, refusal
+from tests.sim.operators.procedures import list_each_other
+from tests.sim.operators.stories import expect_no_write, grow, run_story, wipe
+from trioetcd.actors.cluster.member import Member
+from trioetcd.actors.raft.types import ConfChange, ConfChangeType
+
+pytestmark = pytest.mark.slow
+
+
+def leader_first(site):
+    return sorted(site.machines, key=lambda one: not one.member.node.parts.raft.status.is_leader)
+
+
+@pytest.mark.parametrize("other", ["runs", "restarts"])
+@pytest.mark.parametrize("flags", ["new", "existing", "founders", "alone", "join"])
+def test_a_wiped_voter_recovers_with_its_usual_settings(flags, other):
+    async def play(operator, site):
+        await grow(operator, site, 2 - len(site.machines))
+        intact, wiped = site.machines[::-1] if flags == "alone" else site.machines
+        await wipe(wiped)
+        if flags == "existing":
+            list_each_other(site.machines)
+            wiped.configure(joins=True)
+        elif flags == "founders":
+            wiped.configure(founders=wiped.member.settings.initial_cluster, initial_cluster={})
+        if other == "restarts":
+            await intact.stop()
+            intact.start()
+        wiped.start()
+        await site.check()
+
+    run_story(play, 1 if flags in ("alone", "join") else 2)
+
+
+def test_a_voter_that_has_bootstrapped_while_the_other_was_down_recovers():
+    async def play(operator, site):
+        await site.machines[1].stop()
+        await wipe(site.machines[0])
+        for machine in site.machines:
+            machine.start()
+            await trio.sleep(5)
+        await site.check()
+
+    run_story(play, 2)
+
+
+def test_a_write_survives_that_the_other_voter_does_not_know_to_be_committed():
+    async def play(operator, site):
+        leader, follower = leader_first(site)
+        await site.require_write(leader)
+        committed = leader.member.node.parts.core.log.committed
+        raft = follower.member.node.parts.raft
+        step = raft.step
+        raft.step = lambda messages: step([one for one in messages if one.commit <= committed])
+        await site.require_write(leader)
+        await wipe(leader)
+        await trio.sleep(1)
+        raft.step = step
+        assert follower.member.node.parts.core.log.committed == committed
+        leader.start()
+        await site.check()
+
+    run_story(play, 2)
+
+
+@pytest.mark.parametrize("change", [ConfChangeType.ADD_NODE, ConfChangeType.UPDATE_NODE])
+def test_only_a_pending_change_of_the_voters_prevents_the_healing(change):
+    async def play(operator, site):
+        leader, wiped = leader_first(site)
+        await wipe(wiped)
+        proposal = ConfChange(change, 7, Member(7, ("http://new:2380",)).to_json())
+        leader.member.node.parts.core.propose_conf_change(proposal, trio.current_time())
+        wiped.start()
+        if change is ConfChangeType.ADD_NODE:
+            await expect_no_write(site, leader, LostWrite)
+            assert "restart the other voter with --force-new-cluster" in refusal(wiped.member)
+            await operator.continue_alone(site, leader)
+        await site.check()
+
+    run_story(play, 2)
+
+
+def test_a_voter_that_has_lost_only_its_log_recovers_once_it_is_emptied():
+    async def play(operator, site):
+        damaged = site.machines[0]
+        await trio.sleep(2)
+        await damage(damaged.member, "log")
+        damaged.start()
+        await trio.sleep(10)
+        assert "move this member's data directory away" in refusal(damaged.member)
+        await wipe(damaged)
+        damaged.start()
+        await site.check()
+
+    run_story(play, 2)
