@@ -316,12 +316,12 @@ class Host:
         await trio.lowlevel.checkpoint()
         return [self._network.open_port(self.name, address)]
 
-    async def look_up(self, address: Address) -> str:
-        return await self._lookups.get(self.name if address.host in OWN_NAMES else address.host)
+    async def look_up(self, address: Address) -> list[str]:
+        return [await self._lookups.get(self.name if address.host in OWN_NAMES else address.host)]
 
     async def connect(self, address: Address) -> trio.abc.Stream:
         network = self._network
-        found = await self.look_up(address)
+        [found] = await self.look_up(address)
         with trio.move_on_after(CONNECT_SECONDS):
             is_loopback = address.host in OWN_NAMES  # which no firewall blocks
             target = self.name if is_loopback else await network.dial(self.name, found)

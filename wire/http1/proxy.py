@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from base64 import b64encode
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
@@ -92,12 +92,12 @@ class ProxiedNetwork:
     async def listen(self, address: Address) -> list[trio.abc.Listener[trio.abc.Stream]]:
         return await self.network.listen(address)
 
-    async def look_up(self, address: Address) -> None:
+    async def look_up(self, address: Address) -> Sequence[str]:
         if self.is_direct(address):
-            await look_up(self.network, address)
-            return
+            return await look_up(self.network, address)
         with suppress(BadURL, LookupFailed):  # `connect` reports these, and names the proxy
             await look_up(self.network, self.proxy()[0])
+        return [address.host]  # which the proxy resolves
 
     async def connect(self, address: Address) -> trio.abc.Stream:
         if self.is_direct(address):

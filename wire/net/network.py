@@ -141,22 +141,24 @@ class Network(Protocol):
 class NetworkWithDNS(Protocol):
     """A `Network` whose `connect` begins with a DNS lookup."""
 
-    async def look_up(self, address: Address) -> object:
+    async def look_up(self, address: Address) -> Sequence[str]:
         """Make that lookup, so that `connect` need not wait for it.  Raises LookupFailed."""
         ...
 
 
-async def look_up(network: Network, address: Address, seconds: float = LOOKUP_SECONDS) -> None:
-    """Wait for DNS before the time limit of a connection attempt begins.
+async def look_up(
+    network: Network, address: Address, seconds: float = LOOKUP_SECONDS
+) -> Sequence[str]:
+    """Return the host's addresses.  Callers wait so before a connection's time limit begins.
 
     Raises:
         LookupFailed: also after `seconds`.  The lookup then continues, for the next attempt.
     """
-    if isinstance(network, NetworkWithDNS):
-        with trio.move_on_after(seconds) as scope:
-            await network.look_up(address)
-        if scope.cancelled_caught:
-            raise LookupFailed(None, f"dial tcp: lookup {address.host}: i/o timeout")
+    if not isinstance(network, NetworkWithDNS):
+        return [address.host]
+    with trio.move_on_after(seconds):
+        return await network.look_up(address)
+    raise LookupFailed(None, f"dial tcp: lookup {address.host}: i/o timeout")
 
 
 @dataclass(frozen=True)

@@ -43,6 +43,7 @@ from trioetcd.server.startup.lobby import Lobby
 from trioetcd.server.startup.peers_with_data import PeersWithDataRecord
 from trioetcd.server.startup.plan import Action, Plan
 from trioetcd.server.startup.survey import JOIN_URLS, Response, Survey, Surveyor
+from trioetcd.server.startup.url_aliases import find_aliases
 from trioetcd.wire.errors import Refused
 from trioetcd.wire.support.tasks import background_tasks
 
@@ -139,11 +140,19 @@ class Planner:
             view = await calls.ask_members(url)
             caller = self._introduction_to(view)
             if caller is None:
-                return Response(view, lacks_leader=await self._lacks_leader(url, view))
+                lacks_leader = await self._lacks_leader(url, view)
+                return Response(view, lacks_leader=lacks_leader, aliases=await self._aliases(view))
             check, theirs = await calls.ask_standing(url, caller)
             return Response(view, check=check, standing=Standing.decode(theirs) if theirs else None)
         except (NoResponse, Refused) as error:
             return Response(error=str(error))
+
+    async def _aliases(self, view: ClusterView) -> dict[str, str]:
+        if not self._settings.joins:
+            return {}
+        configured = [url for urls in self._settings.bootstrap_cluster.values() for url in urls]
+        listed = [url for member in view.members for url in member.peer_urls]
+        return await find_aliases(self._seams.network, configured, listed)
 
     async def _lacks_leader(self, url: str, view: ClusterView) -> bool:
         """Whether a peer with a history says that it has no leader.  Raises Refused."""

@@ -36,6 +36,7 @@ class Response:
     last_view: ClusterView | None = None  # from this URL, even if it is down now
     # The member has a history, but no leader.  Only a member that could bootstrap asks that.
     lacks_leader: bool = False
+    aliases: Mapping[str, str] = field(default_factory=dict)  # see `find_aliases`
 
 
 @dataclass(frozen=True)

@@ -20,8 +20,15 @@ from trioetcd.server.startup.survey import Survey
 
 
 def decide_as_added_member(settings: NodeSettings, survey: Survey) -> Plan:
-    configured, refusal = settings.bootstrap_cluster, ""
-    for view in (view for view in survey.views.values() if view.members):
+    refusal = ""
+    for peer, view in survey.views.items():
+        if not view.members:
+            continue
+        aliases = survey.responses[peer].aliases
+        configured = {
+            name: tuple(aliases.get(url, url) for url in urls)
+            for name, urls in settings.bootstrap_cluster.items()
+        }
         own = started_member(view, settings)
         difference = differences(view, configured, settings.name)
         if own is None and not difference:
