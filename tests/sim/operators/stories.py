@@ -66,6 +66,7 @@ async def wipe(machine: Machine) -> None:
 
 async def expect_no_write(site: Site, machine: Machine, loss: type[Violation]) -> None:
     await trio.sleep(15)
+    site.attempted.add(b"apart")  # a put that times out may be applied later
     if not isinstance(await site.call(machine, "KV/Put", key=b"apart"), Exception):
         raise loss(f"{machine.member.name} accepts a write")
 

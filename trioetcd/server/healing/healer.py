@@ -340,7 +340,8 @@ def _awaited(
     if absent:
         return (
             f"a leader, which may need {', '.join(absent)}; if no majority has its data, "
-            "restart the member with the latest data with --force-new-cluster"
+            "restart the member with the latest data with --force-new-cluster, and let the others "
+            "join it with empty data directories"
         )
     if replicas and not responses:
         return (
