@@ -61,7 +61,8 @@ async def test_silence_ends_no_knowledge_of_a_caller(nursery, autojump_clock):
     assert not (await after_a_round(surveyor)).lacks_leader
     responses.clear()
     while (survey := await after_a_round(surveyor)).seconds < 60:
-        assert set(survey.callers) == set(survey.peers_with_data) == {"led", "old"}
+        assert survey.callers == ("led", "old")
+        assert set(survey.peers_with_data) == {"led", "old", "peer"}
 
 
 async def test_a_complete_survey_includes_callers_and_listed_voters(nursery, autojump_clock):

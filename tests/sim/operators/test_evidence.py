@@ -165,6 +165,22 @@ def test_a_wiped_first_member_remembers_a_peer_with_data(action):
     run_story(play, 1)
 
 
+def test_a_wiped_first_member_also_remembers_the_voters_that_its_peer_has_listed():
+    async def play(operator, site):
+        [first], (peer, other) = site.voters, await grow(operator, site, 2)
+        await stop(other)
+        await wipe(first)
+        first.start()
+        await trio.sleep(5)
+        await wipe(peer)
+        operator.abandon(peer)
+        peer.start()
+        await expect_no_write(site, first, LostWrite)
+        assert evidence_of(first).peers_with_data.urls == (other.url,)
+
+    run_story(play, 1)
+
+
 def test_members_that_wait_for_their_data_bootstrap_only_once_all_are_wiped():
     async def play(operator, site):
         intact, *wiped = site.machines

@@ -47,7 +47,7 @@ class Survey:
     callers: tuple[str, ...] = ()  # the peer URLs of members that have connected to this one
     is_complete: bool = False  # each URL has responded or failed
     seconds: float = 0.0  # since the survey began
-    # The URLs whose last member list had a history, even if that was before this member's restart.
+    # The URLs of the members that are known to have data, even from before this member's restart.
     peers_with_data: tuple[str, ...] = ()
 
     @cached_property
@@ -146,10 +146,20 @@ class Surveyor:
     async def _update(self, url: str) -> None:
         response, before = await self._ask(url), self._responses.get(url, Response())
         self._responses[url] = replace(response, last_view=response.view or before.last_view)
-        if response.view is not None and response.view.has_history:
-            self._peers_with_data[url] = None
-        elif response.view is not None:  # it has been emptied; silence would prove nothing
-            self._peers_with_data.pop(url, None)
+        if response.view is not None:  # silence proves nothing
+            self._note_data(url, response.view)
         self._has_response.set()
         await trio.sleep(self._pause())
         self._busy.remove(url)
+
+    def _note_data(self, url: str, view: ClusterView) -> None:
+        """A voter that has run counts as having data, until it responds without any."""
+        if not view.has_history:
+            self._peers_with_data.pop(url, None)
+            return
+        self._peers_with_data[url] = None
+        listed = (one for voter in view.voters if voter.has_published for one in voter.peer_urls)
+        for other in listed:
+            has_responded = self._responses.get(other, Response()).last_view is not None
+            if not (has_responded or other in self._own_urls):
+                self._peers_with_data[other] = None
