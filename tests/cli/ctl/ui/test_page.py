@@ -111,6 +111,21 @@ async def test_every_view_opens(page: Page, place: Place):
         await page.shows("snapshotter" if at == "/c/three" else "There are no actors to show")
 
 
+async def test_semaphores_and_read_write_locks_show_their_holders(page: Page, place: Place):
+    at, client = place
+    async with (
+        client.semaphore("locks/exports", 3),
+        client.semaphore("locks/exports", 3),
+        client.read_lock("locks/catalog"),
+        client.lease(60) as lease,
+    ):
+        await client.put(f"locks/catalog/write-{lease.id:x}", "", lease=lease)
+        await go(page, f"{at}/leases")
+        for text in ("semaphore of 3", "holds a slot", "read-write lock", "to write"):
+            await page.shows(text)
+        await page.until("document.querySelectorAll('[data-key$=exports] .holder').length == 2")
+
+
 async def test_dead_letters_stay_text_and_are_requeued_or_discarded(page: Page, place: Place):
     at, client = place
     mails = client.namespace("shop/").queue(f"mails {MARKUP}", max_attempts=1)
