@@ -74,6 +74,7 @@ def test_every_package_that_the_source_imports_is_a_dependency():
         missing.remove(("torch", f"trioetcd/compat/torchrun/{name}.py"))
     assert missing == {  # the extras
         ("opentelemetry", "trioetcd/server/api/observe/tracing.py"),
+        ("opentelemetry", "trioetcd/client/transport/spans.py"),
         ("botocore", "actors/backup/s3.py"),
     }
 

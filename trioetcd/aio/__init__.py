@@ -40,6 +40,7 @@ from trioetcd.wire.support.tasks import is_in_trio
 if TYPE_CHECKING:
     # Type checkers see the same types as for Trio.
     from trioetcd.client.client import Client as Client
+    from trioetcd.client.transport.tracing import Tracing
     from trioetcd.server.config.node_settings import NodeSettings
     from trioetcd.server.node.running_node import Node as TrioNode
     from trioetcd.wire.tls.settings import TLSSettings
@@ -97,9 +98,11 @@ class Node:
         self.client_urls: tuple[str, ...] = member.node.client_urls
         self._member = member
 
-    def client(self, *, user: str = "", password: str = "") -> AbstractAsyncContextManager[Client]:
+    def client(
+        self, *, user: str = "", password: str = "", tracing: bool | Tracing = False
+    ) -> AbstractAsyncContextManager[Client]:
         """Open an asyncio client that calls this member without a port.  Use `async with`."""
-        return Block(self._member.client(user, password), is_client=True)
+        return Block(self._member.client(user, password, tracing), is_client=True)
 
     async def leave(self) -> None:
         """Remove this member from its cluster permanently.  See `trioetcd.Node.leave`."""

@@ -264,6 +264,7 @@ def open_client(*urls: str, allow_plain: bool = False, **options: Any) -> Any:
     check_proxy(options.get("network") or with_proxy(RealNetwork(), os.environ), addresses)
     opened = partial(trio_client.open_client, *urls, allow_plain=allow_plain, **options)
     trio_client.timeout_seconds(options.get("timeout"))
+    trio_client.endpoints_factory(options.get("tracing", False))
     opened()  # raises TypeError for a wrong argument
 
     def begin() -> Portal:

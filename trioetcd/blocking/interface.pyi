@@ -20,6 +20,7 @@ from trioetcd.client.recipes.schedule.control import ScheduleStatus
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob
 from trioetcd.client.recipes.stm import Isolation
 from trioetcd.client.transport.endpoints import Kind, Retry
+from trioetcd.client.transport.tracing import Tracing
 from trioetcd.client.txn import AnyCondition, Deleted, Operation, Order, Put, Txn
 from trioetcd.client.values import AnyLease, Data, KeyValue, Listing, Value
 from trioetcd.client.watch import Batch, WatchRange
@@ -1483,6 +1484,7 @@ def open_client(
     retry: Retry | None = None,
     options: ChannelOptions | None = None,
     rng: random.Random | None = None,
+    tracing: bool | Tracing = False,
 ) -> Client:
     """Return a blocking client of the cluster at these URLs.
 

@@ -21,6 +21,7 @@ from trioetcd.client.bridge.entry_queue import EntryQueue
 from trioetcd.client.bridge.thread import Mailbox, current_work, has_program_ended, new_mailbox
 from trioetcd.client.errors import LeaseLost
 from trioetcd.client.lease import Lease
+from trioetcd.client.transport.tracing import job_span
 
 NOT_ASYNC = "the blocking client cannot run an async function: use `def`, or trioetcd.aio"
 
@@ -33,6 +34,7 @@ class JobCall(limits.Limit):
         self.argument = argument
         self.error: Exception | None = None  # the reason why the job does not count as done
         self.ended = trio.Event()
+        self.in_span = job_span.get()
         self._lease: Lease = argument.lease
         self._interruption: Exception | None = None
 
@@ -85,7 +87,8 @@ class ThreadCaller(JobCaller):
         with suppress(trio.RunFinishedError):
             token.run_sync_soon(self._add_thread, mailbox)
             while (call := mailbox.get()) is not None:
-                self._run(call)
+                with call.in_span():
+                    self._run(call)
                 token.run_sync_soon(call.ended.set)
 
     def _run(self, call: JobCall) -> None:

@@ -16,6 +16,7 @@ from trioetcd.wire.support.tasks import is_in_trio
 
 if TYPE_CHECKING:
     from trioetcd.blocking.interface import Client
+    from trioetcd.client.transport.tracing import Tracing
     from trioetcd.server.config.node_settings import NodeSettings
     from trioetcd.wire.tls.settings import TLSSettings
 
@@ -73,11 +74,13 @@ class Node:
         self._client_loops = WeakSet[Loop[Any]]()
         _open_nodes.add(self)
 
-    def client(self, *, user: str = "", password: str = "") -> Client:
+    def client(
+        self, *, user: str = "", password: str = "", tracing: bool | Tracing = False
+    ) -> Client:
         """Return a blocking client that calls this member without a port.  `with` is optional."""
 
         def begin() -> Portal:
-            loop = Loop(self._member.client(user, password))
+            loop = Loop(self._member.client(user, password, tracing))
             loop.start()
             self._client_loops.add(loop)
             return _ClientPortal(loop, self._member)

@@ -38,6 +38,7 @@ from trioetcd.client.recipes.lock import Hold, Leaders
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob
 from trioetcd.client.recipes.stm import STM, Isolation
 from trioetcd.client.transport.endpoints import Retry
+from trioetcd.client.transport.tracing import Tracing
 from trioetcd.client.txn import (
     Deleted,
     Put,
@@ -167,6 +168,7 @@ __all__ = [
     "TLSSettings",
     "Terms",
     "TimeToLive",
+    "Tracing",
     "Txn",
     "Watch",
     "WatchCompacted",

@@ -12,7 +12,7 @@ import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from math import inf
 from typing import TYPE_CHECKING, TypeVar
 from urllib.parse import quote
@@ -31,6 +31,7 @@ from trioetcd.client.transport.channels import ServerChannel
 from trioetcd.client.transport.credentials import Credentials, GivenToken
 from trioetcd.client.transport.endpoints import Endpoints, Retry
 from trioetcd.client.transport.nursery import IsolatingNursery, logging_failures
+from trioetcd.client.transport.tracing import Tracing
 from trioetcd.client.transport.urls import User, addresses_and_user
 from trioetcd.client.values import Data, KeyValue, Value, to_bytes, to_seconds
 from trioetcd.process.signals import SignalReceiver
@@ -625,6 +626,7 @@ async def open_client(
     retry: Retry | None = None,
     options: ChannelOptions | None = None,
     rng: random.Random | None = None,
+    tracing: bool | Tracing = False,
 ) -> AsyncIterator[Client]:
     """Open a client of the cluster at these URLs for the duration of the `async with` block.
 
@@ -644,12 +646,16 @@ async def open_client(
     subclasses of `NoAnswer`.  The timeout does not limit the wait for a lock, a queue item or a
     watch event.
 
+    With `tracing=True`, calls, waits for locks and runs of jobs make OpenTelemetry spans.  Give a
+    `Tracing` instead to choose the tracer provider, or to let the spans show keys.
+
     An exception in the block propagates unchanged, without being wrapped in an ExceptionGroup.
 
     Raises:
         BadURL: a URL is malformed, or uses `http` although `tls` is set without `allow_plain`.  It
             is also raised if all URLs need a proxy and `HTTPS_PROXY` is unusable.
         TLSError: the certificates cannot be used.
+        ImportError: `tracing` is set, and OpenTelemetry is not installed.
     """
     if not is_in_trio():
         raise RuntimeError("this client needs Trio: in an asyncio program, use trioetcd.aio")
@@ -671,17 +677,36 @@ async def open_client(
         for a in addresses
     ]
     identity = GivenToken(token) if token else credentials
-    endpoints = Endpoints(channels, rng, retry or Retry(), identity, timeout_seconds(timeout))
+    new_endpoints = endpoints_factory(tracing)
+    endpoints = new_endpoints(channels, rng, retry or Retry(), identity, timeout_seconds(timeout))
     async with _open_client_of(endpoints) as client:
         yield client
 
 
 def open_channel_client(
-    channel: ServerChannel, user: str, password: str
+    channel: ServerChannel, user: str, password: str, tracing: bool | Tracing = False
 ) -> AbstractAsyncContextManager[Client]:
     """Like `open_client`, with one channel that the caller has made."""
     credentials = _credentials_of(User(user, password))
-    return _open_client_of(Endpoints([channel], random.Random(), Retry(), credentials))
+    new_endpoints = endpoints_factory(tracing)
+    return _open_client_of(new_endpoints([channel], random.Random(), Retry(), credentials))
+
+
+def endpoints_factory(tracing: bool | Tracing) -> Callable[..., Endpoints]:
+    """The constructor of `Endpoints`, with or without spans.  Raises TypeError or ImportError."""
+    if not tracing:
+        return Endpoints
+    if not isinstance(tracing, bool | Tracing):
+        raise TypeError(
+            f"`tracing` must be True, False or a `trioetcd.client.Tracing`: {tracing!r}"
+        )
+    try:
+        from trioetcd.client.transport.spans import TracedEndpoints
+    except ImportError as error:
+        from trioetcd.wire.support.extras import install_command
+
+        raise ImportError(f"`tracing` needs OpenTelemetry: {install_command('tracing')}") from error
+    return partial(TracedEndpoints, Tracing() if tracing is True else tracing)
 
 
 def _credentials_of(login: User) -> Credentials | None:

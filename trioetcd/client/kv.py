@@ -437,9 +437,9 @@ class Pages(Streaming):
         return True
 
     async def _open_stream(self) -> ClientStreamingCall:
-        stream = await self._endpoints.open_stream(_RANGE_STREAM, await self._endpoints.metadata())
+        request, metadata = self._request(0).SerializeToString(), await self._endpoints.metadata()
+        stream = await self._endpoints.open_stream(_RANGE_STREAM, metadata, request)
         try:
-            request = self._request(0).SerializeToString()
             stream.send_nowait(with_prefix(self._endpoints.prefix, _RANGE_STREAM, request))
             stream.done_sending()
         except trio.BrokenResourceError:

@@ -343,9 +343,9 @@ class Watching(Streaming, Generic[T]):
 
     async def _created(self) -> ClientStreamingCall:
         """Open a stream and send the request for this watch."""
-        stream = await self._endpoints.open_stream(_WATCH, HAS_LEADER + self._metadata)
+        request = self._wanted.request(self.next_revision)
+        stream = await self._endpoints.open_stream(_WATCH, HAS_LEADER + self._metadata, request)
         with suppress(trio.BrokenResourceError):  # the stream is closed; `receive` raises why
-            request = self._wanted.request(self.next_revision)
             stream.send_nowait(with_prefix(self._endpoints.prefix, _WATCH, request))
         return stream
 

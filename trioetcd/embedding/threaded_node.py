@@ -22,6 +22,7 @@ from trioetcd.wire.grpc.local.threads import ThreadConnection
 from trioetcd.wire.support.tasks import background_tasks, split
 
 if TYPE_CHECKING:
+    from trioetcd.client.transport.tracing import Tracing
     from trioetcd.server.config.node_settings import NodeSettings
     from trioetcd.server.node.running_node import Node
     from trioetcd.wire.tls.settings import TLSSettings
@@ -42,7 +43,9 @@ class ThreadedNode:
         self._network: SocketPairs
 
     @asynccontextmanager
-    async def client(self, user: str, password: str) -> AsyncIterator[Client]:
+    async def client(
+        self, user: str, password: str, tracing: bool | Tracing = False
+    ) -> AsyncIterator[Client]:
         """Open a client in the calling thread's Trio.  It closes when the member stops."""
 
         async def close_with_member() -> None:
@@ -58,11 +61,16 @@ class ThreadedNode:
         direct = ThreadConnection(self.thread.portal.loop.token.run_sync_soon)
         async with (
             open_client(
-                URL, user=user, password=password, network=self._network, options=options
+                URL,
+                user=user,
+                password=password,
+                network=self._network,
+                options=options,
+                tracing=tracing,
             ) as client,
             background_tasks(close_with_member, keep_direct_reads),
         ):
-            client._direct = direct
+            client._direct = None if tracing else direct  # that path makes no spans
             yield client
 
     async def wait_stopped(self) -> None:

@@ -27,7 +27,7 @@ class JobCaller:
     def __init__(self, function: JobFunction) -> None:
         """Raises TypeError if the function cannot be a job."""
         self.is_async = inspect.iscoroutinefunction(function)
-        self._original: Callable[..., Any] = function
+        self.original: Callable[..., Any] = function
         self._function = with_run_argument(function)
         self._limiter = trio.CapacityLimiter(inf)  # jobs must not use up the program's threads
 
@@ -35,10 +35,10 @@ class JobCaller:
         """Pass the argument even if it is optional.  Raises TypeError if there is no parameter."""
         try:
             with suppress(ValueError):  # a built-in function without a signature
-                inspect.signature(self._original, follow_wrapped=False).bind(None)
+                inspect.signature(self.original, follow_wrapped=False).bind(None)
         except TypeError:
             raise TypeError("a worker's function must take the job as its argument") from None
-        self._function = self._original
+        self._function = self.original
 
     async def call(self, argument: Any) -> None:
         """Call the function.  Even when cancelled, this ends only after the function has ended.

@@ -24,6 +24,7 @@ from trioetcd.client.durations import duration_seconds
 from trioetcd.client.errors import log
 from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.transport.nursery import IsolatingNursery
+from trioetcd.client.transport.tracing import is_background
 from trioetcd.wire.support.tasks import background_tasks
 
 if TYPE_CHECKING:
@@ -95,6 +96,7 @@ class Work:
         scope = trio.CancelScope()
         self._calls[scope] = name
         cause: Exception | None = None
+        foreground = is_background.set(False)
         try:
             with scope:
                 if not self.is_cut_off:
@@ -104,6 +106,8 @@ class Work:
                 raise
             cause = error  # the function may have failed only because of the shutdown
         finally:
+            with suppress(ValueError):  # an abandoned task is finalized in another context
+                is_background.reset(foreground)
             del self._calls[scope]
             self._call_ended.unpark_all()
         log.warning(

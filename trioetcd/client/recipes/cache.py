@@ -26,6 +26,7 @@ from trioetcd.client.errors import log, shown
 from trioetcd.client.recipes.cache_watch import CacheWatch
 from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.transport.lifetime import Lifetime
+from trioetcd.client.transport.tracing import is_background
 from trioetcd.client.values import Data, KeyValue, Listing, prefix_range, to_bytes
 from trioetcd.client.watch import Batch
 from trioetcd.wire.errors import EtcdError
@@ -326,6 +327,7 @@ async def open_cache(
         async with background_tasks() as nursery:
 
             async def follow() -> None:
+                is_background.set(True)
                 try:
                     async for batch in watch:
                         cache.take(batch)

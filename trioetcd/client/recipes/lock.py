@@ -8,8 +8,14 @@ Source: etcd client/v3/concurrency/mutex.go, election.go, key.go (waitDeletes).
 from __future__ import annotations
 
 import warnings
-from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import (
+    AbstractAsyncContextManager,
+    AsyncExitStack,
+    ExitStack,
+    asynccontextmanager,
+    contextmanager,
+)
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
@@ -87,6 +93,14 @@ def until(wait: float) -> float:
     return trio.current_time() + wait
 
 
+@contextmanager
+def _answered_by(deadline: float) -> Iterator[trio.CancelScope]:
+    with trio.CancelScope(deadline=deadline) as asking:
+        yield asking
+    if asking.cancelled_caught:
+        raise Unavailable(f"no server has answered for {ANSWER_SECONDS:g} s", maybe_sent=False)
+
+
 class Locks:
     """The locks, leaderships and semaphores of one client."""
 
@@ -121,14 +135,17 @@ class Locks:
     ) -> AsyncIterator[Hold]:
         prefix, deadline = to_bytes(name) + b"/", until(wait)
         asker = asking_task.get(trio.lowlevel.current_task())
-        holder = asker, self._endpoints.prefix + prefix
+        full_name = self._endpoints.prefix + to_bytes(name)
+        holder = asker, full_name + b"/"
         self._refuse_deadlock(asker, prefix, role, deadline)
-        with trio.CancelScope(deadline=deadline + ANSWER_SECONDS) as asking:
+        with ExitStack() as span, _answered_by(deadline + ANSWER_SECONDS) as asking:
+            span.enter_context(self._endpoints.tracer.wait(role.kind, full_name))
             async with self._leases.lease(ttl) as lease:
                 contender = Contender(self._kv, prefix, role, lease)
                 await contender.join(value, asking.deadline)
                 await contender.wait_for_turn(deadline, partial(self._warn_of, prefix))
                 asking.deadline = inf
+                span.close()
                 async with self.guard(contender.key, contender.token, lease):
                     own = self.held.setdefault(holder, [])
                     own.append(lease)
@@ -138,8 +155,6 @@ class Locks:
                         own.remove(lease)
                         if not own:
                             del self.held[holder]
-        if asking.cancelled_caught:
-            raise Unavailable(f"no server has answered for {ANSWER_SECONDS:g} s", maybe_sent=False)
 
     def _refuse_deadlock(self, asker: object, prefix: bytes, role: Role, deadline: float) -> None:
         """Raise RuntimeError if the caller could wait for itself, and not time out first.

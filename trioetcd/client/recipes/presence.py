@@ -24,6 +24,7 @@ from trioetcd.client.lease import KEEP_ALIVES, Lease
 from trioetcd.client.recipes.leased_keys import reporting_loss
 from trioetcd.client.recipes.settle import call_deadline, settle
 from trioetcd.client.transport.calls import retry_forever
+from trioetcd.client.transport.tracing import is_background
 from trioetcd.client.txn import get, key, put
 from trioetcd.client.values import Data, KeyValue, Value, to_bytes, value_bytes
 from trioetcd.client.watch import Batch, Watch, WatchRange
@@ -208,6 +209,7 @@ async def open_presence(
 
         async def run() -> None:
             nonlocal failure
+            is_background.set(True)
             try:
                 await presence.run()
             except Exception as error:

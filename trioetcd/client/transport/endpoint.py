@@ -29,7 +29,7 @@ from trioetcd.client.transport.health import (
 from trioetcd.client.transport.prober import Prober
 from trioetcd.client.transport.remedies import interrupt_calls, only_trial_serves
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.grpc.client.calls import ClientStreamingCall
+from trioetcd.wire.grpc.client.calls import ClientStreamingCall, StreamObserver
 from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.http2.headers import Headers
 
@@ -103,11 +103,15 @@ class Endpoint(Generic[C]):
         self.health.answered(self._now(), needs_majority)
         return response
 
-    def observe(self, stream: ClientStreamingCall) -> None:
+    def observe(self, stream: ClientStreamingCall, path: str = "") -> None:
         """Subscribe to a new stream, which then reports through `asked`, `answered` and `ended`."""
         self.health.stream_opened(self._now())
-        stream.report_to(self)
+        stream.report_to(self._observer_for(path))
         self._reschedule_probe()
+
+    def _observer_for(self, path: str) -> StreamObserver:
+        """With tracing, a subclass also observes the stream of the method at `path`."""
+        return self
 
     def asked(self) -> None:
         """Note that a call or a stream has begun to wait for a response."""

@@ -32,6 +32,7 @@ from trioetcd.client.transport.health import Condition
 from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.transport.namespace import remove_prefix, with_prefix
 from trioetcd.client.transport.nursery import IsolatingNursery
+from trioetcd.client.transport.tracing import Tracer
 from trioetcd.client.transport.urls import address_of, without_password
 from trioetcd.wire.errors import (
     MEMBER_REFUSALS,
@@ -93,6 +94,10 @@ class Retry(NamedTuple):
 class Endpoints:
     """The servers of a cluster.  The `run` of each channel must be running."""
 
+    # With tracing, a subclass in `spans.py` replaces these two.
+    endpoint_class: type[Server] = Endpoint
+    tracer = Tracer()
+
     def __init__(
         self,
         channels: Sequence[ServerChannel],
@@ -101,7 +106,7 @@ class Endpoints:
         credentials: Credentials | GivenToken | None,
         timeout: float = inf,
     ) -> None:
-        self.endpoints = [Endpoint(channel, self) for channel in channels]
+        self.endpoints = [self.endpoint_class(channel, self) for channel in channels]
         self.nursery: IsolatingNursery | None = None  # runs the probes; set by the client
         self.timeout = timeout  # seconds for one call with its retries
         self.prefix = b""  # of the namespace
@@ -378,8 +383,12 @@ class Endpoints:
             return await self._credentials.renew(self._ask, refused)
         return refused
 
-    async def open_stream(self, path: str, metadata: Headers) -> ClientStreamingCall:
+    async def open_stream(
+        self, path: str, metadata: Headers, request: bytes = b""
+    ) -> ClientStreamingCall:
         """Open a stream at the first endpoint that can be reached.  The caller must cancel it.
+
+        `request` is not sent.  It is the caller's first message, whose keys a trace may show.
 
         Raises:
             Unavailable: no endpoint can be reached.
@@ -395,7 +404,7 @@ class Endpoints:
                     self.advise(error)
                     raise
             else:
-                endpoint.observe(stream)
+                endpoint.observe(stream, path)
                 return stream
         raise AssertionError("unreachable")
 

@@ -5,6 +5,7 @@ Source: etcd client/v3/namespace.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from trioetcd.client.values import ALL, prefix_end
@@ -30,6 +31,21 @@ _REQUESTS_WITH_KEYS: dict[str, type[Message]] = {
     "/v3electionpb.Election/Observe": election.LeaderRequest,
     "/v3electionpb.Election/Resign": election.ResignRequest,
 }
+
+
+def keys_in(path: str, request: bytes) -> Iterator[bytes]:
+    """The keys in an encoded request of the method at `path`; of a range, the first key."""
+    if path in _REQUESTS_WITH_KEYS:
+        yield from _keys(_REQUESTS_WITH_KEYS[path].FromString(request))
+
+
+def _keys(message: Message) -> Iterator[bytes]:
+    for field, value in message.ListFields():
+        if field.name in ("key", "name"):
+            yield value
+        elif field.message_type is not None:
+            for part in value if isinstance(message, pb.TxnRequest) else [value]:
+                yield from _keys(part)
 
 
 def with_prefix(prefix: bytes, path: str, request: bytes) -> bytes:

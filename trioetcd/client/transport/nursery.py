@@ -15,6 +15,7 @@ from typing import TypeVarTuple
 import trio
 
 from trioetcd.client.errors import log
+from trioetcd.client.transport.tracing import is_background
 from trioetcd.wire.support.tasks import split
 
 Ts = TypeVarTuple("Ts")
@@ -31,6 +32,7 @@ class IsolatingNursery:
         """Raises RuntimeError if the client is closed."""
 
         async def run() -> None:
+            is_background.set(True)
             with logging_failures():
                 await function(*arguments)
 

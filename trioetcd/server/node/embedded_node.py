@@ -35,6 +35,7 @@ from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError
 
 if TYPE_CHECKING:
     from trioetcd.client.client import Client
+    from trioetcd.client.transport.tracing import Tracing
     from trioetcd.wire.grpc.local.connection import LocalConnection
 
 INSIDE = "http://node:2379"  # names the member for a client in this program; nothing listens there
@@ -215,7 +216,7 @@ async def serve_clients(
 
 @asynccontextmanager
 async def open_node_client(
-    node: RunningNode, *, user: str = "", password: str = ""
+    node: RunningNode, *, user: str = "", password: str = "", tracing: bool | Tracing = False
 ) -> AsyncIterator[Client]:
     """Open a client of a node in this program, without a socket.  It closes with the node."""
     # Servers without clients need not load them.
@@ -230,7 +231,9 @@ async def open_node_client(
         raise RuntimeError("this client needs Trio: in an asyncio program, use trioetcd.aio")
     async with (
         serve_locally(node) as connection,
-        open_channel_client(LocalChannel(parse_url(INSIDE), connection), user, password) as client,
+        open_channel_client(
+            LocalChannel(parse_url(INSIDE), connection), user, password, tracing
+        ) as client,
         background_tasks(close_with_node),
     ):
         yield client

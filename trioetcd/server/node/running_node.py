@@ -47,6 +47,7 @@ from trioetcd.wire.tls.factory import ClientTLS
 
 if TYPE_CHECKING:
     from trioetcd.client.client import Client
+    from trioetcd.client.transport.tracing import Tracing
     from trioetcd.server.api.pages.key_pages import KeyPages
 
 
@@ -99,9 +100,11 @@ class Node:
         self.stop_reason = ""  # why `block` was cancelled
         self._is_leaving = False
 
-    def client(self, *, user: str = "", password: str = "") -> AbstractAsyncContextManager[Client]:
+    def client(
+        self, *, user: str = "", password: str = "", tracing: bool | Tracing = False
+    ) -> AbstractAsyncContextManager[Client]:
         """Open a client that calls this member directly, without a socket.  Use `async with`."""
-        return open_node_client(self, user=user, password=password)
+        return open_node_client(self, user=user, password=password, tracing=tracing)
 
     async def leave(self) -> None:
         """Remove this member from its cluster permanently.

@@ -9,12 +9,14 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc
 import pytest
 
+from tests.client.conftest import CHANNELS
 from tests.free_port import free_port
 from tests.interop.processes import running
 from tests.prerequisites import require_module
 from tests.server.node.caller import Caller
 from tests.wire.ports import LinesLog
 from trioetcd import open_node
+from trioetcd.client import Tracing
 from trioetcd.server.config.node_settings import NodeSettings, TracingSettings
 from trioetcd.wire.pb import etcdserverpb as pb
 
@@ -83,6 +85,20 @@ async def test_calls_without_a_trace_are_sampled_by_the_rate(collector):
     attributes = {one.key: one.value for one in span.attributes}
     assert (span.name, span.parent_span_id) == ("etcdserverpb.KV/Range", b"")
     assert attributes["rpc.grpc.status_code"].int_value == grpc.StatusCode.OUT_OF_RANGE.value[0]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("channel", CHANNELS)
+async def test_a_members_spans_join_the_trace_of_our_client(collector, channel):
+    provider = require_module("opentelemetry.sdk.trace").TracerProvider(shutdown_on_exit=False)
+    settings = NodeSettings(tracing=TracingSettings(address=collector.address))
+    async with open_node(settings) as node, channel(node, tracing=Tracing(provider)) as client:
+        with provider.get_tracer("test").start_as_current_span("request") as request:
+            async with client.watch("a"):
+                pass
+            await client.put("a", "")
+    assert {"etcdserverpb.KV/Put", "etcdserverpb.Watch/Watch"} <= {s.name for s in collector.spans}
+    assert {int.from_bytes(span.trace_id) for span in collector.spans} == {request.context.trace_id}
 
 
 async def test_without_the_extra_a_member_serves_and_names_the_remedy(monkeypatch):

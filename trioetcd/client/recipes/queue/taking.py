@@ -31,6 +31,8 @@ async def take_next(
     client: BaseClient, locks: Locks, consumer: Consumer, ttl: float
 ) -> AsyncIterator[Job]:
     """A lease is granted only when there is an item, and ends if the item goes to another."""
+    endpoints = client._endpoints
+    queue = endpoints.prefix + consumer.keys.name
     driver = Driver(client, consumer)
     async with _finishing(driver):
         while not consumer.is_stopping:
@@ -40,7 +42,8 @@ async def take_next(
                     driver.use_lease(lease)
                     if isinstance(result := await driver.run(), Start):
                         async with _running(driver, locks, result, lease) as job:
-                            yield job
+                            with endpoints.tracer.job_block("queue", queue):
+                                yield job
             except EtcdError as error:
                 if consumer.is_stopping:
                     raise

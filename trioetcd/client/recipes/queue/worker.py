@@ -137,8 +137,11 @@ class JobRunner:
         claim, job = unstarted.popleft()
         began = trio.current_time()
         label = f"item {shown(job.key)!r}, attempt {job.attempt}"
+        endpoints = self._client._endpoints
+        queue = endpoints.prefix + self._consumer.keys.name
         try:
-            await self._work.call(job, label, self._time_limit)
+            with endpoints.tracer.job_function("queue", queue, self._work.caller.original):
+                await self._work.call(job, label, self._time_limit)
         except CutOff:
             self._driver.end_job(claim, Ending.CUT_OFF)
         except Exception as error:

@@ -129,6 +129,7 @@ class Schedule:
         self._client = client
         self._endpoints = client._endpoints
         self._locks = locks
+        self._full_name = client._endpoints.prefix + to_bytes(name)
         self._name = shown(to_bytes(name))
         self._keys = ScheduleKeys(to_bytes(name))
         self._entry = DirectoryEntry(client, self._keys.name)
@@ -164,15 +165,16 @@ class Schedule:
                     self._warn_of_records(claim.why_unrecorded)
                 guard = self._locks.guard(self._keys.running, claim.token, claim.lease)
                 async with _recording_outcome(claim), guard:
-                    yield Run(
-                        claim.record.due,
-                        claim.missed,
-                        claim.before.finished,
-                        claim.token,
-                        self._keys.running,
-                        claim.lease,
-                        claim.record.is_requested,
-                    )
+                    with self._endpoints.tracer.job_block("schedule", self._full_name):
+                        yield Run(
+                            claim.record.due,
+                            claim.missed,
+                            claim.before.finished,
+                            claim.token,
+                            self._keys.running,
+                            claim.lease,
+                            claim.record.is_requested,
+                        )
         except Exception as error:
             if claim is None or not ends_term(error):
                 raise

@@ -45,10 +45,13 @@ def start_scheduled_job(
 
 
 async def _run_all(schedule: Schedule, work: Work) -> None:
+    tracer = schedule._endpoints.tracer
     while True:
         try:
             async with AsyncExitStack() as stack:
-                await work.call(await _next_run(schedule, work, stack))
+                run = await _next_run(schedule, work, stack)
+                with tracer.job_function("schedule", schedule._full_name, work.caller.original):
+                    await work.call(run)
         except (_Stopped, CutOff):
             return
         except Exception:
