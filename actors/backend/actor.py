@@ -54,8 +54,10 @@ FULL_DISK_PAUSE = 0.2  # seconds between looks at a full disk
 # Limits of a step of the scrub.  Each step maps the file and finds its place again, so short steps
 # make a pass expensive.
 SCRUB_BYTES, SCRUB_SECONDS = 4 << 20, 0.005
-SCRUB_SHARE = 0.003  # of the event loop's time
+SCRUB_SHARE = 0.003  # of a CPU core
+MAX_SCRUB_CHARGE = 0.05  # CPU seconds for one step; see `scrub_pause`
 MIN_SCRUB_PAUSE = 0.04  # seconds between steps
+VERIFIED_BYTES = 256 << 10  # of a defragmentation's copy, in one step: 1 to 3 ms
 
 T = TypeVar("T")
 
@@ -293,7 +295,7 @@ class BackendActor:
         """Return unused pages to the file system.
 
         Raises:
-            Refused: the compact copy could not be written; the database has not changed.
+            Refused: the compact copy could not be written, or is damaged; nothing has changed.
         """
         await self.inbox.call(Defragment())
 
@@ -339,6 +341,7 @@ async def run_backend(
     directory: str,
     log: Log,
     scrub_interval: float = math.inf,
+    cpu_seconds: Callable[[], float] = trio.current_time,
     room: Room = UNLIMITED_ROOM,
     task_status: trio.TaskStatus[BackendActor] = trio.TASK_STATUS_IGNORED,
 ) -> None:
@@ -346,9 +349,11 @@ async def run_backend(
 
     `executor` must have a single thread.  `directory` is the database's, for the log.  A cancelled
     actor makes a last commit before it stops.  `scrub_interval` is the pause before each pass of
-    the scrub, in seconds.
+    the scrub, in seconds.  `cpu_seconds` returns the CPU time of the event loop's thread.
     """
-    actor = _Committer(handle, executor, schedule, times, directory, log, scrub_interval, room)
+    actor = _Committer(
+        handle, executor, schedule, times, directory, log, scrub_interval, cpu_seconds, room
+    )
     with handle.inbox:
         task_status.started(handle)
         try:
@@ -373,8 +378,10 @@ class _Committer:
         directory: str,
         log: Log,
         scrub_interval: float,
+        cpu_seconds: Callable[[], float],
         room: Room,
     ) -> None:
+        self._cpu_seconds = cpu_seconds
         self._room = room
         self._handle = handle
         self._backend = handle.backend
@@ -397,9 +404,12 @@ class _Committer:
         """Commit if a caller waits, the batch is full or the time has come; else wait for more."""
         handle, now = self._handle, trio.current_time()
         if now >= self._scrub_at:
+            before = self._cpu_seconds()
             has_more = self._scrub(now)
-            took = trio.current_time() - now
-            self._scrub_at = now + (scrub_pause(took) if has_more else self._scrub_interval)
+            pause = scrub_pause(self._cpu_seconds() - before)
+            if not has_more:
+                pause = max(pause, self._scrub_interval)
+            self._scrub_at = trio.current_time() + pause
         if self._pending_since is None:
             if not messages:
                 return None
@@ -578,10 +588,12 @@ class _Committer:
         try:
             with handle.large_writes():
                 await self._executor.run(engine.defragment)
+            await self._verify_copy()
             engine.swap()
-        except OSError as error:  # the database has not changed
+        except (OSError, DatabaseDamaged) as error:  # the database has not changed
             self._log.warning("failed to defragment", error=str(error))
-            await self._check()  # LMDB does not copy a file whose pages do not add up
+            await self._executor.run(engine.discard_copy)
+            await self._check()  # damage of the original may be the cause
             refusal = Refused(Status.UNKNOWN, str(error))
             call.reply.refuse(_refusal(handle.damage) if handle.damage else refusal)
             return
@@ -593,6 +605,20 @@ class _Committer:
         handle.defragmentations.note(seconds)
         log_defragmented(engine, self._directory, before, seconds, self._log)
         call.reply.answer(None)
+
+    async def _verify_copy(self) -> None:
+        """Verify a defragmentation's copy, which stands for the pass of the scrub that it ends.
+
+        It runs in slices, because on the executor it would compete with the event loop for the GIL.
+        """
+        size = 0
+        with closing(self._engine.verify_copy()) as parts:
+            for part in parts:
+                size += part
+                if size >= VERIFIED_BYTES:
+                    size = 0
+                    await trio.lowlevel.checkpoint()
+        self._handle.scrubs += 1
 
     async def _quarantine(self, call: Quarantine) -> None:
         if self._handle.damage:
@@ -632,12 +658,12 @@ class _Committer:
             await trio.sleep(FULL_DISK_PAUSE)
 
 
-def scrub_pause(step_seconds: float) -> float:
+def scrub_pause(cpu_seconds: float) -> float:
     """Return the pause after a step of the scrub that keeps it within SCRUB_SHARE.
 
-    A step that has exceeded its limit has waited for the disk or for a CPU, which is not charged.
+    The charge is limited, or a garbage collection within the step would stop the scrub for minutes.
     """
-    return max(MIN_SCRUB_PAUSE, min(step_seconds, SCRUB_SECONDS) / SCRUB_SHARE)
+    return max(MIN_SCRUB_PAUSE, min(cpu_seconds, MAX_SCRUB_CHARGE) / SCRUB_SHARE)
 
 
 async def _write(layer: Layer, backend: Backend) -> None:

@@ -32,13 +32,14 @@ class Layer:
     the order of their revisions and need no sorting.
     """
 
-    __slots__ = ("buckets", "bytes", "order", "others", "rows")
+    __slots__ = ("buckets", "bytes", "order", "others", "removes_rows", "rows")
 
     def __init__(self) -> None:
         self.buckets: dict[str, dict[bytes, bytes | None]] = {name: {} for name in ALL}
         self.rows = self.buckets[KEY]
         self.order: list[bytes] = []
         self.others = 0  # changes of the other buckets, repeated ones included
+        self.removes_rows = False  # of bucket KEY
         self.bytes = 0
 
     def __len__(self) -> int:
@@ -85,11 +86,13 @@ class Backend:
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
+        self.generation = 0  # grows whenever rows of bucket KEY disappear
         self.reload()
 
     def reload(self) -> None:
         """Drop all changes, because the engine has another state."""
         engine = self.engine
+        self.generation += 1
         self.is_whole = True
         self.listed = RowCache()  # for ranges that `RangeCursor` reads in one step
         self._pending = Layer()
@@ -118,6 +121,9 @@ class Backend:
         self._pending.buckets[bucket][key] = None
         self._pending.others += 1
         self._pending.bytes += len(key) + ROW_BYTES
+        if bucket == KEY:
+            self._pending.removes_rows = True
+            self.generation += 1
 
     @property
     def pending_rows(self) -> int:
@@ -129,6 +135,22 @@ class Backend:
         """Memory of the changes that are not durable yet."""
         committing = self._committing
         return self._pending.bytes + (committing.bytes if committing is not None else 0)
+
+    @property
+    def first_uncommitted_row(self) -> bytes | None:
+        """The key of the earliest row of bucket KEY whose commit has not finished."""
+        return next((layer.order[0] for layer in self._layers() if layer.order), None)
+
+    @property
+    def shows_committed_rows(self) -> bool:
+        """Whether reads of bucket KEY see all of the engine's rows, and then uncommitted ones."""
+        if any(layer.removes_rows for layer in self._layers()):
+            return False
+        first = self.first_uncommitted_row
+        return first is None or self.engine.get(KEY, first) is None
+
+    def _layers(self) -> list[Layer]:
+        return [layer for layer in (self._committing, self._pending) if layer is not None]
 
     # -- Reads
 

@@ -6,7 +6,8 @@ row that is deleted leaves a wrong sum behind.  Lost and duplicated rows change 
 
 The scrub compares rows and sums in small steps, between which the database changes.  It goes
 through a bucket from the last row to the first, so that new revisions cannot outrun it, and keeps
-the sum that the rows ahead of it must have.
+the sum that the rows ahead of it must have.  It learns of a wrong row only at the end of the
+bucket, so a row that is damaged just behind it is found at the end of the next pass.
 
 Pure.
 """
@@ -94,7 +95,7 @@ class Checksums:
                 self._remaining -= checksum
                 yield size
             if self._remaining & _MASK:
-                raise _mismatch(bucket)
+                raise mismatch(bucket)
             self._unscrubbed.pop()
             self._before = None
 
@@ -103,7 +104,7 @@ def compare(found: Sums, expected: Sums) -> None:
     """Raises DatabaseDamaged unless the sums are equal."""
     for bucket in ALL:
         if found[bucket] != expected[bucket]:
-            raise _mismatch(bucket)
+            raise mismatch(bucket)
 
 
 def verified(
@@ -114,7 +115,7 @@ def verified(
         expected -= crc32c(_join(row))
         yield row
     if expected:
-        raise _mismatch(bucket)
+        raise mismatch(bucket)
 
 
 def flipped_bit_finder(excess: int) -> Callable[[tuple[bytes, bytes]], bool]:
@@ -138,7 +139,7 @@ def flipped_bit_finder(excess: int) -> Callable[[tuple[bytes, bytes]], bool]:
     return explains
 
 
-def _mismatch(bucket: str) -> DatabaseDamaged:
+def mismatch(bucket: str) -> DatabaseDamaged:
     return damaged(f"checksum mismatch in bucket {bucket}")
 
 

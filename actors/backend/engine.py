@@ -56,6 +56,10 @@ class Engine(Protocol):
         """
         ...
 
+    def visible_checksum(self, bucket: str) -> int:
+        """Return the checksum that the rows must have which reads see now."""
+        ...
+
     def begin(self) -> None:
         """Open a write transaction.  May block."""
         ...
@@ -120,6 +124,14 @@ class Engine(Protocol):
         Raises:
             OSError: the copy could not be written or opened; the database has not changed.
         """
+        ...
+
+    def verify_copy(self) -> Generator[int, None, None]:
+        """Like a whole pass of `scrub`, over the compact copy.  Raises DatabaseDamaged."""
+        ...
+
+    def discard_copy(self) -> None:
+        """Close and remove the compact copy, if there is one.  May block."""
         ...
 
     def swap(self) -> None:
@@ -308,6 +320,9 @@ class MemoryEngine:
             size += len(rows[key])
         return found
 
+    def visible_checksum(self, bucket: str) -> int:
+        return self._checksums.sums[bucket]
+
     def begin(self) -> None:
         self._staged = []
 
@@ -353,6 +368,13 @@ class MemoryEngine:
 
     def defragment(self) -> None:
         pass  # there are no unused pages
+
+    def verify_copy(self) -> Generator[int, None, None]:
+        with naming(self.name):
+            yield from Checksums(self._checksums.sums).scrub(self._parts)
+
+    def discard_copy(self) -> None:
+        pass
 
     def swap(self) -> None:
         pass

@@ -165,6 +165,7 @@ class LMDBEngine:
         self._checksums = opened.checksums
         self._environment, self._databases = opened.environment, opened.databases
         self._read = self._reader()
+        self._visible_sums = opened.checksums.sums
         self._write: lmdb.Transaction[bytes] | None = None
         # By transaction number: a snapshot may begin just before or after a commit on the executor.
         self._recent_sums = {self._read.id(): opened.checksums.sums}
@@ -215,6 +216,9 @@ class LMDBEngine:
                 if size >= max_bytes:
                     break
         return rows
+
+    def visible_checksum(self, bucket: str) -> int:
+        return self._visible_sums[bucket]
 
     # -- Writes
 
@@ -291,6 +295,7 @@ class LMDBEngine:
     def renew(self) -> None:
         self._read.abort()
         self._read = self._reader()
+        self._visible_sums = self._checksums.sums
 
     # -- The file
 
@@ -359,6 +364,17 @@ class LMDBEngine:
         """
         map_bytes = max(self._opened.map_bytes, self._map_bytes if self.damage else 0)
         return open_environment(path, map_bytes, sums, fsync=self._fsync)
+
+    def verify_copy(self) -> Generator[int, None, None]:
+        assert self._next is not None
+        with naming(self._defragmented), _mapped(self._next.file) as data:
+            yield from self._next.checksums.scrub(DatabaseFile(data).parts)
+
+    def discard_copy(self) -> None:
+        opened, self._next = self._next, None
+        if opened is not None:
+            opened.close()
+            remove(self._defragmented)
 
     def swap(self) -> None:
         assert self._next is not None

@@ -16,12 +16,11 @@ from itertools import chain
 
 import google_crc32c
 
-from trioetcd.actors.backend.backend import may_be_cut
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import Row
-from trioetcd.actors.mvcc.rows import checked_rows, is_tombstone, key_of, parse_row_key
-from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
+from trioetcd.actors.mvcc.rows import is_tombstone, key_of, parse_row_key
 from trioetcd.actors.mvcc.store import Hash, Store
+from trioetcd.actors.mvcc.verified_scan import VerifiedScan
 from trioetcd.wire.errors import Compacted, FutureRevision, MemberDamaged
 
 SLICE_ROWS = 2000  # hashed in one step
@@ -81,7 +80,7 @@ class KVHash:
         self.compact_revision = store.compact_revision
         self.value = google_crc32c.value(KEY.encode())
         self._index = store.index
-        self._start = b""
+        self._scan = VerifiedScan(store)
         self._anything_alive: bool | None = None
 
     def step(self, rows: int = SLICE_ROWS) -> bool:
@@ -90,22 +89,20 @@ class KVHash:
         Raises:
             Compacted: the store was replaced by one that has compacted this revision.
             MemberDamaged: the database was quarantined.
+            DatabaseDamaged: the rows do not match their checksum.
         """
         store = self._store
         if store.backend.engine.damage:  # its rows are gone
             raise MemberDamaged
         if store.index is not self._index:
             self._begin()
-        page = checked_rows(store.backend.scan(KEY, self._start, None, rows, SLICE_BYTES))
+        page = self._scan.page(rows)
         end = _rows_until(page, self.revision)
         compacted = min(end, _rows_until(page, self.compact_revision))
         hashed = self._survivors(page[:compacted]) + page[compacted:end]
         data = b"".join(chain.from_iterable(hashed))
         self.value = google_crc32c.extend(self.value, data)
-        if end < len(page) or not may_be_cut(page, rows, SLICE_BYTES):
-            return False
-        self._start = page[-1][0] + b"\0"
-        return True
+        return not self._scan.is_done  # rows after the revision are only verified
 
     def _survivors(self, rows: list[Row]) -> list[Row]:
         """Return those of the rows at or below the compact revision that are hashed.

@@ -111,6 +111,7 @@ class Seams:
     backup: tuple[Archive, Executor] | None = None  # the executor abandons calls that hang
     file_executor: Executor | None = None  # for syncs that must not delay the log; None: the wal's
     audit_disk: Disk | None = None  # a real one also if the data are in memory; None: `disk`
+    cpu_seconds: Callable[[], float] = trio.current_time  # that the calling thread has used
 
     def audit_file(self, path: Path) -> AuditFile:
         return AuditFile(self.audit_disk or self.disk, str(path), self.unix_seconds)

@@ -66,6 +66,7 @@ async def real_seams(
             _backup(settings),
             await _executor("files", settings, stack),
             disk or RealDisk(fsync=settings.fsync),
+            time.thread_time,
         )
 
 

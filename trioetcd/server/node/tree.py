@@ -147,6 +147,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
         directory=parts.snapshot_directory,
         log=parts.log,
         scrub_interval=scrub_interval if scrub_interval > 0 else math.inf,
+        cpu_seconds=parts.seams.cpu_seconds,
         room=parts.disk_space,
     )
     listeners = AppliedListeners(

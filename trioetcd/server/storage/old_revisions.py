@@ -11,12 +11,11 @@ from typing import NamedTuple
 
 import trio
 
-from trioetcd.actors.backend.backend import may_be_cut
-from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.errors import DatabaseDamaged
-from trioetcd.actors.mvcc.rows import checked_rows, is_tombstone, key_of, parse_row_key
-from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, Slices
+from trioetcd.actors.mvcc.rows import is_tombstone, key_of, parse_row_key
+from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.actors.mvcc.store import Store
+from trioetcd.actors.mvcc.verified_scan import VerifiedScan
 from trioetcd.server.api.pipeline.admission import Gate
 from trioetcd.server.api.pipeline.clients import Client
 from trioetcd.server.api.pipeline.sliced_work import in_turns
@@ -53,17 +52,14 @@ def measure(store: Store) -> Slices[OldRevisions]:
     Rows that a compaction is still removing count as gone.
 
     Raises:
-        DatabaseDamaged: a row is unreadable.
+        DatabaseDamaged: a row is unreadable, or the rows do not match their checksum.
     """
     first, last = max(store.compact_revision, 0), store.revision
     width = (last - first) // STEPS + 1
-    freed, total, start = Counter[int](), 0, b""
-    while page := store.backend.scan(KEY, start, None, SLICE_ROWS, SLICE_BYTES):
-        for row, keyvalue in checked_rows(page):
+    freed, total, scan = Counter[int](), 0, VerifiedScan(store)
+    while True:
+        for row, keyvalue in scan.page(SLICE_ROWS):
             main = parse_row_key(row)[0]
-            if main > last:
-                page = []
-                break
             size, key = len(row) + len(keyvalue) + ROW_OVERHEAD_BYTES, key_of(keyvalue)
             if main <= first and (store.index.at(key, first) or (0,))[0] != main:
                 continue
@@ -71,9 +67,8 @@ def measure(store: Store) -> Slices[OldRevisions]:
             later = [(main,)] if is_tombstone(row) else store.index.changes(key, main + 1, last, 1)
             if later:
                 freed[min(later[0][0] + (first - later[0][0]) % width, last)] += size
-        if not may_be_cut(page, SLICE_ROWS, SLICE_BYTES):
+        if scan.is_done:
             break
-        start = page[-1][0] + b"\0"
         yield
     steps, so_far = [], 0
     for revision in sorted(freed):
