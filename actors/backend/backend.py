@@ -87,12 +87,14 @@ class Backend:
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
         self.generation = 0  # grows whenever rows of bucket KEY disappear
+        self.reloads = 0
         self.reload()
 
     def reload(self) -> None:
         """Drop all changes, because the engine has another state."""
         engine = self.engine
         self.generation += 1
+        self.reloads += 1
         self.is_whole = True
         self.listed = RowCache()  # for ranges that `RangeCursor` reads in one step
         self._pending = Layer()
@@ -142,9 +144,14 @@ class Backend:
         return next((layer.order[0] for layer in self._layers() if layer.order), None)
 
     @property
+    def has_uncommitted_removals(self) -> bool:
+        """Whether the engine may still have rows that a compaction has removed."""
+        return any(layer.removes_rows for layer in self._layers())
+
+    @property
     def shows_committed_rows(self) -> bool:
         """Whether reads of bucket KEY see all of the engine's rows, and then uncommitted ones."""
-        if any(layer.removes_rows for layer in self._layers()):
+        if self.has_uncommitted_removals:
             return False
         first = self.first_uncommitted_row
         return first is None or self.engine.get(KEY, first) is None

@@ -85,6 +85,7 @@ class LeaseTable:
         # Leases and the keys that moved since `begin_unpublished`.
         self._unpublished: dict[LeaseID, dict[bytes, None]] | None = None
         self.attachments = 0  # changes whenever a key may have been attached
+        self.id_sum = 0  # of all leases, by which members compare their tables
         self.granted_total = 0
         self.revoked_total = 0
         self.ttl_total = 0  # seconds granted
@@ -100,6 +101,7 @@ class LeaseTable:
         for row in rows:
             stored = leasepb.Lease.FromString(row)
             self._leases[stored.ID] = Lease(max(stored.TTL, self.min_ttl), stored.RemainingTTL)
+        self.id_sum = sum(self._leases)
 
     # -- Applied entries
 
@@ -120,6 +122,7 @@ class LeaseTable:
         lease = self._leases[lease_id] = Lease(max(ttl, self.min_ttl))
         self._store(lease_id, lease)
         self._changes.granted[lease_id] = lease.ttl
+        self.id_sum += lease_id
         self.granted_total += 1
         self.ttl_total += lease.ttl
         self.ttl_counts[min((lease.ttl - 1).bit_length(), TTL_BUCKETS)] += 1
@@ -146,6 +149,7 @@ class LeaseTable:
         self._changes.granted.pop(lease_id, None)
         self._changes.checkpointed.pop(lease_id, None)
         self._changes.revoked.add(lease_id)
+        self.id_sum -= lease_id
         self.revoked_total += 1
 
     def checkpoint(self, lease_id: LeaseID, remaining_ttl: int) -> None:

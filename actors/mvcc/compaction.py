@@ -23,10 +23,10 @@ from trioetcd.wire.support.timing import Histogram, doubling
 
 
 class Compaction:
-    """One pass over the keys, for the compact revision at its start."""
+    """One pass over the keys, for the store's compaction target at its start."""
 
     def __init__(self, store: Store) -> None:
-        self.revision = store.compact_revision
+        self.revision = store.begun_compaction = store.compaction_target
         self.removed = 0  # rows
         self._store = store
         self._keys = store.index.begin_compaction(self.revision)
@@ -75,9 +75,9 @@ class BackgroundCompaction:
 
     @property
     def is_due(self) -> bool:
-        return self._store.is_compaction_due and not self._store.pins.below(
-            self._store.compact_revision
-        )
+        store, target = self._store, self._store.compaction_target
+        is_ahead = target > store.finished_compaction and target >= store.begun_compaction
+        return is_ahead and not store.pins.below(target)
 
     def step(self, work: int) -> bool:
         """Continue the compaction, or start one that is due.
@@ -89,7 +89,8 @@ class BackgroundCompaction:
                 return False
             self._since = self._clock()
             self._running = Compaction(self._store)
-            self._hash = KVHash.before_compaction(self._store)
+            if self._running.revision == self._store.compact_revision:
+                self._hash = KVHash.before_compaction(self._store)
             self._log.info("compact tree index", revision=self._running.revision)
             self._times.indexed.note(1000 * (self._clock() - self._since))
         if self._hash is not None:

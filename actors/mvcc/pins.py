@@ -64,6 +64,10 @@ class Pins:
         if not self._readers[revision]:
             del self._readers[revision]
 
+    def lowest(self, otherwise: int) -> int:
+        """Return the lowest of the pinned revisions and `otherwise`."""
+        return min([otherwise, *self._readers])
+
     def below(self, revision: int) -> bool:
         """Return whether a revision before this one is pinned."""
         return any(pinned < revision for pinned in self._readers)

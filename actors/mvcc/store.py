@@ -94,6 +94,8 @@ class Store:
         self.revision = FIRST_REVISION
         self.compact_revision = NEVER_COMPACTED  # revisions below it cannot be read
         self.finished_compaction = NEVER_COMPACTED  # rows below it have been removed
+        self.begun_compaction = NEVER_COMPACTED  # rows below it may have been removed
+        self.compaction_limits = Pins()  # see `compaction_target`
         # Whether a compaction hashes its revision first, which reads the whole store.
         self.hashes_compactions: Callable[[], bool] = lambda: False
         # The compact revision before the current one; None if the current one is not to be hashed.
@@ -179,6 +181,14 @@ class Store:
     def is_compaction_due(self) -> bool:
         """Whether rows below the compact revision may still exist."""
         return self.finished_compaction < self.compact_revision
+
+    @property
+    def compaction_target(self) -> int:
+        """The revision below which the next compaction removes rows.
+
+        A reader's pin postpones a compaction.  A limit lets it run, but only up to that revision.
+        """
+        return self.compaction_limits.lowest(self.compact_revision)
 
     def delete_keys(self, keys: Iterable[bytes]) -> None:
         """Delete those of `keys` that are alive, in key order, as one transaction."""
@@ -446,7 +456,7 @@ class Store:
         found = found or run_to_end(read_state(self.backend, at_startup=True))
         self.index = found.index
         self.revision = found.revision
-        self.compact_revision = found.compact_revision
+        self.compact_revision = self.begun_compaction = found.compact_revision
         self.finished_compaction = found.finished_compaction
         # A damaged store may have stopped within a revision, and may have hashed wrong rows.
         self.changes = self.change_feed.unpublished = 0

@@ -41,6 +41,14 @@ groups:
           summary: "members hold different data, and the cluster refuses requests"
           remedy: "keep the data of all members; trioetcd ctl doctor compares them"
 
+      # Only the leader reports, so the range bridges an election.
+      - alert: EtcdDifferentData
+        expr: max(max_over_time(trioetcd_different_data{job="etcd"}[2m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "members hold different data, and keep serving clients"
+          remedy: "stop the writers, and save a snapshot of every member before you replace any; trioetcd ctl doctor shows the next steps"
+
       - alert: EtcdDatabaseDamaged
         expr: trioetcd_database_damaged{job="etcd"} > 0
         for: 5m

@@ -212,6 +212,7 @@ FAULTS = [
     (series("trioetcd_database_damaged", "1+0"), 6, {"EtcdDatabaseDamaged": "critical"}),
     (series("trioetcd_database_repairs_total", "1+0"), 1, {"EtcdDatabaseRepaired": "warning"}),
     (series("trioetcd_log_incomplete", "1+0"), 6, {"EtcdLogIncomplete": "critical"}),
+    (series("trioetcd_different_data", "1+0"), 1, {"EtcdDifferentData": "critical"}),
     (series("trioetcd_foreign_member", "1+0"), 1, {"EtcdTwoHistories": "critical"}),
     (series("trioetcd_refused_peer", "1+0"), 2, {"EtcdRefusedPeer": "warning"}),
     (series("etcd_server_has_leader", "0+0"), 2, {"EtcdNoLeader": "critical"}),

@@ -47,7 +47,7 @@ from trioetcd.server.api.services import watch
 from trioetcd.server.config.node_settings import SimpleTokenSettings
 from trioetcd.server.healing import origins
 from trioetcd.server.node import components
-from trioetcd.server.node.duties import reclaimer
+from trioetcd.server.node.duties import comparison, reclaimer
 from trioetcd.server.offline.archive_replay import open_replay
 from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.testing.network import Route
@@ -442,6 +442,8 @@ class CorruptionChecks(Feature):
     def configure(self, members: Settings) -> Settings:
         self._count_log_lines("finished peer corruption check")
         interval = members[0].election_timeout
+        for pause in ("PAUSE_SECONDS", "SHORT_PAUSE_SECONDS"):  # so that it meets more faults
+            self._patch(comparison, pause, interval / 3)
         return _changed(
             members,
             check_initially=self._rng.random() < 0.5,

@@ -8,6 +8,7 @@ from typing import Any
 from unittest.mock import patch
 
 from tests.sim.checks.acknowledgements import Acknowledgements
+from tests.sim.checks.comparison import expecting_same_data
 from tests.sim.checks.durability import Durability
 from tests.sim.checks.log_matching import LogMatching
 from tests.sim.checks.quorums import Quorums
@@ -48,6 +49,7 @@ class Auditor:
 
         with (
             self._checking_steps(),
+            expecting_same_data(self._note),
             patch.object(Raft, "applied", compare_and_continue),
             patch.object(Components, "__init__", build_and_compare),
         ):

@@ -89,6 +89,7 @@ class MetricsPage:
             parts.backend, parts.rows.engine, parts.commit_times, maintenance
         )
         yield from storage.damage(parts.repair, parts.backend.scrubs)
+        yield from storage.different_data(self._services.comparison)
         yield from storage.keys(parts.store, parts.proposals.times, parts.applier.times)
         yield from storage.compaction(parts.mvcc.compactions, parts.unix_seconds())
         yield from storage.watchers(parts.hub.watches, parts.store)

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from trioetcd.actors.watch.hub import WatchSet
     from trioetcd.server.api.observe.request_times import RequestTimes
     from trioetcd.server.api.services.maintenance import MaintenanceService
+    from trioetcd.server.node.duties.comparison import Comparison
     from trioetcd.server.storage.disk_space import DiskSpace
     from trioetcd.server.storage.repair import Repair
 
@@ -123,6 +124,15 @@ def damage(repair: Repair, scrubs: int) -> Iterator[Family]:
     yield gauge(f"{name}_damaged", "Whether a repair is under way.", bool(repair.damage))
     yield counter(f"{name}_repairs_total", "Damaged databases replaced.", repair.repairs)
     yield counter(f"{name}_scrubs_total", "Scrubs that found no damage.", scrubs)
+
+
+def different_data(comparison: Comparison) -> Iterator[Family]:
+    meaning = "Comparisons of this leader's keys with a peer's."
+    yield counter("trioetcd_data_comparisons_total", meaning, comparison.completed)
+    found = gauge("trioetcd_different_data", "Peers whose data differ from this leader's; 1 each.")
+    for member, part in sorted(comparison.differences.confirmed):
+        found.add(1, id=f"{member:x}", part=part)
+    yield found
 
 
 def keys(store: Store, requests: RequestTimes, applied: ApplyTimes) -> Iterator[Family]:

@@ -32,6 +32,7 @@ from trioetcd.server.config.node_settings import TracingSettings
 from trioetcd.server.healing.standing import require_fit_to_vote
 from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.duties.cluster_version import VersionDuty, may_hold_3_4
+from trioetcd.server.node.duties.comparison import Comparison
 from trioetcd.server.node.duties.corruption import CorruptionChecks
 from trioetcd.server.node.duties.monitor import answer_report
 from trioetcd.server.node.duties.promotion import promote_learners
@@ -39,6 +40,7 @@ from trioetcd.server.peer.protocol import (
     DATABASE_SIZE,
     DEFRAGMENT,
     DISK_SPACE,
+    FINGERPRINT,
     HEAL,
     STANDING,
     VOTER_FORMATS,
@@ -64,6 +66,7 @@ class Services:
         self.maintenance = _make_maintenance(parts)
         self.auth = _make_auth(parts, seams)
         self.corruption = _make_corruption_checks(parts, self.maintenance)
+        self.comparison = Comparison(parts)
         fast_path = parts.settings.fast_path
         self.registry = GatedRegistry(parts.gate, parts.permissions, fast_path=fast_path)
         self.peer_registry = Registry(fast_path=fast_path)
@@ -152,6 +155,7 @@ class Services:
             DISK_SPACE: partial(answer_report, parts),
             DATABASE_SIZE: parts.reclaimer.report,
             DEFRAGMENT: parts.reclaimer.defragment,
+            FINGERPRINT: self.comparison.fingerprints.respond,
         }
         service.register(self.peer_registry, {**questions.answers, **others})
         questions.register_open(self.peer_registry)
@@ -163,6 +167,7 @@ class Services:
         yield partial(
             promote_learners, membership, parts.core.status, links, parts.formats, self.promotions
         )
+        yield self.comparison.run
         yield self.corruption.end_alarms
         if settings.auto_reclaim:
             yield parts.reclaimer.run

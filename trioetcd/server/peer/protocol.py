@@ -38,6 +38,7 @@ LEASE_TIME_TO_LIVE = f"{_SERVICE}/LeaseTimeToLive"
 LEASE_QUERIES = f"{_SERVICE}/LeaseQueries"  # a batch of both; trioetcd 0.1 lacks it
 HASH_KV = f"{_SERVICE}/HashKV"
 VERIFIED_HASH_KV = f"{_SERVICE}/VerifiedHashKV"  # after a check of all checksums; since 0.4
+FINGERPRINT = f"{_SERVICE}/Fingerprint"  # for the comparison of data; 0.8.0 lacks it
 PROMOTE = f"{_SERVICE}/Promote"
 VERSION = f"{_SERVICE}/Version"
 SEND_DATABASE = f"{_SERVICE}/SendDatabase"  # asks for a Snapshot call; since trioetcd 0.3

@@ -45,6 +45,11 @@ _KEEP_ALL_DATA = (
     "# keep the data of every member: any of them may be the only good copy",
     "# to check a single member, stop it and run: trioetcd util verify DATA_DIR",
 )
+_SAVE_EACH = (
+    "# each member may have acknowledged writes that the others lack: stop the writers, and save "
+    "a snapshot of every member; see docs/operate/recovery.md, Members with different data"
+)
+_MERGE = "# then choose the data to keep, replace the members that differ, and add what is missing"
 _CHOOSE = (
     "# if all members respond, then choose the member whose data is right, and recover from it; "
     "see docs/operate/recovery.md, The majority is lost"
@@ -140,7 +145,8 @@ def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
         if right is None or facts.list_error:  # without the list, the voters are unknown
             what = f"members hold different data at revision {revision}, and no majority agrees"
             choose = () if facts.list_error else (_CHOOSE,)
-            yield Finding(Severity.CRITICAL, what, shown, (*_KEEP_ALL_DATA, *choose, *disarm))
+            steps = _SAVE_EACH, *_KEEP_ALL_DATA, *choose, *disarm
+            yield Finding(Severity.CRITICAL, what, shown, steps)
             continue
         for one, value in group:
             if value != right:
@@ -148,8 +154,11 @@ def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
                 fix: tuple[str, ...] = (_VERIFY, _STOP, *_replace_steps(one, facts))
                 if not all(histories.origin_of(other) for other, _ in group):
                     fix = (_VERIFY, MAY_BE_OLDER, *_KEEP_ALL_DATA)
-                yield Finding.about(Severity.CRITICAL, said, shown, (*fix, *disarm))
-    if len(groups) > 1:
+                yield Finding.about(Severity.CRITICAL, said, shown, (_SAVE_EACH, *fix, *disarm))
+    if not differing and (reported := "; ".join(_reported_differences(facts))):
+        what = "the leader reports that members hold different data"
+        yield Finding(Severity.CRITICAL, what, reported, (_SAVE_EACH, _MERGE))
+    elif len(groups) > 1:
         yield Finding(
             Severity.ADVICE,
             "the members' data could not be compared",
@@ -165,6 +174,17 @@ def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
         why = "all members have the same hash" if agree else "no majority shows a corrupt member"
         what = f"a corruption alarm is active, but {why}"
         yield Finding(Severity.CRITICAL, what, alarms, (*_KEEP_ALL_DATA, *disarm))
+
+
+def _reported_differences(facts: ClusterFacts) -> Iterator[str]:
+    """What the leader's own comparison has found.  It sees more than hashes at one revision do."""
+    names = {f"{one.member_id:x}": name_of(one) for one in (*facts.members, *facts.replicas)}
+    for one in facts.members:
+        samples = one.metrics.values.get("trioetcd_different_data", {}) if one.metrics else {}
+        for labels in map(dict, samples):
+            peer, part = labels.get("id", ""), labels.get("part", "data")
+            if peer in names or facts.list_error:  # else it has just been removed
+                yield f"{names.get(peer, peer)} and {name_of(one)} have different {part}"
 
 
 def _behind(facts: ClusterFacts) -> Iterator[Finding]:

@@ -1,5 +1,7 @@
 """Corruption checks: members compare hashes of their keys.
 
+These checks are optional, because they read all keys; `comparison.py` always runs.
+
 A difference raises the CORRUPT alarm; at startup, it makes the member exit.  All members
 hash the keys at the same revision, and were last compacted at the same revision: other hashes
 cannot be compared.

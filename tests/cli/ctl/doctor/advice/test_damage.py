@@ -6,6 +6,7 @@ import trio
 from tests.cli.ctl.doctor.advice.operator import JOIN, Operator, operate
 from tests.polling import until
 from tests.sim.damage.healing import damage
+from tests.sim.restores import snapshot_of
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.wal.disk import Space
 from trioetcd.wire.pb import etcdserverpb
@@ -112,6 +113,26 @@ def test_a_member_with_other_data_is_replaced(has_alarm: bool):
         await operator.expect_value("value", "m3")
 
     operate(play, corrupt_check_interval=5.0 if has_alarm else 0.0)
+
+
+def test_a_member_with_a_write_of_its_own_is_saved_and_replaced():
+    """The hashes are equal at the last revision that all members have."""
+
+    async def play(operator: Operator) -> None:
+        await operator.expect_value("value", "m3")
+        operator["m3"].node.parts.store.apply_plain_put(b"extra", b"only here", 0)
+        await trio.sleep(15)
+        await operator.expect(
+            "the leader reports that members hold different data",
+            advice=["a snapshot of every member", "then choose the data to keep"],
+        )
+        saved = await snapshot_of(operator.cluster, operator["m3"])
+        await operator.wipe("m3")
+        operator.start("m3", join=JOIN, replace=True)
+        await operator.expect_health()
+        assert b"only here" in saved
+
+    operate(play)
 
 
 def test_one_of_several_different_databases_is_chosen():

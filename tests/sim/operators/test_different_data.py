@@ -1,0 +1,78 @@
+"""If the rules for peers let a clone vote, the comparison reports the result until it is fixed."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from tests.sim.cluster import until
+from tests.sim.operators.procedures import Operator
+from tests.sim.operators.site import Machine, Site
+from tests.sim.operators.stories import run_story, stop
+from tests.sim.operators.test_losses import cut, wipe, without
+from tests.sim.restores import snapshot_of
+from trioetcd.server.healing.decision import rules
+from trioetcd.server.metrics.families import render
+from trioetcd.server.metrics.storage import different_data
+
+
+def is_reported(site: Site) -> bool:
+    duties = [member.node.services.comparison for member in site.cluster.serving]
+    return any(b"trioetcd_different_data{" in render(different_data(one)) for one in duties)
+
+
+async def keys_of(site: Site, machine: Machine) -> set[bytes]:
+    found = await site.call(machine, "KV/Range", key=b"\0", range_end=b"\0", serializable=True)
+    return {kv.key for kv in found.kvs}
+
+
+async def let_a_clone_vote(operator: Operator, site: Site) -> Machine:
+    """Return the member that has accepted writes together with the clone."""
+    await operator.clone(site, "staging", forces=False, keeps_url=False)
+    clone = operator.strays[-1]
+    cut(site, [clone], site.machines)
+    [original] = [
+        one for one in site.machines if one.member.settings.name == clone.member.settings.name
+    ]
+    first, second = (one for one in site.machines if one is not original)
+    await stop(first)
+    for _ in range(3):
+        await site.require_write(second)
+    await trio.sleep(2)
+    await stop(second, original)
+    site.cluster.network.heal()
+    first.start()
+    for _ in range(10):
+        await site.require_write(first)
+    await stop(clone)
+    second.start()
+    original.start()
+    return first
+
+
+@pytest.mark.slow
+def test_the_writes_of_a_clones_quorum_are_noticed_and_recovered(monkeypatch):
+    async def play(operator: Operator, site: Site) -> None:
+        odd = await let_a_clone_vote(operator, site)
+        await until(lambda: is_reported(site), 60)
+        assert is_reported(site)
+
+        # The manual's remedy: save, compare, replace, and add what is missing.
+        kept = next(one for one in site.machines if one is not odd)
+        saved = await snapshot_of(site.cluster, odd.member)
+        missing = await keys_of(site, odd) - await keys_of(site, kept)
+        assert missing & site.acknowledged
+        assert all(key in saved for key in missing)
+        await wipe(odd)
+        odd.configure(join=kept.member.settings.client_urls, replace=True)
+        odd.start()
+        await site.require_write(odd)
+        for key in sorted(missing):
+            await site.call(kept, "KV/Put", key=key)
+        await site.check()
+        await trio.sleep(15)
+        assert not is_reported(site)
+
+    for rule in ("twin", "unlisted-url"):
+        monkeypatch.setattr(rules, "RULES", without(rule, None))
+    run_story(play, 3)

@@ -1,0 +1,99 @@
+"""Decides from the fingerprints of two members whether they have different data.
+
+The leader takes its fingerprint, a peer takes one after it has applied at least as much, and then
+the leader looks at its own state again.  With the same history, the peer's state is one that the
+leader has passed through between its two looks.  Anything else is a difference.
+
+No member is blamed: after two histories have met, a minority may have acknowledged writes, too.
+
+Pure.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Collection, Mapping
+from typing import NamedTuple
+
+from trioetcd.wire.errors import Refused, Status
+
+PARTS = KEYS, LEASES, USERS = "keys", "leases", "users"  # of the data
+_ENCODED = struct.Struct(">QqqQQQQ?Q")
+
+
+class Fingerprint(NamedTuple):
+    """A member's state after one log entry."""
+
+    applied: int  # the entry's index
+    revision: int
+    compacted: int
+    leases: int  # a checksum of their ids
+    lease_changes: int  # a counter, which means something only at the same member
+    users: int  # a checksum of users, roles and permissions
+    user_changes: int  # like `lease_changes`
+    # The checksum of the keys at the leader's revision and compaction; None if it is unknown.
+    keys: int | None = None
+
+    def encode(self) -> bytes:
+        return _ENCODED.pack(*self[:-1], self.keys is not None, self.keys or 0)
+
+    @staticmethod
+    def decode(data: bytes) -> Fingerprint:
+        """Ignores what a later release may append.  Raises Refused."""
+        if len(data) < _ENCODED.size:
+            raise Refused(Status.INVALID_ARGUMENT, "not a fingerprint")
+        *state, has_keys, keys = _ENCODED.unpack_from(data)
+        return Fingerprint._make((*state, keys if has_keys else None))
+
+
+def compare(before: Fingerprint, peer: Fingerprint, after: Fingerprint) -> dict[str, bool]:
+    """Return whether each part is the same.  Parts that cannot be compared are left out."""
+    if peer.applied == before.applied:
+        after = before
+    same = {}
+    if not (
+        peer.applied <= after.applied
+        and before.revision <= peer.revision <= after.revision
+        and before.compacted <= peer.compacted <= after.compacted
+    ):
+        same[KEYS] = False
+    elif before.keys is not None and peer.keys is not None:
+        same[KEYS] = peer.keys == before.keys
+    # Leases and users have no history, so a mismatch proves nothing if they changed meanwhile.
+    if peer.leases in (before.leases, after.leases):
+        same[LEASES] = True
+    elif before.lease_changes == after.lease_changes:
+        same[LEASES] = False
+    if peer.users in (before.users, after.users):
+        same[USERS] = True
+    elif before.user_changes == after.user_changes:
+        same[USERS] = False
+    return same
+
+
+class Differences:
+    """The parts in which peers differ from the leader, as pairs of a member id and a part.
+
+    A difference counts when it is found twice in a row, because a member may be just about to
+    replace its data by the leader's.  It lasts until the part is the same, or the member is
+    removed.  Silence does not end it.
+    """
+
+    def __init__(self) -> None:
+        self.suspected: set[tuple[int, str]] = set()
+        self.confirmed: set[tuple[int, str]] = set()
+
+    def note(self, member: int, same: Mapping[str, bool]) -> None:
+        """Record a result of `compare`."""
+        for part, is_same in same.items():
+            if is_same:
+                self.suspected.discard((member, part))
+                self.confirmed.discard((member, part))
+            elif (member, part) in self.suspected:
+                self.confirmed.add((member, part))
+            else:
+                self.suspected.add((member, part))
+
+    def keep_only(self, members: Collection[int]) -> None:
+        self.suspected = {one for one in self.suspected if one[0] in members}
+        self.confirmed &= self.suspected

@@ -1,0 +1,119 @@
+"""Takes this member's fingerprints, by which the leader compares the members' data."""
+
+from __future__ import annotations
+
+from contextlib import AbstractContextManager
+from typing import TYPE_CHECKING
+
+import trio
+from google_crc32c import value as crc32c
+
+from trioetcd.actors.auth.store import AuthStore
+from trioetcd.actors.backend.errors import DatabaseDamaged
+from trioetcd.actors.kernel import ActorStopped
+from trioetcd.actors.mvcc.history_checksum import HistoryChecksum
+from trioetcd.actors.mvcc.rows import NEVER_COMPACTED, parse_row_key
+from trioetcd.server.api.pipeline.sliced_work import in_turns
+from trioetcd.server.node.duties.differences import Fingerprint
+from trioetcd.wire.errors import MemberDamaged, RequestTimeout, Stopped
+
+if TYPE_CHECKING:
+    from trioetcd.server.node.components import Components
+
+APPLY_SECONDS = 5.0  # for a member to reach the leader's entry
+CHECKSUM_SECONDS = 20.0  # for it to finish and commit the leader's compaction
+
+
+class Fingerprints:
+    def __init__(self, parts: Components) -> None:
+        self._parts = parts
+        self._history = HistoryChecksum(parts.store)
+        self._users: dict[tuple[int, int], int] = {}  # by the counts of reloads and of changes
+
+    async def respond(self, request: bytes) -> bytes:
+        """The RPC: answer the leader's fingerprint with this member's.  Raises EtcdError."""
+        leader = Fingerprint.decode(request)
+        try:
+            with self.limiting_compaction(leader):
+                own = await self.take(leader.applied)
+                return own._replace(keys=await self.checksum_of_keys(leader)).encode()
+        except ActorStopped:
+            raise Stopped from None
+
+    async def take(self, index: int = 0) -> Fingerprint:
+        """Return the fingerprint without `keys`, once the entry at `index` is applied.
+
+        Raises:
+            RequestTimeout: the member is behind.
+            MemberDamaged: it knows that its data have to be replaced.
+        """
+        parts = self._parts
+        rows, store, leases, auth = parts.rows, parts.store, parts.lease_table, parts.auth
+        with trio.move_on_after(APPLY_SECONDS) as waiting:
+            while rows.applied_index < index or not rows.is_whole:
+                await parts.mvcc.wait_applied(max(index, rows.applied_index + 1))
+        if waiting.cancelled_caught:
+            raise RequestTimeout
+        if parts.gate.damage or parts.mvcc.is_installing:
+            raise MemberDamaged
+        user_changes = 2 * auth.revision + auth.enabled  # enabling does not raise the revision
+        if (state := (rows.reloads, user_changes)) not in self._users:
+            self._users = {state: _checksum_of_users(auth)}
+        return Fingerprint(
+            applied=rows.applied_index,
+            revision=store.revision,
+            compacted=max(store.compact_revision, 0),
+            leases=leases.id_sum % (1 << 64),
+            lease_changes=leases.granted_total + leases.revoked_total,
+            users=self._users[state],
+            user_changes=user_changes % (1 << 64),
+        )
+
+    def limiting_compaction(self, leader: Fingerprint) -> AbstractContextManager[None]:
+        """Let rows be removed up to the leader's compact revision, and no further.
+
+        A busy member merges compactions, so members might otherwise never have the same rows.
+        """
+        return self._parts.store.compaction_limits.pinned(leader.compacted or NEVER_COMPACTED)
+
+    async def checksum_of_keys(self, leader: Fingerprint) -> int | None:
+        """Return `Fingerprint.keys`.  Call it within `limiting_compaction`, after `take`."""
+        parts = self._parts
+        store, backend, reloads = parts.store, parts.backend, parts.rows.reloads
+        can_reach = store.begun_compaction <= leader.compacted <= max(store.compact_revision, 0)
+        if not (can_reach and 0 < leader.revision <= store.revision) or backend.is_defragmenting:
+            return None
+        with trio.move_on_after(CHECKSUM_SECONDS):
+            if max(store.finished_compaction, 0) < leader.compacted:
+                await parts.mvcc.wait_compacted(leader.compacted)
+            if parts.rows.pending_bytes:
+                await backend.flush_unless_stalled()
+            if not self._is_committed(leader.revision):
+                return None
+            try:
+                checksum = await in_turns(self._history.at(leader.revision), parts.clients.own)
+            except DatabaseDamaged:
+                backend.suspect()
+                return None
+            if reloads == parts.rows.reloads:  # else a snapshot has replaced the rows
+                return checksum
+        return None
+
+    def _is_committed(self, revision: int) -> bool:
+        """A flush commits nothing during a long entry, on a full disk, or after damage."""
+        rows = self._parts.rows
+        first = rows.first_uncommitted_row
+        return not rows.has_uncommitted_removals and (
+            first is None or parse_row_key(first)[0] > revision
+        )
+
+
+def _checksum_of_users(auth: AuthStore) -> int:
+    """Passwords are left out, because each member of etcd 3.4 salts them on its own."""
+    facts = [b"enabled"] if auth.enabled else []
+    for user in auth.users.values():
+        facts.append(b"\0".join((b"user", user.name, *sorted(map(str.encode, user.roles)))))
+    for role in auth.roles.values():
+        permissions = sorted(one.SerializeToString() for one in role.keyPermission)
+        facts.append(b"\0".join((b"role", role.name, *permissions)))
+    return sum(map(crc32c, facts))
