@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
-from itertools import islice
+from itertools import accumulate, islice
 from typing import Any, Protocol, TypeVar
 
 import trio
@@ -57,7 +57,10 @@ SCRUB_BYTES, SCRUB_SECONDS = 4 << 20, 0.005
 SCRUB_SHARE = 0.003  # of a CPU core
 MAX_SCRUB_CHARGE = 0.05  # CPU seconds for one step; see `scrub_pause`
 MIN_SCRUB_PAUSE = 0.04  # seconds between steps
-VERIFIED_BYTES = 256 << 10  # of a defragmentation's copy, in one step: 1 to 3 ms
+# A defragmentation's copy is verified outside of that budget; see `_verify_copy`.
+EARLY_VERIFIED_BYTES = 64 << 20  # before it replaces the database: half a second
+VERIFIED_BYTES = 256 << 10  # of those in one step: 1 to 3 ms
+HURRIED_SCRUB_PAUSE = 0.01  # seconds between the steps for the rest
 
 T = TypeVar("T")
 
@@ -395,6 +398,7 @@ class _Committer:
         self._commit_at = math.inf
         self._scrub_interval = scrub_interval
         self._scrub_at = trio.current_time() + scrub_interval
+        self._is_hurried = False  # the scrub's pass verifies a defragmentation's copy
 
     @property
     def deadline(self) -> float:
@@ -404,12 +408,7 @@ class _Committer:
         """Commit if a caller waits, the batch is full or the time has come; else wait for more."""
         handle, now = self._handle, trio.current_time()
         if now >= self._scrub_at:
-            before = self._cpu_seconds()
-            has_more = self._scrub(now)
-            pause = scrub_pause(self._cpu_seconds() - before)
-            if not has_more:
-                pause = max(pause, self._scrub_interval)
-            self._scrub_at = trio.current_time() + pause
+            self._step_scrub()
         if self._pending_since is None:
             if not messages:
                 return None
@@ -422,6 +421,14 @@ class _Committer:
         self._pending_since, self._commit_at = None, math.inf
         handle.reset_notice()
         return partial(self._commit_and_respond, calls)
+
+    def _step_scrub(self) -> None:
+        before = self._cpu_seconds()
+        has_more = self._scrub(trio.current_time())
+        pause = scrub_pause(self._cpu_seconds() - before)
+        if not has_more:
+            self._is_hurried, pause = False, max(pause, self._scrub_interval)
+        self._scrub_at = trio.current_time() + (HURRIED_SCRUB_PAUSE if self._is_hurried else pause)
 
     def _scrub(self, began: float) -> bool:
         """Verify the next part of the database.  Returns False at the end of a pass."""
@@ -463,8 +470,6 @@ class _Committer:
                 case ReadAhead():
                     read = self._engine.read_ahead
                     call.reply.answer(await self._executor.run(read, call.offset, READ_AHEAD_BYTES))
-                case Defragment() if self._handle.damage:
-                    call.reply.refuse(_refusal(self._handle.damage))
                 case Defragment():
                     await self._defragment(call)
                 case Install():
@@ -580,6 +585,12 @@ class _Committer:
 
     async def _defragment(self, call: Defragment) -> None:
         handle, engine, began = self._handle, self._engine, trio.current_time()
+        while self._is_hurried:  # another copy would restart the pass
+            self._step_scrub()
+            await trio.lowlevel.checkpoint()
+        if handle.damage:
+            call.reply.refuse(_refusal(handle.damage))
+            return
         if lack := self._room.lack_of_room("a defragmentation", engine.size_in_use()):
             call.reply.refuse(Refused(Status.RESOURCE_EXHAUSTED, lack))
             return
@@ -588,7 +599,7 @@ class _Committer:
         try:
             with handle.large_writes():
                 await self._executor.run(engine.defragment)
-            await self._verify_copy()
+            is_verified = await self._verify_copy()
             engine.swap()
         except (OSError, DatabaseDamaged) as error:  # the database has not changed
             self._log.warning("failed to defragment", error=str(error))
@@ -599,6 +610,8 @@ class _Committer:
             return
         finally:
             handle.is_defragmenting = False
+        if not is_verified:
+            self._is_hurried, self._scrub_at = True, trio.current_time()
         await self._executor.run(engine.sync_swap)
         await self.commit()  # closes the old file, so that the caller finds its space free
         seconds = trio.current_time() - began
@@ -606,19 +619,22 @@ class _Committer:
         log_defragmented(engine, self._directory, before, seconds, self._log)
         call.reply.answer(None)
 
-    async def _verify_copy(self) -> None:
-        """Verify a defragmentation's copy, which stands for the pass of the scrub that it ends.
+    async def _verify_copy(self) -> bool:
+        """Begin the scrub's pass over a defragmentation's copy, and return whether it is complete.
 
-        It runs in slices, because on the executor it would compete with the event loop for the GIL.
+        Commits and the caller wait meanwhile, so the rest of a large copy is verified in a hurry
+        after the swap.  On the executor, the work would compete with the event loop for the GIL.
         """
-        size = 0
+        pause_at = VERIFIED_BYTES
         with closing(self._engine.verify_copy()) as parts:
-            for part in parts:
-                size += part
-                if size >= VERIFIED_BYTES:
-                    size = 0
+            for size in accumulate(parts):
+                if size >= EARLY_VERIFIED_BYTES:
+                    return False
+                if size >= pause_at:
+                    pause_at = size + VERIFIED_BYTES
                     await trio.lowlevel.checkpoint()
         self._handle.scrubs += 1
+        return True
 
     async def _quarantine(self, call: Quarantine) -> None:
         if self._handle.damage:

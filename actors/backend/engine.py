@@ -127,7 +127,7 @@ class Engine(Protocol):
         ...
 
     def verify_copy(self) -> Generator[int, None, None]:
-        """Like a whole pass of `scrub`, over the compact copy.  Raises DatabaseDamaged."""
+        """Like `scrub`, for the compact copy.  After `swap`, `scrub` continues this pass."""
         ...
 
     def discard_copy(self) -> None:
@@ -370,8 +370,8 @@ class MemoryEngine:
         pass  # there are no unused pages
 
     def verify_copy(self) -> Generator[int, None, None]:
-        with naming(self.name):
-            yield from Checksums(self._checksums.sums).scrub(self._parts)
+        self._checksums = Checksums(self._checksums.sums)
+        return self.scrub()
 
     def discard_copy(self) -> None:
         pass

@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from tests.actors.backend.world import Times
+from trioetcd.actors.backend import actor
 from trioetcd.actors.backend.actor import (
     MIN_SCRUB_PAUSE,
     SCRUB_BYTES,
@@ -93,3 +94,28 @@ async def test_a_defragmentation_verifies_its_copy(bucket, is_original, tmp_path
                 monkeypatch.undo()
                 await handle.defragment()
                 assert engine.get(bucket, b"balance") == b"amount=1000"
+
+
+@pytest.mark.parametrize("then", ["intact", "damaged", "defragmented again"])
+async def test_a_large_copy_is_verified_soon_and_delays_no_commit(
+    then, tmp_path, monkeypatch, autojump_clock
+):
+    monkeypatch.setattr(actor, "EARLY_VERIFIED_BYTES", 16 << 10)
+    monkeypatch.setattr(actor, "SCRUB_BYTES", 4 << 10)
+    with closing(LMDBEngine(tmp_path, fsync=False)) as engine:
+        async with background_tasks() as nursery:
+            handle = await start(nursery, engine)
+            for number in range(200):
+                handle.backend.put_row(b"r%03d" % number, b"amount=1%03d" % number + bytes(900))
+            await handle.flush()
+            if then != "intact":
+                alter(tmp_path / FILE_NAME)
+            await handle.defragment()
+            handle.backend.delete(KEY, b"r001")
+            await handle.flush()
+            assert (engine.get(KEY, b"r001"), handle.scrubs, handle.damage) == (None, 0, "")
+            if then == "defragmented again":
+                with pytest.raises(Refused, match="checksum mismatch"):
+                    await handle.defragment()
+            await trio.sleep(1.5)
+            assert (handle.scrubs, bool(handle.damage)) == (then == "intact", then != "intact")
