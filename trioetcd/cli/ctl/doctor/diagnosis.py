@@ -50,6 +50,7 @@ _SAVE_EACH = (
     "a snapshot of every member; see docs/operate/recovery.md, Members with different data"
 )
 _MERGE = "# then choose the data to keep, replace the members that differ, and add what is missing"
+_STOP_ALL = "# a new member copies the leader, so stop all members that differ before replacing one"
 _CHOOSE = (
     "# if all members respond, then choose the member whose data is right, and recover from it; "
     "see docs/operate/recovery.md, The majority is lost"
@@ -151,13 +152,13 @@ def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
         for one, value in group:
             if value != right:
                 said = "the data of ", name_of(one), " differs from that of the other members"
-                fix: tuple[str, ...] = (_VERIFY, _STOP, *_replace_steps(one, facts))
+                fix: tuple[str, ...] = (_VERIFY, _STOP_ALL, _STOP, *_replace_steps(one, facts))
                 if not all(histories.origin_of(other) for other, _ in group):
                     fix = (_VERIFY, MAY_BE_OLDER, *_KEEP_ALL_DATA)
                 yield Finding.about(Severity.CRITICAL, said, shown, (_SAVE_EACH, *fix, *disarm))
     if not differing and (reported := "; ".join(_reported_differences(facts))):
         what = "the leader reports that members hold different data"
-        yield Finding(Severity.CRITICAL, what, reported, (_SAVE_EACH, _MERGE))
+        yield Finding(Severity.CRITICAL, what, reported, (_SAVE_EACH, _MERGE, _STOP_ALL))
     elif len(groups) > 1:
         yield Finding(
             Severity.ADVICE,

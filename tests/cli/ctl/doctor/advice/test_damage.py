@@ -124,7 +124,11 @@ def test_a_member_with_a_write_of_its_own_is_saved_and_replaced():
         await trio.sleep(15)
         await operator.expect(
             "the leader reports that members hold different data",
-            advice=["a snapshot of every member", "then choose the data to keep"],
+            advice=[
+                "a snapshot of every member",
+                "then choose the data to keep",
+                "copies the leader",
+            ],
         )
         saved = await snapshot_of(operator.cluster, operator["m3"])
         await operator.wipe("m3")
