@@ -26,7 +26,7 @@ async def keys_of(site: Site, machine: Machine) -> set[bytes]:
     return {kv.key for kv in found.kvs}
 
 
-async def let_a_clone_vote(operator: Operator, site: Site) -> Machine:
+async def let_a_clone_vote(operator: Operator, site: Site, writes: int) -> Machine:
     """Return the member that has accepted writes together with the clone."""
     await operator.clone(site, "staging", forces=False, keeps_url=False)
     clone = operator.strays[-1]
@@ -36,7 +36,7 @@ async def let_a_clone_vote(operator: Operator, site: Site) -> Machine:
     ]
     first, second = (one for one in site.machines if one is not original)
     await stop(first)
-    for _ in range(3):
+    for _ in range(writes):
         await site.require_write(second)
     await trio.sleep(2)
     await stop(second, original)
@@ -45,15 +45,18 @@ async def let_a_clone_vote(operator: Operator, site: Site) -> Machine:
     for _ in range(10):
         await site.require_write(first)
     await stop(clone)
+    site.cluster.slow_links(0.2)  # members with conflicting logs reject entries without a pause
     second.start()
     original.start()
     return first
 
 
 @pytest.mark.slow
-def test_the_writes_of_a_clones_quorum_are_noticed_and_recovered(monkeypatch):
+@pytest.mark.sweep("20")
+@pytest.mark.parametrize("writes", [3, 20])  # fewer or more than the clone's side
+def test_the_writes_of_a_clones_quorum_are_noticed_and_recovered(writes: int, monkeypatch):
     async def play(operator: Operator, site: Site) -> None:
-        odd = await let_a_clone_vote(operator, site)
+        odd = await let_a_clone_vote(operator, site, writes)
         await until(lambda: is_reported(site), 60)
         assert is_reported(site)
 

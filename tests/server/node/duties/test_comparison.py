@@ -19,8 +19,8 @@ from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.tasks import background_tasks
 
 SETTINGS = {"heartbeat_interval": 0.4, "election_timeout": 2.0}  # fewer heartbeats to simulate
-BEFORE = Fingerprint(10, 5, 2, leases=7, lease_changes=1, users=8, user_changes=1, keys=99)
-AFTER = Fingerprint(20, 9, 4, leases=7, lease_changes=3, users=8, user_changes=1)
+BEFORE = Fingerprint(10, 3, 5, 2, leases=7, lease_changes=1, users=8, user_changes=1, keys=99)
+AFTER = Fingerprint(20, 3, 9, 4, leases=7, lease_changes=3, users=8, user_changes=1)
 
 
 @pytest.mark.parametrize(
@@ -36,6 +36,11 @@ AFTER = Fingerprint(20, 9, 4, leases=7, lease_changes=3, users=8, user_changes=1
         ({"applied": 15, "revision": 4, "keys": None}, "keys", False),
         ({"applied": 15, "compacted": 1, "keys": None}, "keys", False),
         ({"applied": 21}, "keys", False),
+        ({"applied": 8, "revision": 4, "keys": None}, "keys", None),
+        ({"applied": 8, "revision": 6, "keys": None}, "keys", False),
+        ({"applied": 8, "term": 2, "keys": None}, "keys", False),
+        ({"applied": 8, "term": 0, "keys": None}, "keys", None),
+        ({"applied": 8, "users": 0}, "users", None),
         ({"leases": 0}, "leases", False),
         ({"applied": 15, "leases": 0}, "leases", None),
         ({"applied": 15}, "leases", True),
@@ -44,7 +49,7 @@ AFTER = Fingerprint(20, 9, 4, leases=7, lease_changes=3, users=8, user_changes=1
 )
 def test_a_peer_must_have_a_state_that_the_leader_has_passed(peer, part, expected):
     received = Fingerprint.decode(BEFORE._replace(**peer).encode())
-    assert compare(BEFORE, received, AFTER).get(part) is expected
+    assert compare(BEFORE, received, AFTER, 3).get(part) is expected
 
 
 def test_a_short_fingerprint_is_refused():
@@ -114,7 +119,7 @@ async def test_members_are_compared_although_their_compactions_never_end(
 ):
     results = []
     monkeypatch.setattr(
-        comparison, "compare", lambda *three: results.append(compare(*three)) or results[-1]
+        comparison, "compare", lambda *facts: results.append(compare(*facts)) or results[-1]
     )
 
     async def write_and_compact() -> None:

@@ -48,7 +48,7 @@ class Comparison:
                 await trio.sleep(pause)
                 known, peers = set(self.differences.confirmed), self._peers()
                 pause = PAUSE_SECONDS if peers else ALONE_SECONDS
-                with suppress(EtcdError, ActorStopped):  # it is damaged, stops, or has no quorum
+                with suppress(EtcdError, ActorStopped):  # this member is damaged, busy or stopping
                     if peers and not await self._compare_with(peers):
                         pause = SHORT_PAUSE_SECONDS
                 self.differences.keep_only(self._parts.membership.members)
@@ -64,12 +64,15 @@ class Comparison:
     async def _compare_with(self, peers: list[int]) -> bool:
         """Return whether the result is clear for all peers that have responded."""
         before, answers = await self._collect(peers)
-        if any(answer.applied > before.applied for answer in answers.values()):
-            await self._parts.reads.current()  # a peer may apply an entry before the leader does
-            await self._parts.reads.leader_applied()
+        if ahead := [peer for peer, one in answers.items() if one.applied > before.applied]:
+            try:  # a peer may apply an entry before the leader does
+                await self._parts.reads.current()
+                await self._parts.reads.leader_applied()
+            except EtcdError:  # those peers may have a newer leader
+                answers = {peer: one for peer, one in answers.items() if peer not in ahead}
         after, is_clear = await self.fingerprints.take(), True
         for peer, answer in answers.items():
-            same = compare(before, answer, after)
+            same = compare(before, answer, after, self._parts.core.log.term(answer.applied) or 0)
             self.differences.note(peer, same)
             self.completed += KEYS in same
             is_clear &= all(

@@ -2,7 +2,8 @@
 
 The leader takes its fingerprint, a peer takes one after it has applied at least as much, and then
 the leader looks at its own state again.  With the same history, the peer's state is one that the
-leader has passed through between its two looks.  Anything else is a difference.
+leader has passed through between its two looks.  Anything else is a difference.  A peer that does
+not catch up may be stuck on an entry of another history, which the term of its last entry shows.
 
 No member is blamed: after two histories have met, a minority may have acknowledged writes, too.
 
@@ -18,13 +19,14 @@ from typing import NamedTuple
 from trioetcd.wire.errors import Refused, Status
 
 PARTS = KEYS, LEASES, USERS = "keys", "leases", "users"  # of the data
-_ENCODED = struct.Struct(">QqqQQQQ?Q")
+_ENCODED = struct.Struct(">QQqqQQQQ?Q")
 
 
 class Fingerprint(NamedTuple):
     """A member's state after one log entry."""
 
     applied: int  # the entry's index
+    term: int  # of that entry; 0 if it has left the log
     revision: int
     compacted: int
     leases: int  # a checksum of their ids
@@ -46,8 +48,17 @@ class Fingerprint(NamedTuple):
         return Fingerprint._make((*state, keys if has_keys else None))
 
 
-def compare(before: Fingerprint, peer: Fingerprint, after: Fingerprint) -> dict[str, bool]:
-    """Return whether each part is the same.  Parts that cannot be compared are left out."""
+def compare(
+    before: Fingerprint, peer: Fingerprint, after: Fingerprint, term: int
+) -> dict[str, bool]:
+    """Return whether each part is the same.  Parts that cannot be compared are left out.
+
+    `term` is that of the leader's entry at the peer's index; 0 if it is unknown.
+    """
+    if peer.applied <= after.applied and term and peer.term not in (0, term):
+        return {KEYS: False}
+    if peer.applied < before.applied:
+        return {KEYS: False} if peer.revision > before.revision else {}
     if peer.applied == before.applied:
         after = before
     same = {}

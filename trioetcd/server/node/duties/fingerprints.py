@@ -36,23 +36,25 @@ class Fingerprints:
         try:
             with self.limiting_compaction(leader):
                 own = await self.take(leader.applied)
-                return own._replace(keys=await self.checksum_of_keys(leader)).encode()
+                if own.applied >= leader.applied:
+                    own = own._replace(keys=await self.checksum_of_keys(leader))
+                return own.encode()
         except ActorStopped:
             raise Stopped from None
 
     async def take(self, index: int = 0) -> Fingerprint:
-        """Return the fingerprint without `keys`, once the entry at `index` is applied.
+        """Return the fingerprint without `keys`, after a limited wait for the entry at `index`.
 
         Raises:
-            RequestTimeout: the member is behind.
+            RequestTimeout: a long entry is still half applied.
             MemberDamaged: it knows that its data have to be replaced.
         """
         parts = self._parts
         rows, store, leases, auth = parts.rows, parts.store, parts.lease_table, parts.auth
-        with trio.move_on_after(APPLY_SECONDS) as waiting:
+        with trio.move_on_after(APPLY_SECONDS):
             while rows.applied_index < index or not rows.is_whole:
                 await parts.mvcc.wait_applied(max(index, rows.applied_index + 1))
-        if waiting.cancelled_caught:
+        if not rows.is_whole:
             raise RequestTimeout
         if parts.gate.damage or parts.mvcc.is_installing:
             raise MemberDamaged
@@ -61,6 +63,7 @@ class Fingerprints:
             self._users = {state: _checksum_of_users(auth)}
         return Fingerprint(
             applied=rows.applied_index,
+            term=parts.core.log.term(rows.applied_index) or 0,
             revision=store.revision,
             compacted=max(store.compact_revision, 0),
             leases=leases.id_sum % (1 << 64),
