@@ -31,6 +31,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from tests.sim.bulk import Bulk, simulate_bulk
+from tests.sim.checks.comparison import expecting_same_data
 from tests.sim.faults import FAULTS
 from tests.sim.features import FEATURES
 from tests.sim.operators.simulation import OperatorScenario, simulate_operators
@@ -119,6 +120,15 @@ def run(seed: int, scenario: AnyScenario, trace: Trace | None = None) -> Outcome
         scenario = RecipeScenario(size=len(RECIPES) // 2)  # costs as much as another seed
     elif scenario == Scenario() and (seed + 2) % OPERATORS_EVERY == 0:
         scenario = OperatorScenario()
+    differences: list[Exception] = []
+    with expecting_same_data(differences.append):
+        outcome = run_scenario(seed, scenario, trace)
+    if differences:
+        raise differences[0]
+    return outcome
+
+
+def run_scenario(seed: int, scenario: AnyScenario, trace: Trace | None) -> Outcome:
     if isinstance(scenario, OperatorScenario):
         return simulate_operators(seed, scenario, trace)
     if isinstance(scenario, RecipeScenario):

@@ -58,6 +58,7 @@ async def test_every_metric_is_there(autojump_clock, monkeypatch, tmp_path):
         long_steps().ended("reads", began=trio.current_time() - 1)  # else there are none to show
         leader.node.parts.alarms.activate(1, NOSPACE)
         leader.node.parts.arbiter.note_objection(1, (), Objection.OTHER_HISTORY)
+        leader.node.services.comparison.differences.confirmed.add((1, "keys"))
         found = await scrape(leader.node)
     for path in (ALERTS, DASHBOARD):
         asked = [pair for text in expressions(path) for pair in _SELECTED.findall(text)]

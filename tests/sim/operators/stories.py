@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager
+from dataclasses import replace
 from typing import Any
 
 import trio
@@ -13,6 +14,8 @@ from tests.sim.damage.images import Image
 from tests.sim.operators.procedures import Operator
 from tests.sim.operators.simulation import run_production
 from tests.sim.operators.site import Machine, Site
+from trioetcd.server.healing.decision import rules
+from trioetcd.server.healing.decision.verdict import Action
 from trioetcd.wire.support.tasks import background_tasks
 
 
@@ -101,3 +104,18 @@ async def refused_clone(operator: Operator, original: Machine, *, keeps_url=Fals
     clone.start()
     await trio.sleep(3)
     return clone
+
+
+def without(name: str, otherwise: Action | None):
+    """Return the rules for peers with one of them switched off."""
+
+    def weakened(rule):
+        def judge(own, peer):
+            verdict = rule(own, peer)
+            if verdict is None or verdict.rule != name:
+                return verdict
+            return replace(verdict, action=otherwise or Action.ACCEPT)
+
+        return judge
+
+    return tuple((occasions, weakened(rule)) for occasions, rule in rules.RULES)

@@ -8,8 +8,7 @@ import trio
 from tests.sim.cluster import until
 from tests.sim.operators.procedures import Operator
 from tests.sim.operators.site import Machine, Site
-from tests.sim.operators.stories import run_story, stop
-from tests.sim.operators.test_losses import cut, wipe, without
+from tests.sim.operators.stories import cut, run_story, stop, wipe, without
 from tests.sim.restores import snapshot_of
 from trioetcd.server.healing.decision import rules
 from trioetcd.server.metrics.families import render

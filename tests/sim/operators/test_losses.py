@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
 from itertools import product
 from typing import NamedTuple
 
@@ -37,6 +36,7 @@ from tests.sim.operators.stories import (
     roll_back_before_growth,
     stop,
     wipe,
+    without,
 )
 from tests.sim.restores import restore_member, snapshot_of
 from trioetcd.server.healing.decision import rules
@@ -324,19 +324,6 @@ async def former_members_call_a_forced_cluster_without_a_leader(operator, site):
 
 
 # -- The tests
-
-
-def without(name: str, otherwise: Action | None):
-    def weakened(rule):
-        def judge(own, peer):
-            verdict = rule(own, peer)
-            if verdict is None or verdict.rule != name:
-                return verdict
-            return replace(verdict, action=otherwise or Action.ACCEPT)
-
-        return judge
-
-    return tuple((occasions, weakened(rule)) for occasions, rule in rules.RULES)
 
 
 @pytest.mark.slow
