@@ -37,6 +37,15 @@ JOIN_SECONDS = 1.0  # for the thread's last instructions, after Trio has ended
 REVIEW_SECONDS = 0.5  # between looks for statements that have ended without their `__exit__`
 ENDED = "the client is closed"
 FORKED = "this belongs to the parent process: in a child process, ask the client for a new one"
+IN_TRIO = "this client blocks; for Trio there is trioetcd.open_client"
+ON_OWN_THREAD = (
+    "a blocking call cannot be made on trioetcd's own thread, where the garbage collector may run "
+    "a `__del__` method: clean up with `with` or `close` instead, or let the key expire"
+)
+COLLECTED = (
+    "the client is closed, because it is garbage together with the object whose `__del__` method "
+    "has called it: clean up with `with` or `close` instead"
+)
 T = TypeVar("T")
 Mailbox: TypeAlias = SimpleQueue[T] | GreenletQueue[T]
 
@@ -109,6 +118,12 @@ class Loop(Generic[T]):
     def cancel(self) -> None:
         """Ask the thread to stop, without waiting for it."""
         self.call_soon(self._end)
+
+    def end_as_garbage(self) -> None:
+        """Like `cancel`.  Only a finalizer can still make a call, and it is told why that fails."""
+        if self.ended == ENDED and not self._is_stopping:
+            self.ended = COLLECTED
+        self.cancel()
 
     def begin_drain(self) -> None:
         """Begin the grace period of the background work, without waiting."""
@@ -220,7 +235,7 @@ class Portal:
 
     def __init__(self, loop: Loop[Any]) -> None:
         self.loop = loop
-        weakref.finalize(self, loop.cancel).atexit = False
+        weakref.finalize(self, loop.end_as_garbage).atexit = False
 
     def run(self, function: Callable[[], Awaitable[T]], *, is_limited: bool = True) -> T:
         """Run an async function in the loop, and wait for it.
@@ -234,7 +249,8 @@ class Portal:
             forks.process_flag()  # reports what has stayed with the parent
             raise RuntimeError(FORKED)
         if is_in_trio():
-            raise RuntimeError("this client blocks; for Trio there is trioetcd.open_client")
+            is_ours = any(loop.is_current_thread for loop in _running.copy())
+            raise RuntimeError(ON_OWN_THREAD if is_ours else IN_TRIO)
         around = limits.entered() if is_limited else ()
         call = Call(self.loop, function, limits.remaining(around))
         limits.begin(call, around)

@@ -120,6 +120,12 @@ class Credentials:
         self._metadata: Headers | None = None  # None: not logged in yet
         self._under_way: _LogIn | None = None
 
+    def copy(self) -> Credentials:
+        """The same user with the latest token, for another run of Trio."""
+        other = Credentials(self.user, self._password)
+        other._metadata = self._metadata
+        return other
+
     @property
     def latest(self) -> Headers:
         """The header fields with the token; empty before the first login."""

@@ -485,8 +485,10 @@ class MultiEndpointEtcd3Client:
             if self.timeout is not None:
                 stack.enter_context(blocking.timeout(self.timeout))
             try:
-                begin = self._connections.run
-                for chunk in begin(lambda one: stack.enter_context(one.maintenance.snapshot())):
+                chunks = self._connections.run(
+                    lambda one: stack.enter_context(one.maintenance.snapshot()), is_stream=True
+                )
+                for chunk in chunks:
                     file_obj.write(chunk)
             except TimeoutError as error:
                 raise ConnectionTimeoutError from error

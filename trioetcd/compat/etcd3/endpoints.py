@@ -12,7 +12,7 @@ import random
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from trioetcd import blocking
 from trioetcd.client import MaybeApplied, Retry, TLSSettings
@@ -25,7 +25,7 @@ from trioetcd.compat.etcd3.exceptions import (
     translated,
 )
 from trioetcd.compat.etcd3.grpc_options import GrpcOptions, parse_options
-from trioetcd.compat.etcd3.sharing import ClientSettings, open_sharing_client
+from trioetcd.compat.etcd3.sharing import ClientSettings, SharingClient, open_sharing_client
 from trioetcd.wire.errors import BadURL, EtcdError, Status
 from trioetcd.wire.grpc.client.errors import Unreachable
 from trioetcd.wire.grpc.client.failures import classify
@@ -122,15 +122,15 @@ class Connections:
         self._user, self._password = user, password
         self._timeout: float | None = None
         self._is_closed = False
-        self._clients: dict[Endpoint | None, blocking.Client] = {}  # None: of all endpoints
+        self._clients: dict[Endpoint | None, SharingClient] = {}  # None: of all endpoints
         if failover and len(everywhere) > 1:
             self._clients[None] = self._open(everywhere, Retry())
         # The next endpoint is a better bet than another attempt at the same one.
         retry = Retry(rounds=1) if self._clients else Retry()
         self._clients |= {endpoint: self._open([endpoint], retry) for endpoint in everywhere}
-        self._with_timeout = self._clients
+        self._with_timeout = {key: one.client for key, one in self._clients.items()}
 
-    def _open(self, endpoints: list[Endpoint], retry: Retry) -> blocking.Client:
+    def _open(self, endpoints: list[Endpoint], retry: Retry) -> SharingClient:
         credentials = {one.credentials for one in endpoints if one.secure}
         options = endpoints[0].options
         if len(credentials) > 1 or any(one.options != options for one in endpoints):
@@ -148,15 +148,19 @@ class Connections:
 
     @timeout.setter
     def timeout(self, seconds: float | None) -> None:
-        self._with_timeout = {key: one.with_timeout(seconds) for key, one in self._clients.items()}
+        self._with_timeout = {
+            key: one.client.with_timeout(seconds) for key, one in self._clients.items()
+        }
         self._timeout = seconds
 
     @property
     def for_watches(self) -> blocking.Client:
         return self._with_timeout.get(None) or self._with_timeout[self.current]
 
-    def run(self, call: Callable[[blocking.Client], T]) -> T:
+    def run(self, call: Callable[[blocking.Client], T], *, is_stream: bool = False) -> T:
         """Make a call at the current endpoint; with `failover`, at the others if that is safe.
+
+        Unless it opens a stream, `call` must only return the result of one method of the client.
 
         Raises:
             RpcError: the call has failed.
@@ -171,7 +175,7 @@ class Connections:
                 endpoint = self.current = candidates.pop(0)
                 endpoint.in_use = True
                 try:
-                    result = call(self._with_timeout[endpoint])
+                    result: T = self._call_at(endpoint, call, is_stream)
                 except EtcdError as error:
                     if classify(error).is_transient:  # python-etcd3 counts timeouts, too
                         endpoint.fail()
@@ -184,6 +188,12 @@ class Connections:
                 else:
                     endpoint.last_failed = 0.0
                     return result
+
+    def _call_at(self, endpoint: Endpoint, call: Callable[[Any], Any], is_stream: bool) -> Any:
+        sharing = self._clients[endpoint]
+        if sharing.needs_own_thread and not is_stream and not self._is_closed:
+            return sharing.call_on_own_thread(call, self._timeout)  # which passes a Trio client
+        return call(self._with_timeout[endpoint])
 
     def _candidates(self) -> list[Endpoint]:
         if not self.failover:
@@ -214,8 +224,8 @@ class Connections:
 
     def close(self) -> None:
         self._is_closed = True
-        for client in self._clients.values():
-            client.close()
+        for one in self._clients.values():
+            one.client.close()
 
 
 @contextmanager

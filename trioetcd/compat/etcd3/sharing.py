@@ -10,8 +10,8 @@ import os
 import random
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterator, Sequence
-from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
-from dataclasses import dataclass, field
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, TypeVar
 
@@ -24,13 +24,14 @@ from trioetcd.client.client import Client, with_process
 from trioetcd.client.transport.credentials import Credentials
 from trioetcd.client.transport.endpoints import Endpoints, Retry
 from trioetcd.client.transport.nursery import IsolatingNursery, logging_failures
+from trioetcd.compat.etcd3.finalizers import run_on_own_thread
 from trioetcd.compat.etcd3.grpc_options import ConnectionOptions
 from trioetcd.process.trio_internals import bypass_gevent
 from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.http1.proxy import check_proxy, with_proxy
 from trioetcd.wire.net.network import Address, Network, RealNetwork
 from trioetcd.wire.support.log import NullLog
-from trioetcd.wire.support.tasks import outer_nursery
+from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
 from trioetcd.wire.tls.factory import ClientTLS, TLSSettings
 
 T = TypeVar("T")
@@ -48,7 +49,42 @@ class ClientSettings:
     password: str = field(repr=False)
 
 
-def open_sharing_client(settings: ClientSettings) -> blocking.Client:
+@dataclass(frozen=True)
+class SharingClient:
+    """A blocking client on the shared thread, and the way around that thread for finalizers."""
+
+    client: blocking.Client
+    _portals: dict[int, _ClientPortal]  # by process id
+    _settings: ClientSettings
+    _new_session: Callable[[ClientSettings], _Session]
+
+    @property
+    def needs_own_thread(self) -> bool:
+        """Whether the collector keeps the caller from using `client`; see `finalizers.py`."""
+        if is_in_trio():
+            return _is_shared_thread.get(False)
+        portal = self._portals.get(os.getpid())
+        return portal is not None and portal.has_ended
+
+    def call_on_own_thread(
+        self, call: Callable[[Client], Awaitable[T]], timeout: float | None
+    ) -> T:
+        """Make one attempt.  It starts with the client's token, because a login is slow."""
+        session = self._new_session(replace(self._settings, retry=Retry(rounds=1)))
+        portal = self._portals.get(os.getpid())
+        if portal is not None and portal.session.credentials is not None:
+            session.credentials = portal.session.credentials.copy()
+
+        async def connect_and_call() -> T:
+            async with _open_pool() as pool:
+                await session.open(pool)
+                with closing(session):
+                    return await call(session.client)
+
+        return run_on_own_thread(connect_and_call, tuple(self._settings.addresses), timeout)
+
+
+def open_sharing_client(settings: ClientSettings) -> SharingClient:
     """Return a client that starts with its first call in each process.
 
     Raises:
@@ -74,7 +110,7 @@ def open_sharing_client(settings: ClientSettings) -> blocking.Client:
     client: blocking.Client = blocking_client.Client(
         begin, end, view=lambda: portals[os.getpid()].session.client
     )
-    return client
+    return SharingClient(client, portals, settings, partial(_Session, network=network, tls=tls))
 
 
 # -- On the program's threads
@@ -112,6 +148,11 @@ class _ClientPortal(Portal):
         call = partial(self.session.call, function) if is_limited else function
         return super().run(call, is_limited=is_limited)
 
+    @property
+    def has_ended(self) -> bool:
+        """Whether `close` or the garbage collector has ended the session."""
+        return not self._end_session.alive
+
     def close(self) -> None:
         """End the client's calls.  The last client also waits for the end of the thread."""
         self._end_session()
@@ -128,12 +169,15 @@ def _run_soon(loop: Loop[Any], function: Callable[[], None]) -> None:
 
 # -- On the shared thread
 
+_is_shared_thread = trio.lowlevel.RunVar[bool]("is_shared_thread")
+
 
 class _Session:
     """A Trio client on the pool's channels, and its calls that are under way."""
 
     def __init__(self, settings: ClientSettings, network: Network, tls: ClientTLS | None) -> None:
         self.client: Client  # after `open`
+        self.credentials = Credentials(settings.user, settings.password) if settings.user else None
         self._settings, self._network, self._tls = settings, network, tls
         self._calls = set[trio.CancelScope]()
         self._channels = ExitStack()
@@ -150,8 +194,7 @@ class _Session:
             channel = Channel(self._network, address, rng, tls, options, logging_failures)
             key = address, tls, options, channel.proxy_note, owner
             channels.append(self._channels.enter_context(pool.share(key, channel)))
-        credentials = Credentials(settings.user, settings.password) if settings.user else None
-        endpoints = Endpoints(channels, rng, settings.retry, credentials)
+        endpoints = Endpoints(channels, rng, settings.retry, self.credentials)
         self.client = Client(endpoints, IsolatingNursery(pool.nursery))
 
     async def call(self, function: Callable[[], Awaitable[T]]) -> T:
@@ -205,5 +248,6 @@ class _ChannelPool:
 
 @asynccontextmanager
 async def _open_pool() -> AsyncIterator[_ChannelPool]:
+    _is_shared_thread.set(True)
     async with outer_nursery() as nursery:
         yield _ChannelPool(nursery)
