@@ -30,7 +30,7 @@ LIBRARY=(tests/client tests/compat tests/blocking/test_{client,handles,programs}
 [ $# -gt 0 ] || set -- tests --ignore=tests/interop --ignore=tests/perf --ignore=tests/system \
     --ignore=tests/promises/test_releases.py --ignore=tests/server/api/observe/test_tracing.py \
     --ignore=tests/sim --ignore=tests/cli/ctl/ui --ignore=tests/architecture --ignore=tests/examples \
-    --ignore=tests/fuzz --ignore=tests/deploy --ignore=tests/docs/test_{operate,pages}.py \
+    --ignore=tests/fuzz --ignore=tests/typecheck --ignore=tests/deploy --ignore=tests/docs/test_{operate,pages}.py \
     --ignore-glob='tests/promises/test_old_*' -m "not scheduled"
 
 if [ "$which" = lowest ]; then
