@@ -128,7 +128,7 @@ async def first_bootstraps_again(operator, site, refuses):
     first.start()
     await trio.sleep(3)
     start(*later)
-    await refuses(first, "move its data directory away and start it again")
+    await refuses(first, "move this one's data directory away and start it again")
     await wipe(first)
     first.start()
 

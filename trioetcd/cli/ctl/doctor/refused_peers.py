@@ -24,7 +24,7 @@ _RULES = {
         "# to keep this member's data, stop the members of that cluster; unless this member was "
         "restored or forced, also start it once with --force-new-cluster",
         "# to give up this member's writes and return to that cluster, move its data directory "
-        "away and start it again",
+        "away and start it again while that cluster runs",
     ),
     "outgrown": (
         "has later data than this member's copy, but no leader",

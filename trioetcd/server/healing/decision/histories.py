@@ -98,9 +98,9 @@ def why_newer_history_refuses(witness: NodeID, urls: Sequence[str]) -> str:
     return (
         f"its data have another history than those of {witness:x} at {','.join(urls)}, in whose "
         "cluster it ran before it bootstrapped again, so this member refuses clients: to give up "
-        "its writes and return to that cluster, move its data directory away and start it again; "
-        "to keep its data instead, stop the members of that cluster, and start this one once with "
-        "--force-new-cluster"
+        "its writes and return to that cluster, make sure that its members run, and then move this "
+        "one's data directory away and start it again; to keep its data instead, stop the members "
+        "of that cluster, and start this one once with --force-new-cluster"
     )
 
 
