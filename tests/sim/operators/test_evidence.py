@@ -7,7 +7,6 @@ import trio
 
 from tests.sim.checks.violations import LostWrite
 from tests.sim.damage.images import Image
-from tests.sim.operators.restarts import restart_all
 from tests.sim.operators.stories import (
     cut,
     expect_no_write,
@@ -68,14 +67,21 @@ def test_a_member_that_has_never_met_a_refused_clone_refuses_it_too(keeps_url):
     run_story(play, 3)
 
 
-def test_the_members_remember_a_clone_of_an_earlier_release(monkeypatch):
+@pytest.mark.parametrize("keeps_url", [False, True])
+def test_the_members_remember_a_clone_of_an_earlier_release(keeps_url, monkeypatch):
     without_record = [one for one in rules.RULES if one[1] is not processes.weigh_twin_objection]
     monkeypatch.setattr(rules, "RULES", without_record)
 
     async def play(operator, site):
-        clone = await refused_clone(operator, site.machines[-1])
+        clone = await refused_clone(operator, site.machines[-1], keeps_url=keeps_url)
         assert not evidence_of(clone).is_twin
-        await restart_all(site, site.machines, site.machines)
+        behind, *others = site.machines
+        await behind.stop()
+        await site.require_write(others[0])
+        await stop(*others)
+        await reboot(behind, *([] if keeps_url else [clone]))
+        await expect_no_write(site, behind, LostWrite)
+        await reboot(*others)
         await site.check()
 
     run_story(play, 3)
@@ -118,6 +124,18 @@ def test_a_listed_clone_forms_no_majority_before_it_has_caught_up():
         await site.check()
 
     run_story(play, 3)
+
+
+def test_a_member_can_move_to_the_machine_of_a_refused_clone_before_its_update():
+    async def play(operator, site):
+        original = site.machines[0]
+        clone = await refused_clone(operator, original)
+        await original.stop()
+        await roll_back({clone: Image.of(original.member)})
+        clone.start()
+        await site.require("MemberUpdate", through=clone, ID=clone.id, peerURLs=[clone.url])
+
+    run_story(play, 2)
 
 
 def test_a_refused_clone_can_be_forced_and_grow():

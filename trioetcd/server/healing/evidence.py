@@ -37,7 +37,7 @@ class PeersWithData(NamedTuple):
 class Evidence:
     # A member of its cluster has found another process at this member's listed URL.
     is_twin: bool = False
-    # The processes that this member has refused as twins, and that do not say so themselves.
+    # The twins that this member has refused, and that do not say so themselves; see `Peer.marks`.
     twins: tuple[int, ...] = ()
     # The first requests of the histories that this member has left by a restore.
     left_histories: tuple[int, ...] = ()

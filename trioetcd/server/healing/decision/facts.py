@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import Membership
-from trioetcd.actors.cluster.origin import EMPTY, Origin, Relation, relation
+from trioetcd.actors.cluster.origin import EMPTY, Origin, Relation, digest, relation
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.evidence import Evidence
@@ -60,6 +60,9 @@ class Own:
         has_left = found is Relation.UNPROVEN and origin.first in self.evidence.left_histories
         return Relation.FOREIGN if has_left else found
 
+    def knows_as_twin(self, peer: Peer) -> bool:
+        return any(mark in self.evidence.twins for mark in peer.marks)
+
     def misses_any(self, voters: frozenset[NodeID]) -> bool:
         """Whether one of these voters is neither a voter here, nor has been removed."""
         return not all(map(self.membership.is_removed, voters - self.standing.voters))
@@ -108,3 +111,8 @@ class Peer:
         """The peer URLs by which an operator can find it.  The default URL names no machine."""
         is_default = all("://localhost:" in url for url in self.urls)
         return self.listed_urls if is_default and self.listed_urls else self.urls
+
+    @property
+    def marks(self) -> tuple[int, int]:
+        """The numbers by which a twin is remembered: its process, and a digest of its URLs."""
+        return self.standing.process, digest(b"%x" % self.id, *map(str.encode, self.shown_urls))

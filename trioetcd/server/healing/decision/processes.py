@@ -64,7 +64,7 @@ def check_address(own: Own, peer: Peer) -> Verdict | None:
     is_advertised = share_address(listed.peer_urls, peer.urls)
     if not is_advertised and _has_other_url_by_right(own, peer, listed):
         return None
-    is_twin = theirs.process in own.evidence.twins
+    is_twin = own.knows_as_twin(peer)
     is_contested = peer.process_at_urls and peer.id in own.connected
     if is_advertised and not (is_twin or is_contested):
         return None
@@ -128,7 +128,7 @@ def _has_other_url_by_right(own: Own, peer: Peer, listed: Member) -> bool:
     theirs = peer.standing
     has_other_list = theirs.has_listed_url or _lists_itself_elsewhere(peer, listed)
     has_later_list = has_other_list and theirs.commit > own.standing.commit
-    is_replaced = peer.process_at_urls or theirs.process in own.evidence.twins
+    is_replaced = peer.process_at_urls or own.knows_as_twin(peer)
     return has_later_list or (theirs.is_moving and not is_replaced)
 
 

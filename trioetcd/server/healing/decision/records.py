@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from trioetcd.actors.cluster.urls import share_address
 from trioetcd.server.healing.decision import histories, voters
 from trioetcd.server.healing.decision.facts import Own, Peer
 from trioetcd.server.healing.decision.verdict import Action, Verdict
@@ -24,8 +25,9 @@ def after_verdict(own: Own, peer: Peer, verdict: Verdict) -> Evidence:
     evidence, theirs = own.evidence, peer.standing
     if verdict.action is Action.STAY_OUT:
         return replace(evidence, is_twin=True)
-    if verdict.rule == "twin" and not theirs.is_twin and theirs.process not in (0, *evidence.twins):
-        return replace(evidence, twins=(*evidence.twins, theirs.process)[-MAX_TWINS:])
+    if verdict.rule == "twin":
+        twins = _twins_without(own, peer) if theirs.is_twin else _twins_with(own, peer)
+        return replace(evidence, twins=twins)
     if verdict.rule == "kept-restore" and theirs.origin.first not in evidence.left_histories:
         return replace(evidence, left_histories=(*evidence.left_histories, theirs.origin.first))
     if verdict.rule in ("older-history", "outgrown") and not why_not_to_serve(own):
@@ -34,6 +36,18 @@ def after_verdict(own: Own, peer: Peer, verdict: Verdict) -> Evidence:
         real = RealCluster(verdict.rule, peer.id, peer.shown_urls, listed)
         return replace(evidence, real_cluster=real if _still_counts(own, real) else None)
     return evidence
+
+
+def _twins_with(own: Own, twin: Peer) -> tuple[int, ...]:
+    """A twin's URLs outlast its restarts, but identify it only if they are not the listed ones."""
+    process, urls = twin.marks
+    is_listed = share_address(twin.shown_urls, own.membership.members[twin.id].peer_urls)
+    mark, known = process if is_listed else urls, own.evidence.twins
+    return known if mark in (0, *known) else (*known, mark)[-MAX_TWINS:]
+
+
+def _twins_without(own: Own, peer: Peer) -> tuple[int, ...]:
+    return tuple(mark for mark in own.evidence.twins if mark not in peer.marks)
 
 
 def after_read(own: Own, peer: Peer) -> Evidence:
@@ -49,7 +63,7 @@ def after_acceptance(own: Own, peer: Peer) -> Evidence:
     evidence = own.evidence
     return replace(
         evidence,
-        twins=tuple(one for one in evidence.twins if one != peer.standing.process),
+        twins=_twins_without(own, peer),
         diverged={one: known for one, known in evidence.diverged.items() if one != peer.id},
     )
 
