@@ -79,6 +79,18 @@ async def clone(operator, site, refuses):
     original.start()
 
 
+@follows("takes its original's place")
+async def clones_replace_two_members(operator, site, refuses):
+    intact, *replaced = site.machines
+    clones = {one: await refused_clone(operator, one) for one in replaced}
+    await stop(*clones.values(), *replaced)
+    await roll_back({one: Image.of(copy.member) for one, copy in clones.items()})
+    await trio.sleep(3)
+    start(*replaced)
+    await refuses(replaced[0], "restart the member with the latest data with --force-new-cluster")
+    await operator.continue_alone(site, intact)
+
+
 @follows("restarts at its old address")
 async def reboot_after_update(operator, site, refuses):
     moved, url = site.machines[0], "http://m1:3000"

@@ -30,7 +30,8 @@ _TWIN_REFUSED = (
 )
 _TWIN_NEEDS_LEADER = (
     "this data directory has run as a second process of its member, and may lack that member's "
-    "writes, so it takes part only once the other voters have a leader: start them"
+    "writes, so it takes part only once the other voters have a leader: start them, or, if they "
+    "are such copies too, restart the member with the latest data with --force-new-cluster"
 )
 _OLD_MACHINE_REFUSED = (
     "refused a member that does not respond at its listed peer URL: if this is the old machine of "

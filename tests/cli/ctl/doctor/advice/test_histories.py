@@ -162,13 +162,13 @@ def test_a_clone_is_stopped():
 def test_the_new_machine_of_a_member_that_runs_twice_is_listed():
     async def play(operator: Operator) -> None:
         operator.new_machine("new")
-        await operator.roll_back("new", await operator.copy("m3"))
+        await operator.roll_back("new", await operator.copy("m3"), joinable=True)
         await operator.expect(
             "new:2380 runs as a second process", advice=["if the member has moved there"]
         )
         await operator.run_advised("member update")
         await operator.stop("m3")
-        await operator.expect_health()
+        await operator.expect("new has recovered lost log entries")
         await operator.expect_value("value", "new")
 
     operate(play)
