@@ -22,6 +22,8 @@ def outcomes(host, block, step, *all_faults):
         leases.append(lease)
 
     def trials():
+        # A first run fills caches, and so has more points.  The sweep would end when they vanish.
+        yield Trial(host, block, step, {}, 0, leases)
         for faults in all_faults:
             for point in count():
                 yield (trial := Trial(host, block, step, faults, point, leases))
