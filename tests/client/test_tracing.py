@@ -78,7 +78,7 @@ async def test_a_call_follows_the_conventions_and_sends_its_own_span(url, spans)
     assert spans.tree() == [("request", [RANGE])]
     [span] = spans.named(RANGE)
     ids = span.context
-    assert sent == [f"00-{ids.trace_id:032x}-{ids.span_id:016x}-{ids.trace_flags:02x}"] * 2
+    assert sent == [f"00-{ids.trace_id:032x}-{ids.span_id:016x}-01"] * 2  # only the flag "sampled"
     assert (span.kind.name, span.status.is_unset) == ("CLIENT", True)
     assert dict(span.attributes) == {
         "db.system.name": "etcd",

@@ -15,7 +15,7 @@ from itertools import islice
 from typing import Any
 
 from opentelemetry import context, trace
-from opentelemetry.trace import Span, SpanKind, StatusCode
+from opentelemetry.trace import Span, SpanKind, StatusCode, TraceFlags
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from trioetcd.client.errors import shown
@@ -190,6 +190,9 @@ def _is_traced(path: str) -> bool:
 def _trace_headers() -> Headers:
     fields: dict[str, str] = {}
     _inject(fields)
+    if parent := fields.get("traceparent"):
+        # Older versions of Go's library ignore a header that also has the flag "random".
+        fields["traceparent"] = f"{parent[:-2]}{int(parent[-2:], 16) & TraceFlags.SAMPLED:02x}"
     return tuple((name.encode(), value.encode()) for name, value in fields.items())
 
 
