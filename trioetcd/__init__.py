@@ -37,6 +37,7 @@ if TYPE_CHECKING:
         NotAcquired,
         NotApplied,
         RetryLater,
+        SizeMismatch,
         TLSSettings,
         open_client,
     )
@@ -59,7 +60,7 @@ _HOMES = {
         (
             *("STM", "Client", "Compacted", "EtcdError", "LeaseLost", "MaybeApplied"),
             *("NoAnswer", "NotAcquired", "NotApplied", "TLSSettings", "open_client"),
-            *("DoNotRetry", "RetryLater"),
+            *("DoNotRetry", "RetryLater", "SizeMismatch"),
         ),
         "trioetcd.client",
     ),
@@ -96,6 +97,7 @@ __all__ = [
     "Retention",
     "RetryLater",
     "SimpleTokenSettings",
+    "SizeMismatch",
     "StartError",
     "TLSSettings",
     "TracingSettings",
