@@ -15,9 +15,11 @@ from typing import TypeVar
 import trio
 
 from trioetcd import blocking
+from trioetcd.blocking.blocks import Block
 from trioetcd.blocking.client import Client as BlockingClient
 from trioetcd.blocking.handles import callback_watches
 from trioetcd.client.background.work import Work, drain
+from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.thread import Portal
 from trioetcd.client.client import Client, open_client
 from trioetcd.embedding.member_thread import MemberThread
@@ -122,9 +124,13 @@ class Server:
         Earlier work continues, because it belongs to a fixture with a wider scope.
         """
         works, watches = self._works(), callback_watches(self._portal)
+        entered = limits.entered()
         yield
         for watch in callback_watches(self._portal) - watches:
             watch.close()
+        for block in limits.entered():
+            if isinstance(block, Block) and block._portal is self._portal and block not in entered:
+                limits.leave(block)  # or the loss of an unreleased lock would fail all later calls
         self._undo_faults()  # so that the jobs can write their outcomes
         self._portal.run(partial(drain, self._works() - works), is_limited=False)
         self.reset()
