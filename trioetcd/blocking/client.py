@@ -39,7 +39,7 @@ from trioetcd.client.bridge.direct_reads import DIRECT_READS
 from trioetcd.client.bridge.proxies import proxy_class
 from trioetcd.client.bridge.thread import ENDED, Loop, Portal
 from trioetcd.client.recipes.cache import Cache, open_cache
-from trioetcd.client.recipes.line import semaphore_role
+from trioetcd.client.recipes.line import LOCK, READER, Role, semaphore_role
 from trioetcd.client.recipes.lock import DEFAULT_TTL
 from trioetcd.client.recipes.settings import Settings, open_settings
 from trioetcd.client.transport.urls import User, addresses_and_user
@@ -118,7 +118,9 @@ class Opened(Proxy):
         self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
     ) -> Lock:
         """The shared side of a read-write lock.  See `trioetcd.Client.read_lock`."""
-        return self._lock(lambda wait: self._target.read_lock(name, ttl=ttl, wait=wait), wait)
+        return self._lock(
+            lambda wait: self._target.read_lock(name, ttl=ttl, wait=wait), wait, READER
+        )
 
     def write_lock(
         self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
@@ -130,8 +132,10 @@ class Opened(Proxy):
         self, name: Data, size: int, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
     ) -> Lock:
         """A lock for up to `size` holders at a time.  See `trioetcd.Client.semaphore`."""
-        semaphore_role(size)  # raises ValueError
-        return self._lock(lambda wait: self._target.semaphore(name, size, ttl=ttl, wait=wait), wait)
+        role = semaphore_role(size)  # raises ValueError
+        return self._lock(
+            lambda wait: self._target.semaphore(name, size, ttl=ttl, wait=wait), wait, role
+        )
 
     def leadership(
         self,
@@ -146,13 +150,13 @@ class Opened(Proxy):
             lambda wait: self._target.leadership(name, value, ttl=ttl, wait=wait), wait
         )
 
-    def _lock(self, new_manager: Callable[[float], Any], wait: float) -> Lock:
+    def _lock(self, new_manager: Callable[[float], Any], wait: float, role: Role = LOCK) -> Lock:
         def block(wait: float) -> Block:
             manager = new_manager(wait)
             manager.mark_used()  # `Lock` is entering it, even if a signal comes first
             return Block(blocking, self._portal, manager)
 
-        return Lock(block, wait)
+        return Lock(block, wait, role)
 
     def cache(self, prefix: Data) -> AbstractContextManager[Cache]:
         """`with`: a copy of all keys with this prefix.  See `trioetcd.Client.cache`.

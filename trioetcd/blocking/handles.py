@@ -13,6 +13,7 @@ from trioetcd.blocking.blocks import Block
 from trioetcd.client.background.caller import OrdinaryErrors
 from trioetcd.client.bridge import limits
 from trioetcd.client.errors import NotAcquired, log
+from trioetcd.client.recipes.line import LOCK, READER, Role
 from trioetcd.client.values import Data, Value
 from trioetcd.client.watch import Batch
 from trioetcd.process import forks
@@ -33,6 +34,11 @@ class _Acquired(NamedTuple):
     frame: FrameType  # of the function that acquired the lock
     block: Block
     hold: Hold
+    is_in_with: bool  # and not from `acquire`
+
+    @property
+    def is_callers(self) -> bool:
+        return self.block in limits.entered() or self.frame is calling_frame()
 
 
 class Lock:
@@ -43,12 +49,17 @@ class Lock:
     `LeaseLost`.
 
     While the lock is acquired, it has the attributes of a `Hold`, such as `token`.  At other times,
-    reading them raises RuntimeError.  If several threads hold a semaphore or a read lock through
-    one object, each of them sees and releases its own `Hold`.
+    reading them raises RuntimeError.
+
+    If several threads hold a semaphore or a read lock through one object, each of them sees and
+    releases its own `Hold`.  For a thread without one, `is_acquired` is False.  As with
+    `threading.Semaphore`, such a thread may still `release` what another has got from `acquire`.
     """
 
-    def __init__(self, block: Callable[[float], Block], wait: float) -> None:
+    def __init__(self, block: Callable[[float], Block], wait: float, role: Role = LOCK) -> None:
         self._block = block
+        self._is_semaphore = role.kind == "semaphore"
+        self._is_shared = self._is_semaphore or role == READER
         self._wait = wait
         # Even an exclusive lock has several, if a caller has lost it and not released it yet.
         self._acquired: dict[Block, _Acquired] = {}
@@ -66,7 +77,7 @@ class Lock:
         if timeout is None or timeout is True or timeout == -1:  # the last two as in `threading`
             timeout = self._wait
         try:
-            self._enter(timeout if blocking else 0, Statement())
+            self._enter(timeout if blocking else 0, Statement(), is_in_with=False)
         except NotAcquired:
             return False
         return True
@@ -78,11 +89,14 @@ class Lock:
             LeaseLost: the lock was lost while it was held.
             RuntimeError: the lock is not acquired.
         """
+        if self._is_shared and (current := self._current()).is_in_with and not current.is_callers:
+            raise RuntimeError(NOT_ACQUIRED)
         self.__exit__(None, None, None)
 
     def is_acquired(self) -> bool:
         """Return whether the lock has been acquired, and has not been released or lost since."""
-        return any(not one.hold.is_lost for one in self._unreleased())
+        own = (one for one in self._unreleased() if not self._is_shared or one.is_callers)
+        return any(not one.hold.is_lost for one in own)
 
     @property
     def hold(self) -> Hold:
@@ -114,7 +128,7 @@ class Lock:
         self.hold.proclaim(value)
 
     def __enter__(self) -> Hold:
-        return self._enter(self._wait, Statement(self))
+        return self._enter(self._wait, Statement(self), is_in_with=True)
 
     @tracked_exit
     def __exit__(
@@ -136,11 +150,13 @@ class Lock:
                 self._abandon(acquired.block, raised)
             raise
 
-    def _enter(self, wait: float, statement: Statement) -> Hold:
+    def _enter(self, wait: float, statement: Statement, *, is_in_with: bool) -> Hold:
         block, frame = self._block(wait), calling_frame()
         hold: Hold = block._enter(statement)
         try:
-            self._acquired[block] = _Acquired(frame, block, hold)
+            self._acquired[block] = _Acquired(frame, block, hold, is_in_with)
+            if self._is_semaphore and not is_in_with:
+                block._caller = None  # another thread may release it, so waiting is no deadlock
             return hold
         except BaseException as interruption:
             self._abandon(block, interruption)
@@ -168,7 +184,12 @@ class Lock:
             raise RuntimeError(NOT_ACQUIRED)
         entered: tuple[object, ...] = limits.entered()
         frame = calling_frame()
-        return max(acquired, key=lambda one: (one.block in entered, one.frame is frame))
+
+        def closeness(one: _Acquired) -> tuple[bool, ...]:
+            is_own = one.block in entered, one.frame is frame
+            return *is_own, self._is_shared and not (one.is_in_with or any(is_own))
+
+        return max(acquired, key=closeness)
 
 
 class WatchOptions(TypedDict, total=False):
