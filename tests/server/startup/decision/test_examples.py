@@ -121,6 +121,8 @@ WITHOUT_DATA = {
         (heard(lists(), lists()), "new"),
         (heard(lists(), DOWN, seconds=0.9), "asking"),
         (heard(lists(), DOWN, seconds=1), "new"),
+        (Survey(callers=(AT_B,), seconds=2), "asking"),
+        (heard(DOWN, callers=(AT_B,), seconds=2), "new"),
         (heard(WAS_UP, seconds=60, peers_with_data=(AT_B,)), "missing-members", AT_B),
         (heard(RESTORED), "added", A),
         (heard(lists(NEW_B, revision=2), lists(NEW_A, NEW_C)), "new"),

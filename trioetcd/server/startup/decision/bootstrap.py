@@ -46,7 +46,9 @@ def _after_short_wait(settings: NodeSettings, initial: InitialCluster, survey: S
     """The rule for one of several members in `--initial-cluster`."""
     have_responded = all(survey.views.keys() & one.peer_urls for one in initial.others.values())
     has_waited = survey.seconds >= PeerTimeouts(settings.election_timeout).bootstrap
-    return _BOOTSTRAP if have_responded or has_waited else ASKING
+    # A member that connects is running, so its response is worth the wait on a busy machine.
+    has_asked_callers = survey.responses.keys() >= set(survey.callers)
+    return _BOOTSTRAP if (have_responded or has_waited) and has_asked_callers else ASKING
 
 
 def _after_all_consent(
