@@ -20,9 +20,6 @@ import pytest
 import trio
 
 from tests.polling import NotInTime, is_violation
-from trioetcd.client.errors import MaybeApplied, NotApplied
-from trioetcd.compat.etcd3.exceptions import ConnectionTimeoutError, WatchTimedOut
-from trioetcd.wire import errors
 
 ONLY_DEADLINES_MISSED = 75  # an exit status: EX_TEMPFAIL
 
@@ -32,14 +29,6 @@ DEADLINES = (
     queue.Empty,  # from `get(timeout=…)`
     subprocess.TimeoutExpired,
     trio.TooSlowError,
-    errors.DeadlineExceeded,
-    errors.RequestTimeout,
-    errors.TimeoutConnectionLost,
-    errors.TimeoutLeaderFailure,
-    errors.TimeoutLeaderTransfer,
-    errors.TimeoutWaitAppliedIndex,
-    ConnectionTimeoutError,
-    WatchTimedOut,
 )
 # What code may be handling while it waits, or while its timeout takes effect.
 PART_OF_WAITING = (
@@ -57,12 +46,31 @@ def is_missed_deadline(error: BaseException) -> bool:
 
 
 def _is_timeout(error: BaseException | None) -> bool:
-    if isinstance(error, MaybeApplied | NotApplied):  # the client's errors for any unanswered write
-        return _is_timeout(error.__cause__)
     if isinstance(error, pytest.fail.Exception):  # pytest-timeout has no class of its own
         frames = walk_tb(error.__traceback__)
         return any(frame.f_code.co_name == "timeout_sigalrm" for frame, _ in frames)
-    return isinstance(error, DEADLINES)
+    return isinstance(error, DEADLINES) or _is_timeout_of_call(error)
+
+
+def _is_timeout_of_call(error: BaseException | None) -> bool:
+    # Imported here, so that not every run of pytest has to load all clients.
+    from trioetcd.client.errors import MaybeApplied, NotApplied
+    from trioetcd.compat.etcd3.exceptions import ConnectionTimeoutError, WatchTimedOut
+    from trioetcd.wire import errors
+
+    if isinstance(error, MaybeApplied | NotApplied):  # the client's errors for any unanswered write
+        return _is_timeout(error.__cause__)
+    timeouts = (
+        errors.DeadlineExceeded,
+        errors.RequestTimeout,
+        errors.TimeoutConnectionLost,
+        errors.TimeoutLeaderFailure,
+        errors.TimeoutLeaderTransfer,
+        errors.TimeoutWaitAppliedIndex,
+        ConnectionTimeoutError,
+        WatchTimedOut,
+    )
+    return isinstance(error, timeouts)
 
 
 def _hides_failure(error: BaseException, seen: set[int]) -> bool:
