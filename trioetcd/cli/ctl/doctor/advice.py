@@ -1,8 +1,25 @@
-"""Completes suggested commands so that they work in the user's shell as they are.
+"""Rewrites the commands that `doctor` suggests, so that the user can paste them into the shell.
 
-The user reached the cluster by flags, by `ETCDCTL_*` variables, exported or set for one command, or
-by both.  etcdctl refuses a flag together with its variable, so a setting that came from a variable
-is repeated as a variable.  Secrets are never shown.
+A finding knows the remedy, such as `trioetcd ctl alarm disarm`, but not how the user reaches the
+cluster.  Pasted like that, the command would lack the certificates, or go to the default endpoint
+and change another cluster.  So it has to repeat the settings with which `doctor` was started:
+
+    # The user has typed: ETCDCTL_ENDPOINTS=db:2379 trioetcd ctl --user=root:secret doctor
+    shell = shell_of(parsed, os.environ, program_name())
+    shell.runnable("trioetcd ctl alarm disarm")
+    # The result: ETCDCTL_ENDPOINTS=db:2379 trioetcd ctl --user=root alarm disarm
+
+Three things make this more than copying the command line:
+
+- We cannot tell whether a variable was exported, or set for one command.  Leaving it out is wrong
+  in the second case.  Turning it into a flag is wrong in the first, since `ctl`, like etcdctl,
+  refuses a flag together with its variable.  So a variable is repeated as a variable.
+- People paste reports into tickets, so passwords and tokens must not appear, not even those inside
+  an endpoint's URL.  `Shell.hint` tells the user which variable to export instead.
+- The name `trioetcd` may not be on the PATH, or may lead to another installation.
+
+A *step* is one line of a finding's remedy.  It is either a command, or a comment that begins with
+`#` and may mention commands.
 """
 
 from __future__ import annotations
@@ -27,20 +44,24 @@ _ARGUMENTS = r"""(?:'[^']*'|"[^"]*"|,(?! )|[^,;)'"])*"""
 
 @dataclass(frozen=True)
 class Shell:
-    """The settings by which commands in this shell reach the same cluster."""
+    """What a command needs in the user's shell to reach the cluster that `doctor` has examined."""
 
     program: str = NAME
-    variables: str = ""  # before a command, each followed by a blank
-    flags: str = ""  # of `ctl`, each preceded by a blank
-    hint: str = ""  # asks the user to set a secret first, which is not shown
+    variables: str = ""  # such as "ETCDCTL_ENDPOINTS=db:2379 ", with the final space
+    flags: str = ""  # such as " --user=root", with the leading space
+    hint: str = ""  # a comment that asks the user to export a secret; empty if none is needed
 
     def runnable(self, step: str) -> str:
-        """Complete a command, or the commands in a comment."""
-        there = f"{self.variables}{self.program} ctl{self.flags} "
-        return step.replace(f"{NAME} util ", f"{self.program} util ").replace(f"{NAME} ctl ", there)
+        """Return the step with the user's program, variables and flags in each of its commands."""
+        ctl = f"{self.variables}{self.program} ctl{self.flags} "
+        return step.replace(f"{NAME} util ", f"{self.program} util ").replace(f"{NAME} ctl ", ctl)
 
     def pieces(self, step: str) -> list[str]:
-        """A completed step as words, a command, words and so on, beginning with words."""
+        """Split a result of `runnable` into prose and commands, which the web page shows as code.
+
+        Items at even positions are prose, which may be empty, and the others are commands:
+        "# run trioetcd ctl defrag, then wait" gives ["run ", "trioetcd ctl defrag", ", then wait"].
+        """
         if not step.startswith("#"):
             return ["", step, ""]
         starts = (*map(self.runnable, (f"{NAME} ctl ", f"{NAME} util ")), "timedatectl ")
@@ -49,29 +70,27 @@ class Shell:
 
 
 def shell_of(parsed: Parsed, environ: Mapping[str, str], program: str = NAME) -> Shell:
-    """The shell that a command was typed in.
+    """Collect the settings of the running command that suggested commands have to repeat.
 
     `parsed` includes values from the environment; `parsed.given` names the flags that were typed.
     """
-    parsed, environ = _with_user_apart(parsed, environ)
+    parsed, environ = _without_logins_in_urls(parsed, environ)
     variables, flags = "", ""
-    is_named = "profile" in parsed.given  # then variables do not name the cluster
-    for name in (*REACHING, *LIMITS):  # with the time limits that this command had
+    has_profile = "profile" in parsed.given  # --profile takes the place of the variables
+    for name in (*REACHING, *LIMITS):  # the flags for endpoints, TLS and the user, and the timeouts
+        text = environ.get(variable(name), "")
+        has_password = name == "user" and ":" in text
         if name in parsed.given:
             flags += f" {_flag(name, parsed.values[name])}"
-        elif (
-            not is_named
-            and (text := environ.get(variable(name), ""))
-            and not (name == "user" and ":" in text)
-        ):
+        elif text and not has_profile and not has_password:
             variables += f"{variable(name)}={shlex.quote(text)} "
     return Shell(program, variables, flags, _hint(parsed))
 
 
-def _with_user_apart(
+def _without_logins_in_urls(
     parsed: Parsed, environ: Mapping[str, str]
 ) -> tuple[Parsed, Mapping[str, str]]:
-    """The same settings, with `--user` in place of a user inside an endpoint."""
+    """Turn an endpoint such as `http://root:secret@db` into `http://db` and `--user=root`."""
     name = "endpoints"
     split = [split_user(endpoint) for endpoint in parsed.words(name)]
     user = next((user.name for _, user in split if user.name), "")
@@ -80,6 +99,7 @@ def _with_user_apart(
     bare = tuple(endpoint for endpoint, _ in split)
     values, given = {**parsed.values, name: bare}, parsed.given
     if not parsed.text("user"):
+        # The colon tells `_hint` that there was a password.
         values["user"], given = f"{user}:", given | {"user"}
     if environ.get(variable(name)):
         environ = {**environ, variable(name): ",".join(bare)}
@@ -87,6 +107,7 @@ def _with_user_apart(
 
 
 def _flag(name: str, value: Value) -> str:
+    """Format a flag as the user would type it, but without the password in `--user`."""
     if isinstance(value, bool):
         return f"--{name}" if value else f"--{name}=false"
     if isinstance(value, float):
@@ -98,6 +119,7 @@ def _flag(name: str, value: Value) -> str:
 
 
 def _hint(parsed: Parsed) -> str:
+    """Tell the user how to supply a secret that was typed, and that the commands leave out."""
     if "auth-jwt-token" in parsed.given:
         return f"# first, as a token is not shown here: export {variable('auth-jwt-token')}=…"
     if "password" in parsed.given or ("user" in parsed.given and ":" in parsed.text("user")):
