@@ -8,8 +8,17 @@ from pathlib import Path
 from tests.architecture.source import ROOT
 from tests.prerequisites import missing, require_program
 
-# 0.1.0 to 0.7.0
-RELEASES = ("61845ce", "b1729a42", "5515ef75", "dc8c2036", "a2ae131c", "868cae57", "0629bc0c")
+# 0.1.0 to 0.8.0
+RELEASES = (
+    "61845ce",
+    "b1729a42",
+    "5515ef75",
+    "dc8c2036",
+    "a2ae131c",
+    "868cae57",
+    "0629bc0c",
+    "d3fb55cd",
+)
 
 
 def unpack(commit: str, folder: Path, *paths: str) -> None:

@@ -1,0 +1,49 @@
+"""The last release's tests of the clients, recipes, fixtures and commands pass on today's code.
+
+`last_release.py` says what to do if one of them fails.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+
+from tests.promises.last_release import EXPLAINED, LONG, SUBJECTS, prepare
+from tests.promises.old_programs import run_pytest
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+
+
+@pytest.fixture
+def run_released(tmp_path, monkeypatch):
+    """A function that runs pytest on the released tests, and returns how many have passed."""
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))  # their programs import the released helpers
+    return partial(run_pytest, tmp_path, *prepare(tmp_path))
+
+
+@pytest.mark.parametrize("subject", SUBJECTS)
+def test_the_released_tests_pass(subject: str, run_released):
+    paths = [*SUBJECTS[subject].split(), *(f"--ignore={path}" for path in LONG)]
+    assert run_released("-m", "not realtime and not scheduled", *paths) > 100
+
+
+@pytest.mark.scheduled
+@pytest.mark.parametrize("path", LONG)
+def test_the_long_released_tests_pass(path: str, run_released):
+    assert run_released("-m", "not realtime and not scheduled", path) > 0
+
+
+@pytest.mark.realtime
+@pytest.mark.scheduled
+@pytest.mark.parametrize("subject", SUBJECTS)
+def test_the_released_real_time_tests_pass(subject: str, run_released):
+    assert run_released("-m", "realtime and not scheduled", *SUBJECTS[subject].split()) > 0
+
+
+def test_each_explanation_names_a_released_test(tmp_path):
+    prepare(tmp_path)
+    for test in EXPLAINED:
+        path, _, name = test.partition("[")[0].partition("::")
+        assert (tmp_path / path).exists(), test
+        assert not name or f"def {name}" in (tmp_path / path).read_text("utf-8"), test
