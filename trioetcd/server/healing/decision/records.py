@@ -30,7 +30,9 @@ def after_verdict(own: Own, peer: Peer, verdict: Verdict) -> Evidence:
         return replace(evidence, twins=twins)
     if verdict.rule == "kept-restore" and theirs.origin.first not in evidence.left_histories:
         return replace(evidence, left_histories=(*evidence.left_histories, theirs.origin.first))
-    if verdict.rule in ("older-history", "outgrown") and not why_not_to_serve(own):
+    # A copy that gives way may be restarted before its log has recorded that.
+    gives_way = verdict.action is Action.GIVE_WAY and verdict.rule == "outgrown"
+    if (verdict.action is Action.STOP_SERVING or gives_way) and not why_not_to_serve(own):
         assert peer.view is not None
         listed = {voter.id: voter.peer_urls for voter in peer.view.voters}
         real = RealCluster(verdict.rule, peer.id, peer.shown_urls, listed)
