@@ -232,7 +232,9 @@ def run(seed: int, trace=None) -> World:
             world.check()
             return world
 
-    wall_clock = SimpleNamespace(time=lambda: EPOCH_SECONDS + trio.current_time())
+    wall_clock = SimpleNamespace(
+        time=lambda: EPOCH_SECONDS + trio.current_time(), thread_time=trio.current_time
+    )
     with (
         patch.object(seams, "time", wall_clock),
         patch.object(seams.CPULoad, "is_busy", lambda _: False),

@@ -104,7 +104,8 @@ class Application:
 async def application(founders="abc", started=None):
     """The ids of new members follow from the wall clock, which therefore is the test's."""
     started = founders if started is None else started
-    with patch.object(seams, "time", SimpleNamespace(time=lambda: 2e9 + trio.current_time())):
+    clocks = SimpleNamespace(time=lambda: 2e9 + trio.current_time(), thread_time=trio.current_time)
+    with patch.object(seams, "time", clocks):
         async with background_tasks() as nursery:
             running = Application(nursery, founders)
             for host in started:
