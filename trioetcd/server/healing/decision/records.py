@@ -28,7 +28,8 @@ def after_verdict(own: Own, peer: Peer, verdict: Verdict) -> Evidence:
     if verdict.rule == "twin":
         twins = _twins_without(own, peer) if theirs.is_twin else _twins_with(own, peer)
         return replace(evidence, twins=twins)
-    if verdict.rule == "kept-restore" and theirs.origin.first not in evidence.left_histories:
+    keeps_restore = verdict.action is Action.KEEP_APART and verdict.rule == "kept-restore"
+    if keeps_restore and theirs.origin.first not in evidence.left_histories:
         return replace(evidence, left_histories=(*evidence.left_histories, theirs.origin.first))
     # A copy that gives way may be restarted before its log has recorded that.
     gives_way = verdict.action is Action.GIVE_WAY and verdict.rule == "outgrown"
