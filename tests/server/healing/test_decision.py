@@ -570,6 +570,11 @@ SITUATIONS = {
     ),
     "unlisted member": (own((2, 3), is_voter=False), peer(urls=ELSEWHERE), {}),
     "peer not dialed yet": (own(connected={2}), peer(), {}),
+    "twin that calls a member without data": (
+        own((), is_voter=False),
+        peer(says={"is_twin": True}),
+        {CALL | TUNNEL | OPENING: "twin"},
+    ),
     "twin that claims a move": (
         own(twins={7}),
         peer(says={"is_moving": True}),
@@ -645,6 +650,7 @@ def test_a_later_state_has_more_voters_and_no_force_in_between():
         ({"removed": frozenset({3})}, standing((1, 2, 3)), True),
         ({"voters": frozenset({1, 2, 3})}, None, False),
         ({"token": 5}, None, False),
+        ({"is_twin": True}, None, False),
         ({"commit": 0}, None, False),
     ],
 )

@@ -138,7 +138,7 @@ def is_other_of_two(own: Own, peer: NodeID, standings: Mapping[NodeID, Standing]
     has_other_voters = own.standing.origin.is_settled and own.standing.voters - {own.id, peer}
     return (
         theirs.voters == {own.id, peer}
-        and not (theirs.token or theirs.is_copy or has_other_voters)
+        and not (theirs.token or theirs.is_copy or theirs.is_twin or has_other_voters)
         and theirs.commit > own.standing.commit
         and all(
             other.commit <= theirs.last_entry[1] and (one == peer or one not in other.voters)
