@@ -165,7 +165,9 @@ class Planner:
             return False
         caller = Introduction(view.cluster_id, view.responder, view.responder)  # it has no ids yet
         calls = self._seams.direct_calls(settings)
-        _, theirs = await calls.ask_standing(url, caller, Confirmation().encode())
+        check, theirs = await calls.ask_standing(url, caller, Confirmation().encode())
+        if check is None:
+            return True  # it has stopped between the two requests, which shows no leader
         return bool(theirs) and not Standing.decode(theirs).leader
 
     def _introduction_to(self, peer: ClusterView) -> Introduction | None:
