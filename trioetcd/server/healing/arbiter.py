@@ -310,7 +310,8 @@ class Arbiter:
         """Stop being a twin once the peers accept this process, and it has all of their writes."""
         while True:
             await self._inquiries.until_voters_are_current()
-            opened_at = [self._links.active_since(peer) for peer in self._links.peers]
+            own = self.own()
+            opened_at = [*map(self._links.active_since, own.membership.members.keys() - {own.id})]
             is_accepted = any(at is not None and at > self._refused_as_twin_at for at in opened_at)
             if is_accepted or not opened_at:
                 return self._record(replace(self._evidence, is_twin=False))
