@@ -20,6 +20,7 @@ from trioetcd.actors.kernel import (
     describe,
 )
 from trioetcd.server.api.pages.endpoints import ClientPages, Page, made_late
+from trioetcd.server.api.pages.peer_check import PeerCheck
 from trioetcd.server.api.services.joining import JoiningService
 from trioetcd.server.api.services.maintenance import transfer_leadership
 from trioetcd.server.node.components import Components
@@ -75,6 +76,7 @@ class Node:
             parts.raft.status,
             parts.reads,
             parts.gate,
+            PeerCheck(parts.member_id, parts.membership, parts.links),
             log,
         )
         self.log = log

@@ -17,6 +17,7 @@ from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.versions import storage_version_of
 from trioetcd.actors.kernel import TreeNode
 from trioetcd.actors.raft.status import RaftStatus
+from trioetcd.server.api.pages.peer_check import PeerCheck
 from trioetcd.server.api.pipeline.admission import Gate
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.wire.errors import EtcdError, MemberDiskFull
@@ -79,6 +80,7 @@ class ClientPages(Pages):
         status: RaftStatus,
         reads: Reads,
         gate: Gate,
+        peers: PeerCheck,
         log: Log,
     ) -> None:
         self._gate = gate
@@ -89,7 +91,7 @@ class ClientPages(Pages):
         self._status = status
         self._reads = reads
         self.healthy = self.unhealthy = 0  # counts of /health responses
-        self.probes = Probes(membership, alarms, status, reads, gate)
+        self.probes = Probes(membership, alarms, status, reads, gate, peers)
         super().__init__(
             {
                 "/version": self.version,
@@ -194,8 +196,9 @@ _HEADERS = [
 class Probes:
     """Probes for orchestrators: /livez (restart the member?) and /readyz (send it traffic?).
 
-    Every check also has its own path below these.  `outcomes` counts results by probe, check and
-    success, and `latest` has the last result of each check.
+    Every check also has its own path below these, except `peers`, which only `/readyz?peers` runs.
+    `outcomes` counts results by probe, check and success, and `latest` has the last result of each
+    check.
     """
 
     def __init__(
@@ -205,6 +208,7 @@ class Probes:
         status: RaftStatus,
         reads: Reads,
         gate: Gate,
+        peers: PeerCheck,
     ) -> None:
         self._gate = gate
         self._membership = membership
@@ -218,6 +222,7 @@ class Probes:
             "serializable_read": self._local_read,
             "linearizable_read": self._linearizable_read,
             "non_learner": self._non_learner,
+            "peers": peers.failure,
         }
         self.pages: dict[str, Page] = {}
         for root, checks in (("livez", LIVEZ), ("readyz", READYZ)):
@@ -228,8 +233,11 @@ class Probes:
     async def _all_but_excluded(
         self, root: str, checks: tuple[str, ...], request: HTTPRequest
     ) -> HTTPResponse:
-        excluded = parse_qs(request.query).get("exclude", ())
-        chosen = tuple(check for check in checks if check not in excluded)
+        # A parameter and not a path, so that a manifest also works with releases that ignore it.
+        query = parse_qs(request.query, keep_blank_values=True)
+        if root == "readyz" and "peers" in query:
+            checks += ("peers",)
+        chosen = tuple(check for check in checks if check not in query.get("exclude", ()))
         return await self._page(root, chosen, request)
 
     async def _page(self, root: str, checks: tuple[str, ...], request: HTTPRequest) -> HTTPResponse:
