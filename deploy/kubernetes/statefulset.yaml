@@ -38,6 +38,7 @@ spec:
   serviceName: etcd
   replicas: 3
   podManagementPolicy: Parallel # the initial members are not ready until all three have started
+  minReadySeconds: 35 # a rollout waits until DNS has the address of each new pod
   selector:
     matchLabels: {app: etcd}
   template:
@@ -101,8 +102,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # With ?peers, a new pod is not ready before it is connected to all running voters.
           readinessProbe:
-            httpGet: {port: metrics, path: /readyz}
+            httpGet: {port: metrics, path: "/readyz?peers"}
             periodSeconds: 5
             timeoutSeconds: 5
           volumeMounts:

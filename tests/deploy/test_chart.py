@@ -83,6 +83,28 @@ def test_the_update_strategy_can_be_chosen(strategy):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("values", ["replicaCount=3", "minReadySeconds=null"])  # as --reuse-values
+def test_the_chart_and_the_manifest_let_a_rollout_wait_for_dns(values):
+    *_, plain = yaml.safe_load_all((ROOT / "deploy/kubernetes/statefulset.yaml").read_text())
+    for found in (render(values)["StatefulSet/etcd"], plain):
+        assert found["spec"]["minReadySeconds"] > 30
+        assert container_of(found)["readinessProbe"]["httpGet"]["path"] == "/readyz?peers"
+
+
+@pytest.mark.slow
+def test_the_test_pod_is_no_member_and_passes_the_network_policy():
+    found = render("networkPolicy.enabled=true,networkPolicy.clientsFrom=null,auth.enabled=false")
+    metadata = found["Pod/etcd-test"]["metadata"]
+    assert metadata["annotations"]["helm.sh/hook"] == "test"
+    assert not found["Service/etcd"]["spec"]["selector"].items() <= metadata["labels"].items()
+    rule = {
+        "ports": [{"port": 2379}],
+        "from": [{"podSelector": {"matchLabels": metadata["labels"]}}],
+    }
+    assert rule in found["NetworkPolicy/etcd"]["spec"]["ingress"]
+
+
+@pytest.mark.slow
 def test_the_rules_select_the_job_of_the_monitor(tmp_path):
     found = render("metrics.podMonitor.enabled=true,metrics.prometheusRule.enabled=true")
     [endpoint] = found["PodMonitor/etcd"]["spec"]["podMetricsEndpoints"]

@@ -43,7 +43,10 @@ def server(tmp_path_factory):
 
 
 class Cluster(Release):
-    """A release with three pods."""
+    """A release with three pods, whose rollouts do not wait for DNS."""
+
+    def set(self, *values: str) -> str:
+        return super().set("minReadySeconds=0", *values)
 
     def log(self) -> str:
         return (self._server.home / "controller.log").read_text()

@@ -91,6 +91,9 @@ metrics:
 # With RollingUpdate, an upgrade restarts the pods one at a time, and is paused if a pod is down.
 # With OnDelete, a pod gets new values only when you delete it.
 updateStrategy: RollingUpdate
+# How long a rollout waits after each pod is ready.  It should exceed the time for which the
+# cluster's DNS caches the address of a pod, which is 30 seconds with CoreDNS's usual settings.
+minReadySeconds: 35
 
 podDisruptionBudget:
   enabled: true

@@ -39,6 +39,12 @@ app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{/* The pod of `helm test` must not match the members' selector, or the Services would include it. */}}
+{{- define "trioetcd.testSelector" -}}
+app.kubernetes.io/name: {{ .Chart.Name }}-test
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
 {{- define "trioetcd.labels" -}}
 {{ include "trioetcd.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}

@@ -1,4 +1,4 @@
-{{/* What the members have in common with the Job that restores the first member's volume. */}}
+{{/* What the members have in common with the Job of a restore, and with the pod of `helm test`. */}}
 
 {{- define "trioetcd.podSettings" -}}
 enableServiceLinks: false # a member would read their ETCD_* variables as flags
@@ -17,11 +17,16 @@ imagePullSecrets:
 {{- end }}
 {{- end }}
 
-{{- define "trioetcd.containerSettings" -}}
+{{/* The image, and how it is run. */}}
+{{- define "trioetcd.image" -}}
 image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext: {{- toYaml .Values.securityContext | nindent 2 }}
+{{- end }}
+
+{{- define "trioetcd.containerSettings" -}}
+{{ include "trioetcd.image" . }}
 resources: {{- toYaml .Values.resources | nindent 2 }}
 {{- with .Values.backup.credentialsSecret }}
 envFrom:
@@ -48,6 +53,30 @@ envFrom:
 {{- end }}
 {{- with .Values.extraVolumes }}
 {{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{/* The certificate of the client port, and the root password. */}}
+{{- define "trioetcd.credentialMounts" -}}
+{{- if .Values.tls.client.enabled }}
+- {name: client-tls, mountPath: /etc/etcd/client, readOnly: true}
+{{- end }}
+{{- if .Values.auth.enabled }}
+- {name: root-password, mountPath: /etc/etcd/root, readOnly: true}
+{{- end }}
+{{- end }}
+
+{{- define "trioetcd.credentialVolumes" -}}
+{{- if .Values.tls.client.enabled }}
+- name: client-tls
+  secret: {secretName: {{ .Values.tls.client.existingSecret | default (print (include "trioetcd.name" .) "-client-tls") | quote }}}
+{{- end }}
+{{- if .Values.auth.enabled }}
+- name: root-password
+  secret:
+    secretName: {{ include "trioetcd.passwordSecret" . | quote }}
+    items:
+      - {key: {{ include "trioetcd.passwordKey" . | quote }}, path: password}
 {{- end }}
 {{- end }}
 

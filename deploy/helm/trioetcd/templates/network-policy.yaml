@@ -11,6 +11,10 @@ spec:
       from:
         - podSelector:
             matchLabels: {{- include "trioetcd.selector" . | nindent 14 }}
+    - ports: [{port: 2379}]
+      from:
+        - podSelector:
+            matchLabels: {{- include "trioetcd.testSelector" . | nindent 14 }}
     {{- with .Values.networkPolicy.clientsFrom }}
     - ports: [{port: 2379}]
       from: {{- toYaml . | nindent 8 }}

@@ -18,6 +18,8 @@ spec:
   replicas: {{ .Values.replicaCount }}
   podManagementPolicy: Parallel # the initial members are not ready until all of them have started
   updateStrategy: {{ $strategy }}
+  {{- /* With --reuse-values, a release of chart 0.8 lacks this value. */}}
+  minReadySeconds: {{ hasKey .Values "minReadySeconds" | ternary .Values.minReadySeconds 35 }}
   selector:
     matchLabels: {{- toYaml $selector | nindent 6 }}
   template:
@@ -124,19 +126,15 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # With ?peers, a new pod is not ready before it is connected to all running voters.
           readinessProbe:
-            httpGet: {port: metrics, path: /readyz}
+            httpGet: {port: metrics, path: "/readyz?peers"}
             periodSeconds: 5
             timeoutSeconds: 5
           volumeMounts:
             {{- include "trioetcd.volumeMounts" . | nindent 12 }}
             - {name: peer-tls, mountPath: /etc/etcd/peer, readOnly: true}
-            {{- if $client.enabled }}
-            - {name: client-tls, mountPath: /etc/etcd/client, readOnly: true}
-            {{- end }}
-            {{- if .Values.auth.enabled }}
-            - {name: root-password, mountPath: /etc/etcd/root, readOnly: true}
-            {{- end }}
+            {{- include "trioetcd.credentialMounts" . | nindent 12 }}
             {{- if $backup.existingClaim }}
             - {name: backup, mountPath: /backup}
             {{- end }}
@@ -144,17 +142,7 @@ spec:
         {{- include "trioetcd.volumes" . | nindent 8 }}
         - name: peer-tls
           secret: {secretName: {{ .Values.tls.peer.existingSecret | default (print $name "-peer-tls") | quote }}}
-        {{- if $client.enabled }}
-        - name: client-tls
-          secret: {secretName: {{ $client.existingSecret | default (print $name "-client-tls") | quote }}}
-        {{- end }}
-        {{- if .Values.auth.enabled }}
-        - name: root-password
-          secret:
-            secretName: {{ include "trioetcd.passwordSecret" . | quote }}
-            items:
-              - {key: {{ include "trioetcd.passwordKey" . | quote }}, path: password}
-        {{- end }}
+        {{- include "trioetcd.credentialVolumes" . | nindent 8 }}
         {{- with $backup.existingClaim }}
         - name: backup
           persistentVolumeClaim: {claimName: {{ quote . }}}
