@@ -573,7 +573,7 @@ SITUATIONS = {
     "twin that calls a member without data": (
         own((), is_voter=False),
         peer(says={"is_twin": True}),
-        {CALL | TUNNEL | OPENING: "twin"},
+        {TUNNEL | OPENING: "twin"},
     ),
     "twin that claims a move": (
         own(twins={7}),

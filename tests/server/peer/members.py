@@ -155,8 +155,8 @@ class OpenFilter:
     def __init__(self) -> None:
         self.process = next(self._processes)
 
-    async def admit_call(self, caller: object) -> None:
-        pass
+    async def admit_call(self, caller: object) -> int:
+        return 0
 
     admit_tunnel = admit_snapshot = admit_call
 

@@ -111,10 +111,11 @@ class Arbiter:
 
     # -- Occasions.  A call that is not accepted raises EtcdError.
 
-    async def admit_call(self, caller: Introduction) -> None:
+    async def admit_call(self, caller: Introduction) -> int:
         peer = await self._hear(caller, Occasion.CALL)
         if peer and not peer.standing.is_replica:
             self._origins.note_caller(peer.id, peer.standing.origin)
+        return peer.standing.commit if peer else 0
 
     async def admit_tunnel(self, caller: Introduction) -> None:
         if await self._hear(caller, Occasion.TUNNEL) is None:

@@ -60,6 +60,7 @@ class Links:
         self._links: dict[NodeID, AnyLink] = {}
         self._wanted: dict[NodeID, tuple[str, ...]] = {}
         self._callers: dict[NodeID, tuple[str, ...]] = {}
+        self._caller_commits: dict[NodeID, int] = {}  # see `add_caller`
         self._other_urls: dict[NodeID, tuple[str, ...]] = {}  # see `try_urls`
         self._changed = trio.Event()
         self._logged_etcd: list[NodeID] = []  # in the last log line about etcd members
@@ -81,18 +82,23 @@ class Links:
         self._wanted = {peer: tuple(urls) for peer, urls in members.items() if peer != own and urls}
         if own in members:
             self._callers.clear()  # the membership is known, and includes the callers
+            self._caller_commits.clear()
         self._changed.set()
 
-    def add_caller(self, peer: NodeID, urls: Sequence[str]) -> None:
-        """Create a link to a caller that is not in the local membership yet."""
-        if (
-            peer not in self._wanted
-            and peer not in self._callers
-            and urls
-            and len(self._callers) < MAX_CALLERS
-        ):
-            self._callers[peer] = tuple(urls)
-            self._changed.set()
+    def add_caller(self, peer: NodeID, urls: Sequence[str], commit: int = 0) -> None:
+        """Create a link to a caller that is not in the local membership yet.
+
+        `urls` are from a member list as of the index `commit`, and the latest list counts.  The
+        first caller may be the old machine of a moved member, which must not heal this member.
+        """
+        if peer in self._callers:
+            is_news = commit > self._caller_commits[peer]
+        else:
+            is_news = len(self._callers) < MAX_CALLERS
+        if is_news and urls and peer not in self._wanted:
+            if self._callers.get(peer) != tuple(urls):
+                self._changed.set()
+            self._callers[peer], self._caller_commits[peer] = tuple(urls), commit
 
     def try_urls(self, peer: NodeID, urls: tuple[str, ...]) -> None:
         """Call a member again at once, also at these URLs, which the membership may lack."""

@@ -76,6 +76,7 @@ class Introduction(NamedTuple):
     standing: bytes = b""  # about the sender's log; only streams have it
     listed_urls: tuple[str, ...] = ()  # of the sender, in its own member list; 0.7 does not say
     host: str = ""  # from which the call has come; the receiver fills it in
+    commit: int = 0  # the commit index in `standing`, or 0; the receiver fills it in, too
 
     @property
     def urls_to_dial(self) -> tuple[str, ...]:

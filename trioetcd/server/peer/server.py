@@ -60,7 +60,7 @@ class CallerLinks(Protocol):
     @property
     def timeouts(self) -> PeerTimeouts: ...
 
-    def add_caller(self, peer: NodeID, urls: Sequence[str]) -> None:
+    def add_caller(self, peer: NodeID, urls: Sequence[str], commit: int) -> None:
         """Record a member of this cluster that has called."""
         ...
 
@@ -76,8 +76,11 @@ class Filter(Protocol):
 
     process: int  # this member's; see `Standing`
 
-    async def admit_call(self, caller: Introduction) -> None:
-        """The first check of every call; one of the next three may follow."""
+    async def admit_call(self, caller: Introduction) -> int:
+        """The first check of every call; one of the next three may follow.
+
+        Returns the caller's commit index, or 0 if it names none.
+        """
         ...
 
     async def admit_tunnel(self, caller: Introduction) -> None: ...
@@ -141,7 +144,7 @@ class PeerService:
         """Check a call's metadata, and record the caller.  Raises EtcdError."""
         caller = await self._identify(context)
         self._links.note_kind(caller.sender, etcd_release="")
-        self._links.add_caller(caller.sender, caller.urls_to_dial)
+        self._links.add_caller(caller.sender, caller.urls_to_dial, caller.commit)
         return caller
 
     async def _identify(self, context: Context) -> Introduction:
@@ -164,7 +167,7 @@ class PeerService:
                 local_member_server_version=ETCD_VERSION,
             )
             raise Refused(Status.FAILED_PRECONDITION, "incompatible version")
-        await self._filter.admit_call(caller)  # another history's removals do not count
+        commit = await self._filter.admit_call(caller)  # another history's removals do not count
         if self._members.is_removed(caller.sender):
             raise Removed
         if caller.to != self._own:
@@ -178,7 +181,7 @@ class PeerService:
                 error=str(refusal),
             )
             raise refusal
-        return caller
+        return caller._replace(commit=commit)
 
     def _checked(self, handler: RPCHandler) -> Callable[[UnaryCall], Awaitable[bytes]]:
         async def handle(call: UnaryCall) -> bytes:

@@ -99,13 +99,6 @@ def _check_known_twin(own: Own, peer: Peer) -> Verdict | None:
     return refuse("twin", Twin(), _TWIN_REFUSED)
 
 
-def check_unlisted_twin(own: Own, peer: Peer) -> Verdict | None:
-    """A member without data dials the URLs that its callers name, and a twin's may be outdated."""
-    if peer.standing.is_twin and not own.membership.has_heard_of(peer.id):
-        return refuse("twin", Twin(), _TWIN_REFUSED)
-    return None
-
-
 def weigh_twin_objection(own: Own, peer: Peer) -> Verdict | None:
     """Believe only a listed member: to the members of a clone, its original is the twin."""
     if peer.objection is Objection.TWIN and peer.id in own.membership.members:

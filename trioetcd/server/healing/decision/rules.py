@@ -70,7 +70,6 @@ RULES: tuple[tuple[Occasion, Rule], ...] = (
     (Occasion.CALL, histories.compare_replica),
     (Occasion.CALL, histories.compare_origins),
     (Occasion.CALL, histories.compare_removed_member),
-    (Occasion.CALL, processes.check_unlisted_twin),
     (_OPENING | Occasion.TUNNEL, processes.check_address),
     (_OPENING, histories.enter_history),
     (_OPENING, histories.require_origin),

@@ -121,7 +121,7 @@ def is_only_source(own: Own, peer: NodeID, theirs: Standing) -> bool:
     return (
         own.standing.voters == {own.id}
         and theirs.voters == {own.id, peer}
-        and not theirs.token
+        and not (theirs.token or theirs.is_twin)
         and theirs.commit > own.standing.last_entry[1]
         and is_later_state(own, theirs)
     )
