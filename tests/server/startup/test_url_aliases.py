@@ -37,7 +37,8 @@ class DNS:
 async def test_an_alias_has_the_same_scheme_address_and_port(configured, listed, is_alias):
     dns, same = DNS(), "http://a:2380"
     found = await find_aliases(dns, [same, configured], [listed, same])
-    assert found == ({configured: listed} if is_alias else {})
+    assert found.urls == ({configured: listed} if is_alias else {})
+    assert found.error == ("no such host" if "unknown" in configured else "")
     assert "a" not in dns.asked
 
 

@@ -43,7 +43,7 @@ from trioetcd.server.startup.lobby import Lobby
 from trioetcd.server.startup.peers_with_data import PeersWithDataRecord
 from trioetcd.server.startup.plan import Action, Plan
 from trioetcd.server.startup.survey import JOIN_URLS, Response, Survey, Surveyor
-from trioetcd.server.startup.url_aliases import find_aliases
+from trioetcd.server.startup.url_aliases import Aliases, find_aliases
 from trioetcd.wire.errors import Refused
 from trioetcd.wire.support.tasks import background_tasks
 
@@ -147,9 +147,9 @@ class Planner:
         except (NoResponse, Refused) as error:
             return Response(error=str(error))
 
-    async def _aliases(self, view: ClusterView) -> dict[str, str]:
+    async def _aliases(self, view: ClusterView) -> Aliases:
         if not self._settings.joins:
-            return {}
+            return Aliases()
         configured = [url for urls in self._settings.bootstrap_cluster.values() for url in urls]
         listed = [url for member in view.members for url in member.peer_urls]
         return await find_aliases(self._seams.network, configured, listed)

@@ -19,6 +19,7 @@ from trioetcd.server.peer.dialing.link_settings import LISTEN_SECONDS
 from trioetcd.server.peer.direct_calls import CallerCheck
 from trioetcd.server.peer.links import MAX_CALLERS
 from trioetcd.server.peer.timeouts import PeerTimeouts
+from trioetcd.server.startup.url_aliases import Aliases
 
 MIN_PAUSE, LONGEST_PAUSE = 0.02, 1.0  # seconds between two requests to one URL
 JOIN_URLS = "--join"  # in place of a peer URL: the client URLs of that flag, as one target
@@ -36,7 +37,7 @@ class Response:
     last_view: ClusterView | None = None  # from this URL, even if it is down now
     # The member has a history, but no leader.  Only a member that could bootstrap asks that.
     lacks_leader: bool = False
-    aliases: Mapping[str, str] = field(default_factory=dict)  # see `find_aliases`
+    aliases: Aliases = field(default_factory=Aliases)  # of the URLs in `view`
 
 
 @dataclass(frozen=True)

@@ -6,8 +6,8 @@ Source: etcd pkg/netutil (URLStringsEqual).
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from functools import partial
+from collections.abc import Collection, Mapping
+from typing import NamedTuple
 
 from trioetcd.actors.cluster.urls import share_url
 from trioetcd.wire.errors import BadURL
@@ -15,27 +15,35 @@ from trioetcd.wire.net.network import LookupFailed, Network, look_up, parse_url
 from trioetcd.wire.support.fan_out import ask_all
 
 
+class Aliases(NamedTuple):
+    urls: Mapping[str, str] = {}  # the listed URL for each configured one that is an alias
+    error: str = ""  # of a failed lookup, which may have hidden an alias
+
+
 async def find_aliases(
     network: Network, configured: Collection[str], listed: Collection[str]
-) -> dict[str, str]:
+) -> Aliases:
     """Map configured URLs to the listed ones with the same scheme, IP address and port.
 
-    Only URLs that differ in their text are looked up.  One whose lookup fails has no alias.
+    Only URLs that differ in their text are looked up.
     """
     ours = [url for url in configured if not share_url([url], listed)]
     theirs = [url for url in listed if not share_url([url], configured)]
     if not (ours and theirs):
-        return {}
-    resolve = partial(_resolved, network)
-    found = await ask_all(ours + theirs, resolve, ignoring=(LookupFailed, BadURL))
-    return {
-        url: other
-        for url in ours
-        for other in theirs
-        if found.get(url, set()) & found.get(other, set())
-    }
+        return Aliases()
+    errors: list[str] = []
 
+    async def resolve(url: str) -> set[tuple[bool, str, int]]:
+        try:
+            address = parse_url(url)
+            hosts = await look_up(network, address)
+            return {(address.secure, host, address.port) for host in hosts}
+        except LookupFailed as error:
+            errors.append(str(error))
+        except BadURL:
+            pass
+        return set()
 
-async def _resolved(network: Network, url: str) -> set[tuple[bool, str, int]]:
-    address = parse_url(url)
-    return {(address.secure, host, address.port) for host in await look_up(network, address)}
+    found = await ask_all(ours + theirs, resolve)
+    urls = {url: other for url in ours for other in theirs if found[url] & found[other]}
+    return Aliases(urls, min(errors, default=""))

@@ -20,13 +20,13 @@ from trioetcd.server.startup.survey import Survey
 
 
 def decide_as_added_member(settings: NodeSettings, survey: Survey) -> Plan:
-    refusal = ""
+    refusal = lookup_error = ""
     for peer, view in survey.views.items():
         if not view.members:
             continue
         aliases = survey.responses[peer].aliases
         configured = {
-            name: tuple(aliases.get(url, url) for url in urls)
+            name: tuple(aliases.urls.get(url, url) for url in urls)
             for name, urls in settings.bootstrap_cluster.items()
         }
         own = started_member(view, settings)
@@ -36,9 +36,14 @@ def decide_as_added_member(settings: NodeSettings, survey: Survey) -> Plan:
         if own is not None:
             return recover_as(settings, view, own) if own.has_published else join_as(view, own)
         # This peer may just not have applied the addition yet, so the other lists still count.
-        refusal = refusal or difference
+        refusal, lookup_error = refusal or difference, lookup_error or aliases.error
     if not survey.is_complete:
         return ASKING
+    if lookup_error:
+        refusal += f", and a DNS lookup has failed ({lookup_error})"
+        if not _is_overdue(settings, survey):
+            reason = f"{refusal}: correct the DNS record, or the name in --initial-cluster"
+            return Plan(Action.WAIT, "missing-members", reason)
     if refusal:
         return Plan(Action.REFUSE, "cannot-join", refusal)
     return _without_member_list(settings, survey)
@@ -49,9 +54,12 @@ def _without_member_list(settings: NodeSettings, survey: Survey) -> Plan:
         "cannot fetch cluster info from peer urls: could not retrieve cluster information from "
         "the given URLs"
     )
-    is_overdue = survey.seconds > PeerTimeouts(settings.election_timeout).join_progress
-    if is_overdue or not survey.responses:
+    if _is_overdue(settings, survey) or not survey.responses:
         return Plan(Action.REFUSE, "cannot-join", unreachable)
     errors = ", ".join(f"{url} ({survey.error_at(url)})" for url in survey.responses)
     reason = f"{unreachable}: {errors}; start a member there, or correct --initial-cluster"
     return Plan(Action.WAIT, "missing-members", reason)
+
+
+def _is_overdue(settings: NodeSettings, survey: Survey) -> bool:
+    return survey.seconds > PeerTimeouts(settings.election_timeout).join_progress
