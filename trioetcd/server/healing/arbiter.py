@@ -20,7 +20,7 @@ import trio
 from trioetcd.actors.cluster.urls import share_address
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.decision import records
-from trioetcd.server.healing.decision.facts import Own, Peer, Testimony
+from trioetcd.server.healing.decision.facts import Peer, Testimony
 from trioetcd.server.healing.decision.rules import Occasion, judge
 from trioetcd.server.healing.decision.verdict import Action, Question, Verdict
 from trioetcd.server.healing.refused_peers import RefusedPeers, log_fields
@@ -102,12 +102,9 @@ class Arbiter:
         """Record that a quorum has accepted this process."""
         self._address.note_entry()
         self._file.identity.evidence = replace(self._evidence, peers_with_data=None)
-        own = self.own()
+        own = self._report.facts()
         if own.listing and not share_address(own.listing.peer_urls, own.urls):
             self._unlisted.check(self._tasks, own.id, own.standing.process, {})
-
-    def own(self) -> Own:
-        return self._report.facts()
 
     # -- Occasions.  A call that is not accepted raises EtcdError.
 
@@ -128,7 +125,7 @@ class Arbiter:
     async def admit_stream(self, caller: Introduction) -> Callable[[], None]:
         """Wait until the stream may begin, and return the check for each batch of its messages."""
         peer = await self._hear(caller, Occasion.STREAM) or self._peer_of(caller)
-        self._record(records.after_acceptance(self.own(), peer))
+        self._record(records.after_acceptance(self._report.facts(), peer))
         self._clients.forget_rival(peer.id)
         await self.note_healed(peer.standing.healed_at)
         accepted_with: object = None
@@ -180,7 +177,7 @@ class Arbiter:
 
     def _decide(self, peer: Peer, occasion: Occasion) -> Verdict:
         """Judge the peer and act.  A provisional verdict is reviewed in the background."""
-        verdict = judge(own := self.own(), peer, occasion)
+        verdict = judge(own := self._report.facts(), peer, occasion)
         self._record(records.after_verdict(own, peer, verdict))
         self._act(verdict, peer)
         if verdict.question and verdict.action is not Action.ASK:
@@ -199,7 +196,7 @@ class Arbiter:
         try:
             while True:
                 peer = await self._answer(question, peer, occasion)
-                verdict = judge(self.own(), peer, occasion)
+                verdict = judge(self._report.facts(), peer, occasion)
                 if verdict.question is not question:
                     break
                 if trio.current_time() >= deadline:
@@ -217,7 +214,7 @@ class Arbiter:
 
     async def _answer(self, question: Question, peer: Peer, occasion: Occasion) -> Peer:
         def suffices(testimony: Testimony) -> bool:
-            verdict = judge(self.own(), replace(peer, testimony=testimony), occasion)
+            verdict = judge(self._report.facts(), replace(peer, testimony=testimony), occasion)
             return verdict.question is not Question.TESTIMONY
 
         inquiries = self._inquiries
@@ -225,7 +222,7 @@ class Arbiter:
             case Question.WRITES:
                 return replace(peer, has_other_writes=await inquiries.has_other_writes(peer))
             case Question.RESPONDERS:
-                urls = self.own().membership.members[peer.id].peer_urls
+                urls = self._report.facts().membership.members[peer.id].peer_urls
                 return await inquiries.with_responders(peer, urls)
             case Question.TESTIMONY:
                 return replace(peer, testimony=await inquiries.testimony(peer, suffices))
@@ -235,7 +232,7 @@ class Arbiter:
                 return replace(peer, has_own_data=await inquiries.has_own_data(peer))
             case Question.DIVERGENCE:
                 await inquiries.until_voters_are_current()
-                self._record(records.after_read(self.own(), peer))
+                self._record(records.after_read(self._report.facts(), peer))
                 return peer
 
     # -- From a verdict to its effects
@@ -284,7 +281,7 @@ class Arbiter:
     async def _abstain_after_other_copies(self, reason: str) -> None:
         """Other copies on this side need this member's vote for their own linearizable read."""
         try:
-            if len(self.own().standing.voters - self._evidence.diverged.keys()) > 1:
+            if len(self._report.facts().standing.voters - self._evidence.diverged.keys()) > 1:
                 await trio.sleep(2 * LISTEN_SECONDS)
         finally:
             self._raft.abstain(reason)
@@ -311,7 +308,7 @@ class Arbiter:
         """Stop being a twin once the peers accept this process, and it has all of their writes."""
         while True:
             await self._inquiries.until_voters_are_current()
-            own = self.own()
+            own = self._report.facts()
             opened_at = [*map(self._links.active_since, own.membership.members.keys() - {own.id})]
             is_accepted = any(at is not None and at > self._refused_as_twin_at for at in opened_at)
             if is_accepted or not opened_at:
@@ -321,10 +318,10 @@ class Arbiter:
     async def _report_real_cluster(self) -> None:
         """Keep the log and the metrics informed, even while that cluster is silent."""
         while (real := self._evidence.real_cluster) and (
-            reason := records.why_not_to_serve(self.own())
+            reason := records.why_not_to_serve(self._report.facts())
         ):
             is_reported = any(one.id == real.witness and one.host for one in self.refused.current)
-            if not (is_reported or self.is_outgrown or self.own().abstains):
+            if not (is_reported or self.is_outgrown or self._report.facts().abstains):
                 verdict = Verdict(Action.STOP_SERVING, real.rule, reason)
                 self.refused.note(Peer(real.witness, real.witness_urls), verdict)
             await trio.sleep(MAX_PAUSE)
@@ -358,7 +355,7 @@ class Arbiter:
                 self._links.reconnect(member)  # its URL may lead to another process now
                 self._links.introduce_again()
                 self._raft.unreachable(member)  # a replica forgets what the earlier one has said
-        is_removed = self.own().membership.is_removed
+        is_removed = self._report.facts().membership.is_removed
         for member in [*filter(is_removed, self._healed_at)]:
             del self._healed_at[member]
         await self._file.require_saved(

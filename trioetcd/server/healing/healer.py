@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from trioetcd.server.healing.client_refusal import ClientRefusal
     from trioetcd.server.healing.given_up import GivenUpData
     from trioetcd.server.healing.origins import Origins
+    from trioetcd.server.healing.self_report import SelfReport
     from trioetcd.server.peer.links import Links
     from trioetcd.wire.support.log import Log
 
@@ -90,6 +91,7 @@ class Healer:
         wal: WalActor,
         links: Links,
         origins: Origins,
+        report: SelfReport,
         arbiter: Arbiter,
         clients: ClientRefusal,
         given_up: GivenUpData,
@@ -114,6 +116,7 @@ class Healer:
         self._wal = wal
         self._links = links
         self._origins = origins
+        self._report = report
         self._arbiter = arbiter
         self._clients = clients
         self.given_up = given_up
@@ -175,7 +178,7 @@ class Healer:
         """Ask for a snapshot.  Returns what the member waits for, or nothing if it has arrived."""
         responses = await ask_standings(self._links, self._links.peers_without_replicas)
         older = {peer for peer, response in responses.items() if _is_older(response)}
-        own = self._arbiter.own()
+        own = self._report.facts()
         standings = {
             peer: response
             for peer, response in responses.items()
@@ -212,7 +215,7 @@ class Healer:
         """Returns like `_ask_leader`."""
         request = b"%x %x" % (self._core.id, abstainer.token)
         # After a restart, only the voters show that this member may have served as a copy.
-        if self._arbiter.is_outgrown or is_later_state(self._arbiter.own(), theirs):
+        if self._arbiter.is_outgrown or is_later_state(self._report.facts(), theirs):
             try:
                 await self.given_up.save()
             except (EtcdError, OSError) as error:
@@ -301,7 +304,7 @@ class Healer:
             why = "another process runs under this member's name, and has its peer URL"
         elif peer not in self._core.configuration.members:
             why = "it does not know this member"
-        elif self._arbiter.own().relation_to(standing.origin) is Relation.FOREIGN:
+        elif self._report.facts().relation_to(standing.origin) is Relation.FOREIGN:
             why = ForeignHistory.text
         elif standing.commit > self._core.log.committed and not has_diverged:
             why = f"it lacks entry {standing.commit}, which this member has applied"

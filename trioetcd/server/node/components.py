@@ -430,6 +430,7 @@ class Components:
             self.wal,
             self.links,
             self.origins,
+            self.self_report,
             self.arbiter,
             self.client_refusal,
             GivenUpData(self.backend, self.disk, directory, self.backend_executor, lack, log),
