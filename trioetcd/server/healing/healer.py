@@ -195,7 +195,8 @@ class Healer:
                 return await self._request_healing(abstainer, peer, standing)
         for peer in list(standings)[:1]:
             await self._links.add_members_of(peer)  # to name those that do not call
-        if may_give_up and not responses and self._may_be_alone:
+        may_be_alone = self._may_be_alone and not own.evidence.peers_with_data
+        if may_give_up and not responses and may_be_alone:
             raise CannotHeal(
                 f"{abstainer.reason}; no peer has connected to send a new log: if this member has "
                 f"peers, start them and then restart it; otherwise {LAST_RESORT}"
