@@ -48,7 +48,8 @@ class Survey:
     callers: tuple[str, ...] = ()  # the peer URLs of members that have connected to this one
     is_complete: bool = False  # each URL has responded or failed
     seconds: float = 0.0  # since the survey began
-    # The URLs of the members that are known to have data, even from before this member's restart.
+    # The URLs of the members that have data, even from before this member's restart.  After a
+    # restart, they include the `unreachable_callers` of before, which only may have data.
     peers_with_data: tuple[str, ...] = ()
 
     @cached_property

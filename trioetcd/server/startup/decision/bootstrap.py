@@ -31,9 +31,11 @@ def decide_on_bootstrap(settings: NodeSettings, disk: DiskState, survey: Survey)
         if view.is_restored and (own := view.member_at(settings.peer_urls)):
             return join_as(view, own)  # an empty store must not outvote the restore
     if survey.peers_with_data:
+        url = survey.peers_with_data[0]
         reason = (
-            f"it has no data, and the member at {survey.peers_with_data[0]} has data but has "
-            f"stopped responding: start that member; {how_to_begin_anew(settings)}"
+            f"it has no data, and the member at {url} may have the data, but does not respond "
+            f"({survey.error_at(url)}): start that member, or correct the error; "
+            f"{how_to_begin_anew(settings)}"
         )
         return Plan(Action.WAIT, "missing-members", reason)
     initial = InitialCluster(settings)
