@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import json
+from types import SimpleNamespace
+
 import pytest
 import trio
 
 from tests.sim.checks.violations import LostWrite
 from tests.sim.damage.images import Image
+from tests.sim.operators.simulation import run_production
 from tests.sim.operators.stories import (
     cut,
     expect_no_write,
@@ -23,12 +27,18 @@ from tests.sim.operators.stories import (
 from trioetcd.server.healing.decision import processes, rules
 from trioetcd.server.healing.evidence import Evidence
 from trioetcd.server.healing.identity import read_identity
+from trioetcd.testing.trace import Trace
 
 pytestmark = pytest.mark.slow
 
 
 def evidence_of(machine) -> Evidence:
     return read_identity(machine.member.disk, "data/member/identity").evidence
+
+
+async def health_of(machine) -> str:
+    response = await machine.member.node.web.health(SimpleNamespace(query=""))
+    return json.loads(response.body)["reason"]
 
 
 async def reboot(*machines) -> None:
@@ -138,6 +148,28 @@ def test_a_member_can_move_to_the_machine_of_a_refused_clone_before_its_update()
     run_story(play, 2)
 
 
+def test_a_twin_that_has_served_names_the_remedy_in_its_health():
+    async def play(operator, site):
+        original, *others = site.machines
+        await original.stop()
+        clone = operator.copy_of(original)
+        clone.start()
+        await site.require_write(clone)
+        original.start()
+        await trio.sleep(10)
+        assert evidence_of(clone).is_twin
+        reason = await health_of(clone)
+        assert reason.startswith("RAFT NO LEADER")
+        assert "if it is a clone, start it once with --force-new-cluster" in reason
+
+        assert await health_of(original) == ""
+        await stop(*others)
+        await trio.sleep(5)
+        assert await health_of(original) == "RAFT NO LEADER"
+
+    run_story(play, 3)
+
+
 def test_a_refused_clone_can_be_forced_and_grow():
     async def play(operator, site):
         await trio.sleep(1)
@@ -197,6 +229,25 @@ def test_a_wiped_first_member_also_remembers_the_voters_that_its_peer_has_listed
         assert evidence_of(first).peers_with_data.urls == (other.url,)
 
     run_story(play, 1)
+
+
+def test_a_wiped_first_member_remembers_a_caller_that_it_cannot_reach():
+    lines = []
+
+    async def play(operator, site):
+        [first], [peer] = site.voters, await grow(operator, site, 1)
+        await wipe(first)
+        site.cluster.network.block_dialing(first.member.name, peer.member.name)
+        first.start()
+        await expect_no_write(site, first, LostWrite)
+        await reboot(first)
+        await expect_no_write(site, first, LostWrite)
+        said = [line for line in lines if "waiting to start" in line][-1]
+        assert f"the member at {peer.url} may have the data, but does not respond" in said
+        site.cluster.network.allow_dialing(first.member.name, peer.member.name)
+        await site.check()
+
+    run_production(1, 1, play, Trace(lines.append))
 
 
 def test_members_that_wait_for_their_data_bootstrap_only_once_all_are_wiped():

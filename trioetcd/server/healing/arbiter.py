@@ -27,7 +27,7 @@ from trioetcd.server.healing.refused_peers import RefusedPeers, log_fields
 from trioetcd.server.healing.standing import Standing
 from trioetcd.server.healing.unlisted_warning import UnlistedWarning
 from trioetcd.server.peer.dialing.link_settings import LISTEN_SECONDS, MAX_PAUSE
-from trioetcd.server.peer.protocol import Introduction, Objection
+from trioetcd.server.peer.protocol import Introduction, Objection, Twin
 from trioetcd.wire.errors import Refused, Status
 
 if TYPE_CHECKING:
@@ -105,6 +105,10 @@ class Arbiter:
         own = self._report.facts()
         if own.listing and not share_address(own.listing.peer_urls, own.urls):
             self._unlisted.check(self._tasks, own.id, own.standing.process, {})
+
+    def why_left_out(self) -> str:
+        """Why the peers refuse this member, with the remedy; empty unless it is a twin."""
+        return str(Twin()) if self._evidence.is_twin else ""
 
     # -- Occasions.  A call that is not accepted raises EtcdError.
 

@@ -77,6 +77,7 @@ class Node:
             parts.reads,
             parts.gate,
             PeerCheck(parts.member_id, parts.membership, parts.links),
+            parts.arbiter.why_left_out,
             log,
         )
         self.log = log

@@ -81,9 +81,12 @@ class ClientPages(Pages):
         reads: Reads,
         gate: Gate,
         peers: PeerCheck,
+        why_left_out: Callable[[], str],
         log: Log,
     ) -> None:
+        """`why_left_out` says why the peers refuse this member, if it knows that they do."""
         self._gate = gate
+        self._why_left_out = why_left_out
         self._log = log
         self._tree = tree
         self._membership = membership
@@ -139,7 +142,7 @@ class ClientPages(Pages):
             return MemberDiskFull.text
         if not self._status.leader:
             self._log.warning("serving /health false; no leader")
-            return "RAFT NO LEADER"
+            return f"RAFT NO LEADER: {why}" if (why := self._why_left_out()) else "RAFT NO LEADER"
         try:
             await self._reads.current()
         except EtcdError as refusal:
