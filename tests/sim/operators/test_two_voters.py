@@ -6,11 +6,24 @@ import pytest
 import trio
 
 from tests.sim.checks.violations import LostWrite
+from tests.sim.cluster import at_once, within
 from tests.sim.damage.healing import damage, refusal
+from tests.sim.damage.images import Image
 from tests.sim.operators.procedures import list_each_other
-from tests.sim.operators.stories import expect_no_write, grow, run_story, wipe
+from tests.sim.operators.simulation import run_production
+from tests.sim.operators.site import Site
+from tests.sim.operators.stories import (
+    expect_no_write,
+    grow,
+    refused_clone,
+    roll_back,
+    run_story,
+    stop,
+    wipe,
+)
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType
+from trioetcd.testing.trace import Trace
 
 pytestmark = pytest.mark.slow
 
@@ -38,6 +51,99 @@ def test_a_wiped_voter_recovers_with_its_usual_settings(flags, other):
         await site.check()
 
     run_story(play, 1 if flags in ("alone", "join") else 2)
+
+
+@pytest.mark.parametrize("stray", ["old machine", "clone", "refused clone"])
+def test_a_wiped_voter_is_healed_by_its_moved_peer_although_a_copy_calls_first(stray):
+    async def play(operator, site):
+        wiped, old = site.machines
+        await trio.sleep(1)
+        before_move = Image.of(old.member)
+        copy = await refused_clone(operator, old) if stray == "refused clone" else old
+        if stray == "clone":
+            copy = operator.copy_of(old)
+        moved = await operator.move_member(site, old)
+        await site.check()
+        await wipe(wiped)
+        await roll_back({old: before_move})
+        list_each_other(site.machines)
+        await stop(copy)
+        copy.start()
+
+        site.cluster.network.block_dialing(moved.member.name, wiped.member.name)
+        wiped.start()
+        await trio.sleep(1)
+        site.cluster.network.allow_dialing(moved.member.name, wiped.member.name)
+        await site.check()
+
+    run_story(play, 2)
+
+
+def test_a_wiped_first_member_waits_for_a_peer_that_stops_during_its_startup():
+    lines = []
+
+    async def play(operator, site):
+        [first], [second] = site.voters, await grow(operator, site, 1)
+        await wipe(first)
+        first.start()
+        with within(5, "the decision to recover"):
+            await at_once(lambda: "lost-data" in "".join(lines))
+        await stop(second)
+        await expect_no_write(site, first, LostWrite)
+        assert first.member.is_up, first.member.last_error
+        second.start()
+        await site.check()
+
+    run_production(1, 1, play, Trace(lines.append))
+
+
+def test_a_wiped_voter_finds_its_restarted_peer_under_another_name_in_join():
+    async def play(operator, site):
+        [intact], [wiped] = site.voters, await grow(operator, site, 1)
+        site.cluster.network.dns._addresses["alias"] = intact.member.name
+        wiped.configure(join=("http://alias:2379",))
+        await wipe(wiped)
+        await stop(intact)
+        intact.start()
+        wiped.start()
+        await site.check()
+
+    run_story(play, 1)
+
+
+def test_a_wiped_voter_names_its_restarted_peer_if_join_has_a_load_balancer():
+    async def play(operator, site):
+        [intact], [wiped] = site.voters, await grow(operator, site, 1)
+        wiped.configure(join=("http://balancer:2379",))
+        await wipe(wiped)
+        await stop(intact)
+        intact.start()
+        wiped.start()
+        with within(60, "the attempt to join"):
+            await wiped.member.ended()
+        [url] = intact.member.settings.client_urls
+        assert f"add {url} to --join" in str(wiped.member.last_error)
+        wiped.configure(join=("http://balancer:2379", url))
+        wiped.start()
+        await site.check()
+
+    run_story(play, 1)
+
+
+def test_a_voter_that_joins_another_cluster_does_not_return_to_a_forgotten_peer():
+    async def play(operator, site):
+        [forgotten], [wiped] = site.voters, await grow(operator, site, 1)
+        await wipe(wiped)
+        first = operator.new_machine()
+        successor = Site("successor", site.cluster, [first, wiped])
+        wiped.configure(join=first.member.settings.client_urls)
+        wiped.start()
+        await trio.sleep(10)
+        assert forgotten.member.is_up
+        first.start()
+        await successor.check()
+
+    run_story(play, 1)
 
 
 def test_a_voter_that_has_bootstrapped_while_the_other_was_down_recovers():

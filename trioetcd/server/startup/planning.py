@@ -148,11 +148,15 @@ class Planner:
             return Response(error=str(error))
 
     async def _aliases(self, view: ClusterView) -> Aliases:
-        if not self._settings.joins:
+        """Compare the URLs by which the settings name the cluster with those in a peer's list."""
+        settings, network = self._settings, self._seams.network
+        if settings.join and len(view.voters) == 2 and (peer := view.member(view.responder)):
+            return await find_aliases(network, settings.join, peer.client_urls)
+        if not settings.joins:
             return Aliases()
-        configured = [url for urls in self._settings.bootstrap_cluster.values() for url in urls]
+        configured = [url for urls in settings.bootstrap_cluster.values() for url in urls]
         listed = [url for member in view.members for url in member.peer_urls]
-        return await find_aliases(self._seams.network, configured, listed)
+        return await find_aliases(network, configured, listed)
 
     async def _lacks_leader(self, url: str, view: ClusterView) -> bool:
         """Whether a peer with a history says that it has no leader.  Raises Refused."""

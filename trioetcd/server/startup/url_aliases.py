@@ -1,4 +1,4 @@
-"""Finds out which URLs of `--initial-cluster` are other names for a cluster's listed peer URLs.
+"""Finds out which URLs of `--initial-cluster` or `--join` are other names for listed URLs.
 
 An operator may add a member by its IP address, and start it with host names, or the reverse.
 Source: etcd pkg/netutil (URLStringsEqual).

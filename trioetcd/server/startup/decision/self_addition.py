@@ -40,24 +40,24 @@ def decide_with_join_urls(settings: NodeSettings, disk: DiskState, survey: Surve
         return _find_place(settings, disk, [view])
     if not response.error:
         return ASKING
+    reason = f"{','.join(settings.join)}: {response.error}"
     # A member that has restarted opens its client port only with a leader.  If it is one of two
     # voters, it needs this member for that, and is found because it connects to this one.
-    for view in survey.histories.values():
-        if _is_at_join_url(settings, view) and len(view.voters) == 2:
-            own = started_member(view, settings)
-            if own is not None and _keeps_id(own, settings, disk):
+    for url, view in survey.histories.items():
+        own, peer = started_member(view, settings), view.member(view.responder)
+        if own and peer and len(view.voters) == 2 and _keeps_id(own, settings, disk):
+            if share_address(peer.client_urls, settings.join) or survey.responses[url].aliases.urls:
                 return recover_as(settings, view, own)
-    reason = f"{','.join(settings.join)}: {response.error}"
+            # It may also be a forgotten machine of a cluster that this member is meant to leave.
+            reason += (
+                f"; the member at {url} has seen this one run: to recover from that member, add "
+                f"{','.join(peer.client_urls) or 'a client URL of it'} to --join"
+            )
     if survey.seconds > PeerTimeouts(settings.election_timeout).join_progress:
         return Plan(Action.REFUSE, "cannot-join", f"cannot join the cluster: {reason}")
     return Plan(
         Action.WAIT, "missing-members", f"{reason}; start a member there, or correct --join"
     )
-
-
-def _is_at_join_url(settings: NodeSettings, view: ClusterView) -> bool:
-    responder = view.member(view.responder)
-    return responder is not None and share_address(responder.client_urls, settings.join)
 
 
 def decide_with_founders(settings: NodeSettings, disk: DiskState, survey: Survey) -> Plan:
