@@ -27,6 +27,7 @@ from trioetcd.actors.backend.backend import Backend, Layer, limit_bytes
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import Engine, MapFull, Row, Snapshot, size_fields
 from trioetcd.actors.backend.errors import DatabaseDamaged
+from trioetcd.actors.backend.scrub import Scrub
 from trioetcd.actors.kernel import Call, Continuation, Executor, Inbox, Notice
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.go import show_duration
@@ -51,16 +52,9 @@ FEW_BYTES = 1 << 20  # of changes, below which they wait for the whole batch int
 QUOTA_SHARE = 1024  # the quota counts committed changes, so it may be exceeded by this fraction
 LARGE_COMMIT_BYTES = 2 << 20  # other fdatasyncs wait some milliseconds for so much
 FULL_DISK_PAUSE = 0.2  # seconds between looks at a full disk
-# Limits of a step of the scrub.  Each step maps the file and finds its place again, so short steps
-# make a pass expensive.
-SCRUB_BYTES, SCRUB_SECONDS = 4 << 20, 0.005
-SCRUB_SHARE = 0.003  # of a CPU core
-MAX_SCRUB_CHARGE = 0.05  # CPU seconds for one step; see `scrub_pause`
-MIN_SCRUB_PAUSE = 0.04  # seconds between steps
-# A defragmentation's copy is verified outside of that budget; see `_verify_copy`.
+# A defragmentation's copy is verified outside of the scrub's budget; see `_verify_copy`.
 EARLY_VERIFIED_BYTES = 64 << 20  # before it replaces the database: half a second
 VERIFIED_BYTES = 256 << 10  # of those in one step: 1 to 3 ms
-HURRIED_SCRUB_PAUSE = 0.01  # seconds between the steps for the rest
 
 T = TypeVar("T")
 
@@ -354,9 +348,8 @@ async def run_backend(
     actor makes a last commit before it stops.  `scrub_interval` is the pause before each pass of
     the scrub, in seconds.  `cpu_seconds` returns the CPU time of the event loop's thread.
     """
-    actor = _Committer(
-        handle, executor, schedule, times, directory, log, scrub_interval, cpu_seconds, room
-    )
+    scrub = Scrub(handle.backend.engine, scrub_interval, trio.current_time, cpu_seconds)
+    actor = _Committer(handle, executor, schedule, times, directory, log, scrub, room)
     with handle.inbox:
         task_status.started(handle)
         try:
@@ -380,11 +373,10 @@ class _Committer:
         times: CommitTimes,
         directory: str,
         log: Log,
-        scrub_interval: float,
-        cpu_seconds: Callable[[], float],
+        scrub: Scrub,
         room: Room,
     ) -> None:
-        self._cpu_seconds = cpu_seconds
+        self._scrub = scrub
         self._room = room
         self._handle = handle
         self._backend = handle.backend
@@ -396,18 +388,15 @@ class _Committer:
         self._log = log
         self._pending_since: float | None = None  # when the first uncommitted change was reported
         self._commit_at = math.inf
-        self._scrub_interval = scrub_interval
-        self._scrub_at = trio.current_time() + scrub_interval
-        self._is_hurried = False  # the scrub's pass verifies a defragmentation's copy
 
     @property
     def deadline(self) -> float:
-        return min(self._commit_at, self._scrub_at)
+        return min(self._commit_at, self._scrub.due_at)
 
     def step(self, messages: list[Changed | Suspected | Call[Any]]) -> Continuation | None:
         """Commit if a caller waits, the batch is full or the time has come; else wait for more."""
         handle, now = self._handle, trio.current_time()
-        if now >= self._scrub_at:
+        if now >= self._scrub.due_at:
             self._step_scrub()
         if self._pending_since is None:
             if not messages:
@@ -423,31 +412,16 @@ class _Committer:
         return partial(self._commit_and_respond, calls)
 
     def _step_scrub(self) -> None:
-        before = self._cpu_seconds()
-        has_more = self._scrub(trio.current_time())
-        pause = scrub_pause(self._cpu_seconds() - before)
-        if not has_more:
-            self._is_hurried, pause = False, max(pause, self._scrub_interval)
-        self._scrub_at = trio.current_time() + (HURRIED_SCRUB_PAUSE if self._is_hurried else pause)
-
-    def _scrub(self, began: float) -> bool:
-        """Verify the next part of the database.  Returns False at the end of a pass."""
         if self._handle.damage:
-            return False
-        size, steps = 0, long_steps()
+            self._scrub.skip_pass()
+            return
+        began = trio.current_time()
         try:
-            with closing(self._engine.scrub()) as parts:
-                for part in parts:
-                    size += part
-                    if size >= SCRUB_BYTES or trio.current_time() - began >= SCRUB_SECONDS:
-                        return True
+            if self._scrub.step():
+                self._handle.scrubs += 1
         except DatabaseDamaged as error:
             self._handle.set_damage(str(error))
-        else:
-            self._handle.scrubs += 1
-        finally:
-            steps.ended("scrub", began)
-        return False
+        long_steps().ended("scrub", began)
 
     async def _check(self) -> None:
         """Verify the whole database on the executor."""
@@ -585,7 +559,7 @@ class _Committer:
 
     async def _defragment(self, call: Defragment) -> None:
         handle, engine, began = self._handle, self._engine, trio.current_time()
-        while self._is_hurried:  # another copy would restart the pass
+        while self._scrub.is_hurried:  # another copy would restart the pass
             self._step_scrub()
             await trio.lowlevel.checkpoint()
         if handle.damage:
@@ -611,7 +585,7 @@ class _Committer:
         finally:
             handle.is_defragmenting = False
         if not is_verified:
-            self._is_hurried, self._scrub_at = True, trio.current_time()
+            self._scrub.hurry()
         await self._executor.run(engine.sync_swap)
         await self.commit()  # closes the old file, so that the caller finds its space free
         seconds = trio.current_time() - began
@@ -672,14 +646,6 @@ class _Committer:
                 if not self._room.is_full(0):
                     raise
             await trio.sleep(FULL_DISK_PAUSE)
-
-
-def scrub_pause(cpu_seconds: float) -> float:
-    """Return the pause after a step of the scrub that keeps it within SCRUB_SHARE.
-
-    The charge is limited, or a garbage collection within the step would stop the scrub for minutes.
-    """
-    return max(MIN_SCRUB_PAUSE, min(cpu_seconds, MAX_SCRUB_CHARGE) / SCRUB_SHARE)
 
 
 async def _write(layer: Layer, backend: Backend) -> None:

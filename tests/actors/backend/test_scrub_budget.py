@@ -8,21 +8,19 @@ import pytest
 import trio
 
 from tests.actors.backend.world import Times
-from trioetcd.actors.backend import actor
-from trioetcd.actors.backend.actor import (
-    MIN_SCRUB_PAUSE,
-    SCRUB_BYTES,
-    SCRUB_SECONDS,
-    SCRUB_SHARE,
-    BackendActor,
-    CommitSchedule,
-    run_backend,
-    scrub_pause,
-)
+from trioetcd.actors.backend import actor, scrub
+from trioetcd.actors.backend.actor import BackendActor, CommitSchedule, run_backend
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import KEY, LEASE
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine
+from trioetcd.actors.backend.scrub import (
+    MIN_SCRUB_PAUSE,
+    SCRUB_BYTES,
+    SCRUB_SECONDS,
+    SCRUB_SHARE,
+    scrub_pause,
+)
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.wire.errors import Refused
 from trioetcd.wire.support.log import NullLog
@@ -101,7 +99,7 @@ async def test_a_large_copy_is_verified_soon_and_delays_no_commit(
     then, tmp_path, monkeypatch, autojump_clock
 ):
     monkeypatch.setattr(actor, "EARLY_VERIFIED_BYTES", 16 << 10)
-    monkeypatch.setattr(actor, "SCRUB_BYTES", 4 << 10)
+    monkeypatch.setattr(scrub, "SCRUB_BYTES", 4 << 10)
     with closing(LMDBEngine(tmp_path, fsync=False)) as engine:
         async with background_tasks() as nursery:
             handle = await start(nursery, engine)
