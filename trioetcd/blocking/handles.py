@@ -37,8 +37,13 @@ class _Acquired(NamedTuple):
     is_in_with: bool  # and not from `acquire`
 
     @property
+    def ties_to_caller(self) -> tuple[bool, bool]:
+        """Whether it is from the caller's context, which counts more, and from its function."""
+        return self.block in limits.entered(), self.frame is calling_frame()
+
+    @property
     def is_callers(self) -> bool:
-        return self.block in limits.entered() or self.frame is calling_frame()
+        return any(self.ties_to_caller)
 
 
 class Lock:
@@ -182,12 +187,10 @@ class Lock:
         acquired = self._unreleased()[::-1]
         if not acquired:
             raise RuntimeError(NOT_ACQUIRED)
-        entered: tuple[object, ...] = limits.entered()
-        frame = calling_frame()
 
         def closeness(one: _Acquired) -> tuple[bool, ...]:
-            is_own = one.block in entered, one.frame is frame
-            return *is_own, self._is_shared and not (one.is_in_with or any(is_own))
+            ties = one.ties_to_caller
+            return *ties, self._is_shared and not (one.is_in_with or any(ties))
 
         return max(acquired, key=closeness)
 
