@@ -100,7 +100,9 @@ def test_a_wiped_first_member_waits_for_a_peer_that_stops_during_its_startup():
 def test_a_wiped_voter_finds_its_restarted_peer_under_another_name_in_join():
     async def play(operator, site):
         [intact], [wiped] = site.voters, await grow(operator, site, 1)
-        site.cluster.network.dns._addresses["alias"] = intact.member.name
+        dns, aliases = site.cluster.network.dns, {"alias": intact.member.name}
+        look_up = dns.look_up
+        dns.look_up = lambda source, name: look_up(source, aliases.get(name, name))
         wiped.configure(join=("http://alias:2379",))
         await wipe(wiped)
         await stop(intact)
