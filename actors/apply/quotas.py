@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterable
-from itertools import islice
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import ALARM, QUOTA_ROW
@@ -341,7 +340,7 @@ class _Tally:
         """Like `count_keys`, for the keys in [start, stop)."""
         if self.fills_slice():
             yield
-        while keys := list(islice(self._index.keys(start, stop), COUNTED_KEYS)):
+        while keys := self._index.keys(start, stop, COUNTED_KEYS):
             yield from self.count_keys(keys, sign)
             start = keys[-1] + b"\0"
 

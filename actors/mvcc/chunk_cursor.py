@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator, Sequence
-from itertools import islice
 from typing import cast
 
 from trioetcd.actors.backend.row_cache import frame_rows
@@ -138,7 +137,7 @@ class ChunkCursor:
         """Find the row keys of the next keys."""
         index, start, stop = self._index, self._start, self._stop
         if index.last <= revision:
-            keys = list(islice(index.keys(start, stop), SLICE_KEYS))
+            keys = index.keys(start, stop, SLICE_KEYS)
             entries: Sequence[tuple[int, ...]] = index.records(keys)
         else:
             keys = index.all_keys(start, stop, SLICE_KEYS, revision)

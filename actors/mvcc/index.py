@@ -8,8 +8,6 @@ keeps its pauses short with a million keys.
 Live keys are in one ordered list.  Deleted keys that have not been compacted are in another.  The
 size of a range thus takes two searches, and reads of the current revision never see a deleted key.
 Its size at an older revision follows from that, and from the keys created and deleted since.
-New keys are buffered before they join a list: merging a batch costs less than inserting keys one by
-one, and a key that is soon deleted again costs nothing.
 
 Pure.  Rebuilt at startup by one scan of the rows.
 Source: etcd server/storage/mvcc/index.go, key_index.go.
@@ -23,8 +21,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
-from sortedcontainers import SortedList
-
+from trioetcd.actors.mvcc.key_set import KeySet
 from trioetcd.actors.mvcc.step_limits import DISTRIBUTED_ITEMS, Slices, merge_in_slices
 
 Record = tuple[int, int, int, int]
@@ -33,71 +30,8 @@ Record = tuple[int, int, int, int]
 KeyRevision = tuple[int, int, bool]
 """One revision of a key: main, sub, and whether it is a deletion."""
 
-UNSORTED_KEYS = 1000  # buffered before they are merged into a list: 1 to 2 ms
 _PAST = struct.Struct("=qq")  # an older revision: main, and sub * 2, plus 1 for a deletion
 _pack, _unpack_from, _PAST_BYTES = _PAST.pack, _PAST.unpack_from, _PAST.size
-
-
-class _KeySet:
-    """An ordered set of keys.
-
-    Invariant: a key is in `_ordered` or in `_unsorted`, not in both.
-    """
-
-    def __init__(self) -> None:
-        self._ordered: SortedList = SortedList()
-        self._unsorted: dict[bytes, None] = {}
-
-    def __len__(self) -> int:
-        return len(self._ordered) + len(self._unsorted)
-
-    def __iter__(self) -> Iterator[bytes]:
-        keys: Iterator[bytes] = iter(self.in_order())
-        return keys
-
-    def count(self, start: bytes, stop: bytes | None) -> int:
-        """Return the number of keys in [start, stop)."""
-        ordered = self.in_order()
-        end: int = len(ordered) if stop is None else ordered.bisect_left(stop)
-        first: int = ordered.bisect_left(start)
-        return end - first if end > first else 0
-
-    def add(self, key: bytes) -> None:
-        """Add a key that is not in the set."""
-        self._unsorted[key] = None
-        if len(self._unsorted) >= UNSORTED_KEYS:
-            self.in_order()
-
-    def remove(self, key: bytes) -> None:
-        """Remove a key that is in the set."""
-        if key in self._unsorted:
-            del self._unsorted[key]
-        else:
-            self._ordered.remove(key)
-
-    def remove_run(self, keys: list[bytes]) -> None:
-        """Remove keys that follow each other in the set."""
-        ordered = self.in_order()
-        at = ordered.index(keys[0])
-        del ordered[at : at + len(keys)]
-
-    def update(self, keys: list[bytes]) -> None:
-        """Add sorted keys that are not in the set."""
-        self._ordered.update(keys)
-
-    def in_order(self) -> SortedList:
-        """Return all keys, in order."""
-        if self._unsorted:
-            self._ordered.update(sorted(self._unsorted))
-            self._unsorted.clear()
-        return self._ordered
-
-    def between(self, start: bytes, stop: bytes | None) -> Iterator[bytes]:
-        """Iterate over the keys in [start, stop), in order.  Invalid after a change."""
-        if stop is not None and stop <= start:
-            return iter(())
-        found: Iterator[bytes] = self.in_order().irange(start, stop, inclusive=(True, False))
-        return found
 
 
 class _Journal:
@@ -140,8 +74,8 @@ class KeyIndex:
     def __init__(self) -> None:
         self._newest: dict[bytes, Record] = {}
         self._past: dict[bytes, bytearray] = {}  # packed older revisions, oldest first
-        self._live = _KeySet()
-        self._dead = _KeySet()
+        self._live = KeySet()
+        self._dead = KeySet()
         self._created = _Journal()
         self._deleted = _Journal()
         self.last = 0  # main revision of the last change
@@ -165,7 +99,7 @@ class KeyIndex:
             return main, 1
         old_main, old_sub, create, version = newest
         if version == 0:  # the key was deleted, and is created anew
-            self._dead.remove(key)
+            self._dead.remove([key])
             self._live.add(key)
             self._created.add(key, main)
             create = main
@@ -180,7 +114,7 @@ class KeyIndex:
 
     def delete(self, key: bytes, main: int, sub: int) -> None:
         """Add the deletion of a live key."""
-        self._live.remove(key)
+        self._live.remove([key])
         self._dead.add(key)
         self._add_deletion(key, main, sub)
 
@@ -188,7 +122,7 @@ class KeyIndex:
         """Add deletions of live keys that follow each other.  Their subs count from `sub`."""
         if not keys:
             return
-        self._live.remove_run(keys)
+        self._live.remove(keys)
         self._dead.update(keys)
         for at, key in enumerate(keys, sub):
             self._add_deletion(key, main, at)
@@ -254,15 +188,13 @@ class KeyIndex:
         """Return the number of live keys in [start, stop)."""
         return self._live.count(start, stop)
 
-    def keys(self, start: bytes, stop: bytes | None) -> Iterator[bytes]:
-        """Iterate over the live keys in [start, stop), in order.  Invalid after a change."""
-        return self._live.between(start, stop)
+    def keys(self, start: bytes, stop: bytes | None, limit: int) -> list[bytes]:
+        """Return the first `limit` live keys in [start, stop), in order."""
+        return self._live.between(start, stop, limit)
 
     def key_before(self, stop: bytes | None, distance: int) -> bytes:
         """Return the live key that is so many places before `stop`.  There must be one."""
-        live = self._live.in_order()
-        key: bytes = live[(len(live) if stop is None else live.bisect_left(stop)) - distance]
-        return key
+        return self._live.before(stop, distance)
 
     def records(self, keys: list[bytes]) -> list[Record]:
         """Return the newest record of each key.  All of them must be in the index."""
@@ -341,8 +273,8 @@ class KeyIndex:
 
         For a read at `revision`, keys that were deleted by then may be left out.
         """
-        found = list(islice(self._live.between(start, stop), limit))
-        dead = list(islice(self._dead.between(start, stop), limit))
+        found = self._live.between(start, stop, limit)
+        dead = self._dead.between(start, stop, limit)
         if dead and revision is not None:
             since = self._deleted.after(revision)
             if len(since) <= DISTRIBUTED_ITEMS:
@@ -387,7 +319,7 @@ class KeyIndex:
         if newest[3] == 0 and newest[0] < revision and len(gone) < limit:
             gone.append((newest[0], newest[1], True))
             del self._newest[key]
-            self._dead.remove(key)
+            self._dead.remove([key])
         return gone
 
 

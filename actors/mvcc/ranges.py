@@ -11,7 +11,6 @@ Source: etcd server/etcdserver/txn/range.go.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from itertools import islice
 from operator import attrgetter, itemgetter
 from typing import Any, Protocol, cast
 
@@ -291,7 +290,7 @@ class RangeCursor:
             keys = min(keys, response.remaining + self._skipped)
         is_current = index.last <= self.revision
         if is_current:
-            examined = list(islice(index.keys(self._start, self._stop), keys))
+            examined = index.keys(self._start, self._stop, keys)
         else:
             examined = index.all_keys(self._start, self._stop, keys, self.revision)
         records = index.records(examined)

@@ -17,7 +17,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from itertools import islice
 from typing import NamedTuple, Protocol, cast
 
 from trioetcd.actors.backend.backend import Backend
@@ -329,7 +328,7 @@ class Store:
                 to be returned.  Nothing was deleted.
         """
         if request.range_end:
-            keys = list(self.index.keys(*bounds(request.key, request.range_end)))
+            keys = self.index.keys(*bounds(request.key, request.range_end), limit + 1)
             if len(keys) > limit:
                 raise StepLimitExceeded
         else:
@@ -354,7 +353,7 @@ class Store:
         deleted = 0
         previous = []
         self.counts.ranges += request.prev_kv
-        while keys := list(islice(self.index.keys(start, stop), DELETED_KEYS)):
+        while keys := self.index.keys(start, stop, DELETED_KEYS):
             if request.prev_kv:
                 rows = self._previous(keys)
                 previous += rows

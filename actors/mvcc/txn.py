@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Callable, Sequence
-from itertools import islice, repeat
+from itertools import repeat
 from typing import Any
 
 from trioetcd.actors.mvcc.checks import DEFAULT_MAX_TXN_OPS
@@ -404,7 +404,7 @@ def _slice(
     """Return the next keys, and the compared values of those that are alive."""
     index, revision = source.index, source.revision
     if index.last <= revision:
-        keys = list(islice(index.keys(start, stop), SLICE_KEYS))
+        keys = index.keys(start, stop, SLICE_KEYS)
         entries: Sequence[tuple[int, ...]] = index.records(keys)
         if target in _PLACES:
             return keys, list(map(operator.itemgetter(_PLACES[target]), entries))

@@ -11,7 +11,8 @@ KEYS = (b"a", b"a/", b"a/1", b"a/12", b"a/2", b"ab", b"b", b"b1", b"c", b"\xff",
 
 
 def recount(state: ReplicatedState, prefix: bytes) -> tuple[int, int]:
-    keys = [key for key in state.store.index.keys(b"", None) if key.startswith(prefix)]
+    index = state.store.index
+    keys = [key for key in index.keys(b"", None, len(index)) if key.startswith(prefix)]
     values = [mvccpb.KeyValue.FromString(state.store.current_row(key)).value for key in keys]
     return len(keys), sum(map(len, keys + values))
 

@@ -6,7 +6,7 @@ import pytest
 
 from tests.actors.mvcc.stores import commit, new_store, put
 from trioetcd.actors.backend.backend import Backend
-from trioetcd.actors.mvcc import index
+from trioetcd.actors.mvcc.key_set import KeySet
 from trioetcd.actors.mvcc.step_limits import SORTED_ITEMS
 from trioetcd.actors.mvcc.store import RESTORED_ROWS, read_state
 from trioetcd.wire.pb import etcdserverpb
@@ -27,7 +27,7 @@ def test_no_step_of_a_restore_reads_or_sorts_many_keys(monkeypatch: pytest.Monke
 
     rows = Backend(store.backend.engine)
     looked_at, steps = [0], []
-    scan, update = rows.scan, index._KeySet.update
+    scan, update = rows.scan, KeySet.update
 
     def counted_scan(*asked):
         found = scan(*asked)
@@ -39,7 +39,7 @@ def test_no_step_of_a_restore_reads_or_sorts_many_keys(monkeypatch: pytest.Monke
         update(self, keys)
 
     monkeypatch.setattr(rows, "scan", counted_scan)
-    monkeypatch.setattr(index._KeySet, "update", counted_update)
+    monkeypatch.setattr(KeySet, "update", counted_update)
     work = read_state(rows)
     while True:
         looked_at[0] = 0
@@ -54,7 +54,7 @@ def test_no_step_of_a_restore_reads_or_sorts_many_keys(monkeypatch: pytest.Monke
     assert max(steps[-KEYS // SORTED_ITEMS :]) <= SORTED_ITEMS
 
     assert found.revision == store.revision
-    assert list(found.index.keys(b"", None)) == list(store.index.keys(b"", None))
+    assert found.index.keys(b"", None, KEYS) == store.index.keys(b"", None, KEYS)
     every = found.index.all_keys(b"", None, KEYS)
     assert every == store.index.all_keys(b"", None, KEYS)
     assert len(every) == KEYS

@@ -94,7 +94,7 @@ def state_after(store: Store, run: Callable[[], object]) -> tuple[object, ...]:
         store.counts,
         leases.by_key,
         store.changes,
-        list(store.index.keys(b"", None)),
+        store.index.keys(b"", None, len(store.index)),
     )
 
 
