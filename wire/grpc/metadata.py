@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import base64
 import binascii
-import re
 from collections.abc import Iterable
 from urllib.parse import unquote_to_bytes
 
@@ -18,9 +17,8 @@ Metadata = dict[str, tuple[bytes, ...]]
 
 MONITOR_AGENT = "trioetcd-monitor"  # the user agent of `doctor`, `top` and the web page
 _RESERVED = frozenset({b"te", b"content-type", b"grpc-timeout", b"grpc-encoding"})
-_TIMEOUT = re.compile(rb"(\d{1,8})([HMSmun])")
 _UNIT_SECONDS = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
-_TIMEOUT_LIMIT = 99_999_999  # eight digits are allowed
+_TIMEOUT_DIGITS, _TIMEOUT_LIMIT = 8, 99_999_999
 
 
 def metadata_of(headers: Iterable[tuple[bytes, bytes]]) -> Metadata:
@@ -50,13 +48,13 @@ def _unbase64(value: bytes) -> bytes:
 
 def parse_timeout(value: bytes) -> float:
     """Parse a `grpc-timeout` into seconds.  Raises Refused with grpc-go's message."""
-    match = _TIMEOUT.fullmatch(value)
-    if match is None:
+    count, unit = value[:-1], value[-1:]
+    if not (count.isdigit() and len(count) <= _TIMEOUT_DIGITS and unit in _UNIT_SECONDS):
         shown = value.decode("ascii", "replace")
         raise Refused(
             Status.INTERNAL, f"malformed grpc-timeout: transport: malformed time: {shown}"
         )
-    return int(match[1]) * _UNIT_SECONDS[match[2]]
+    return int(count) * _UNIT_SECONDS[unit]
 
 
 def encode_timeout(seconds: float) -> bytes:

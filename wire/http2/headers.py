@@ -15,7 +15,6 @@ Source: RFC 7541.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable
-from itertools import chain
 from typing import Any, Generic, TypeVar
 
 from hpack import Encoder, HPACKError
@@ -25,7 +24,7 @@ from trioetcd.wire.http2.hpack_tables import (
     FIELD_BYTES,
     SHORT_BYTES,
     STATIC,
-    DynamicTable,
+    FieldTable,
     encode_length,
     expand,
     expand_short,
@@ -45,8 +44,8 @@ MAX_LITERALS = 16384  # literal fields that are skipped in a block that is too l
 LEADING_FIELDS = 32  # indexed ones that are decoded together, before their size is checked
 _TOO_LONG = bytes(TABLE_BYTES)  # stands for any string that does not fit the table
 _DYNAMIC = len(STATIC) + 1  # the first index of the dynamic table
-_FIRST = 0x80 | _DYNAMIC  # the byte that names that entry
 _ONE_BYTE = bytes(range(0x81, 0xFF))  # each is a whole indexed field
+_POSITIONS = bytes.maketrans(_ONE_BYTE, bytes(range(len(_ONE_BYTE))))  # in `FieldTable.fields`
 
 _Unread = tuple[bytes | int, int]  # a name, or its offset in the block; the value's offset
 
@@ -68,9 +67,8 @@ class BlockDecoder:
 
     def __init__(self, list_bytes: int) -> None:
         """`list_bytes` limits a block's fields, as SETTINGS_MAX_HEADER_LIST_SIZE counts them."""
-        self.changes = 0  # of the table; each may change what earlier blocks mean
+        self.table = FieldTable(TABLE_BYTES)
         self._list_bytes = list_bytes
-        self._table = DynamicTable(TABLE_BYTES)
 
     def decode(self, block: bytes) -> Headers:
         """Decode the fields of a whole block.
@@ -85,47 +83,43 @@ class BlockDecoder:
             raise BadBlock(str(error)) from error
 
     def _decode(self, block: bytes) -> Headers:
-        entries = self._table.entries
+        table, end = self.table, len(block)
         # Nearly all fields are indexed in one byte, and come before the others.
-        indexed = block[: len(block) - len(block.lstrip(_ONE_BYTE))][:LEADING_FIELDS]
-        fields = [STATIC[i - 0x81] if i < _FIRST else entries[i - _FIRST] for i in indexed]
-        at, end = len(fields), len(block)
-        left = self._list_bytes - sum(map(len, chain(*fields))) - at * FIELD_BYTES
-        if left < 0:
-            self._skim(block, at)
-            raise TooManyHeaders
-        while at < end:
+        leading = block[: end - len(block.lstrip(_ONE_BYTE))][:LEADING_FIELDS].translate(_POSITIONS)
+        fields = [*map(table.fields.__getitem__, leading)]
+        left = self._list_bytes - sum(map(table.sizes.__getitem__, leading))
+        at = len(leading)
+        while at < end and left >= 0:
             start, first = at, block[at]
-            if 0x80 < first < 0xFF:  # indexed, in one byte
-                field = STATIC[first - 0x81] if first < _FIRST else entries[first - _FIRST]
-                at += 1
-            elif first == 0xFF and block[at + 1] < 0x80:  # in two: timeouts have filled the table
-                field = entries[block[at + 1] + 0xFF - _FIRST]
-                at += 2
-            elif first & 0x80:  # indexed
-                index, at = _integer(block, at, 0x7F)
-                field = self._entry(index)
-            elif first & 0xE0 == 0x20:  # a size update
+            if first & 0xE0 == 0x20:  # a size update
                 if fields:
                     raise BadBlock("table size update behind a field")
                 at = self._resize(block, at)
                 continue
-            else:  # a literal: to be indexed, not, or never
-                index, at = _integer(block, at, 0x3F if first & 0x40 else 0x0F)
-                name, at = (self._entry(index)[0], at) if index else _string(block, at, left)
-                value, at = _string(block, at, left)
-                if value is None or name is None:
-                    self._skim(block, start)
-                    raise TooManyHeaders
-                field = name, value
-                if first & 0x40:
-                    self._table.add(field)
-                    self.changes += 1
+            prefix = 0x7F if first & 0x80 else 0x3F if first & 0x40 else 0x0F
+            index, at = first & prefix, at + 1
+            if index == prefix:
+                index, at = _integer(block, start, prefix)
+            if first & 0x80:  # indexed
+                if not index:
+                    raise BadBlock("index 0")
+                fields.append(table.fields[index - 1])
+                left -= table.sizes[index - 1]
+                continue
+            # A literal: to be indexed, not, or never.
+            name, at = (table.fields[index - 1][0], at) if index else _string(block, at, left)
+            value, at = _string(block, at, left)
+            if value is None or name is None:
+                at, left = start, -1
+                break
+            field = name, value
             fields.append(field)
-            left -= len(field[0]) + len(field[1]) + FIELD_BYTES
-            if left < 0:
-                self._skim(block, at)
-                raise TooManyHeaders
+            left -= len(name) + len(value) + FIELD_BYTES
+            if first & 0x40:
+                table.add(field)
+        if left < 0:
+            self._skim(block, at)
+            raise TooManyHeaders
         return tuple(fields)
 
     def _skim(self, block: bytes, at: int) -> None:
@@ -161,12 +155,14 @@ class BlockDecoder:
         behind = index - _DYNAMIC
         if 0 <= behind < len(added):
             return added[-1 - behind][0]
-        return self._entry(index - len(added) if behind >= 0 else index)[0]
+        if not index:
+            raise BadBlock("index 0")
+        return self.table.fields[index - 1 - (len(added) if behind >= 0 else 0)][0]
 
     def _add(self, block: bytes, added: list[_Unread]) -> None:
         """Add the last entries that fit the table, after one more that evicts all older ones."""
         fields: list[tuple[bytes, bytes]] = []
-        left = self._table.max_bytes
+        left = self.table.max_bytes
         for name, value_at in reversed(added):
             key = _string(block, name, TABLE_STRING_BYTES)[0] if isinstance(name, int) else name
             value = _string(block, value_at, TABLE_STRING_BYTES)[0]
@@ -177,22 +173,13 @@ class BlockDecoder:
             if left < 0:
                 break
         for field in reversed(fields):
-            self._table.add(field)
-            self.changes += 1
-
-    def _entry(self, index: int) -> tuple[bytes, bytes]:
-        if index >= _DYNAMIC:
-            return self._table.entries[index - _DYNAMIC]
-        if index == 0:
-            raise BadBlock("index 0")
-        return STATIC[index - 1]
+            self.table.add(field)
 
     def _resize(self, block: bytes, at: int) -> int:
         size, at = _integer(block, at, 0x1F)
         if size > TABLE_BYTES:
             raise BadBlock(f"table of {size} bytes")
-        self._table.resize(size)
-        self.changes += 1
+        self.table.resize(size)
         return at
 
 
@@ -214,7 +201,7 @@ def _integer(block: bytes, at: int, maximum: int) -> tuple[int, int]:
 def _string(block: bytes, at: int, maximum: int) -> tuple[bytes | None, int]:
     """Decode the string at `at`; return it and its end.  None for more than `maximum` bytes."""
     first = block[at]
-    length, at = _integer(block, at, 0x7F)
+    length, at = (first & 0x7F, at + 1) if first & 0x7F < 0x7F else _integer(block, at, 0x7F)
     end = at + length
     if end > len(block):
         raise BadBlock("string is cut short")
@@ -245,8 +232,6 @@ class HeaderDecoder(Generic[T]):
         self._too_many = too_many
         self._decoder = BlockDecoder(MAX_LIST_BYTES)
         self._cache: dict[bytes, T] = {}
-        # Counts changes of the table; between two, the same bytes mean the same headers
-        self._changes = 0
         self.get = self._cache.get  # looks up a block in the cache
         self.pending: T | None = None  # see `put_back`
 
@@ -262,19 +247,19 @@ class HeaderDecoder(Generic[T]):
         known, self.pending = self.pending or self._cache.get(block), None
         if known is not None:
             return known
-        decoder, is_kept = self._decoder, len(self._cache) < CACHED_BLOCKS
+        table = self._decoder.table
+        changes = table.changes
         try:
-            meaning = self._interpret(decoder.decode(block))
+            meaning = self._interpret(self._decoder.decode(block))
         except (TooManyHeaders, BlockTooLong) as error:
             if self._too_many is None or isinstance(error, BlockTooLong):
                 raise ConnectionFault(Code.ENHANCE_YOUR_CALM, "header list is too large") from error
-            meaning, is_kept = self._too_many, False
+            meaning = self._too_many
         except BadBlock as error:
             raise ConnectionFault(Code.COMPRESSION_ERROR, f"bad header block: {error}") from error
-        if decoder.changes != self._changes:
-            self._changes = decoder.changes
+        if table.changes != changes:
             self._cache.clear()
-        elif is_kept:
+        elif len(self._cache) < CACHED_BLOCKS and meaning is not self._too_many:
             self._cache[block] = meaning
         return meaning
 

@@ -8,7 +8,6 @@ Source: RFC 7541 §2.3, §4, §5.2, appendix B.
 from __future__ import annotations
 
 import sys
-from collections import deque
 from functools import lru_cache
 
 from hpack import Decoder
@@ -37,30 +36,38 @@ def _decode(block: bytes) -> list[Field]:
 
 
 STATIC = tuple(_decode(bytes(0x80 | index for index in range(1, _STATIC_FIELDS + 1))))
+_STATIC_SIZES = tuple(len(name) + len(value) + FIELD_BYTES for name, value in STATIC)
 
 
-class DynamicTable:
-    """The fields that a peer has indexed, the newest first."""
+class FieldTable:
+    """The static fields, followed by those that a peer has indexed, the newest first.
+
+    The field with index n is `fields[n - 1]`, and counts as `sizes[n - 1]` bytes, RFC 7541 §2.3.3.
+    """
 
     def __init__(self, max_bytes: int) -> None:
-        self.entries: deque[Field] = deque()
+        """`max_bytes` limits the peer's fields, which are the dynamic table."""
+        self.fields = list(STATIC)
+        self.sizes = list(_STATIC_SIZES)
         self.max_bytes = max_bytes
+        self.changes = 0  # each may change what earlier blocks mean
         self._bytes = 0
 
     def add(self, field: Field) -> None:
-        """A field that is larger than the table leaves it empty."""
-        self.entries.appendleft(field)
-        self._bytes += len(field[0]) + len(field[1]) + FIELD_BYTES
-        self._evict()
+        """A field that is larger than the dynamic table leaves it empty."""
+        size = len(field[0]) + len(field[1]) + FIELD_BYTES
+        self.fields.insert(_STATIC_FIELDS, field)
+        self.sizes.insert(_STATIC_FIELDS, size)
+        self._bytes += size
+        self.resize(self.max_bytes)
 
     def resize(self, max_bytes: int) -> None:
+        """Evict the oldest fields until the dynamic table has at most `max_bytes`."""
         self.max_bytes = max_bytes
-        self._evict()
-
-    def _evict(self) -> None:
-        while self._bytes > self.max_bytes:
-            name, value = self.entries.pop()
-            self._bytes -= len(name) + len(value) + FIELD_BYTES
+        self.changes += 1
+        while self._bytes > max_bytes:
+            self.fields.pop()
+            self._bytes -= self.sizes.pop()
 
 
 def encode_length(count: int, flag: int = 0) -> bytes:

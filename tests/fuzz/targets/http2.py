@@ -107,7 +107,7 @@ def check_header_blocks(data: bytes) -> None:
             if expected is None or is_padded:
                 return
             raise
-        assert ours._table.entries == theirs.header_table.dynamic_entries
+        assert ours.table.fields == [*headers.STATIC, *theirs.header_table.dynamic_entries]
 
 
 check = Choice(check_server, check_client, check_header_blocks)

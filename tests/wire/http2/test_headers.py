@@ -121,7 +121,7 @@ def test_the_table_survives_a_list_that_is_too_large() -> None:
             found = decoded_by_us(strict, data)
             assert found in (expected, "too many"), (seed, data.hex())
             refused += found == "too many"
-            assert strict._table.entries == patient._table.entries, seed
+            assert strict.table.fields == patient.table.fields, seed
     assert 50 < refused < 250
 
 

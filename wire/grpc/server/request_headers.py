@@ -130,42 +130,33 @@ class HeaderClassifier:
         self._known: dict[Headers, ClassifiedHeaders] = {}
 
     def __call__(self, headers: Headers) -> ClassifiedHeaders:
-        names = list(map(_name_of, headers))
-        timeouts = names.count(_TIMEOUT)
-        if timeouts > 1:
-            return self._interpret(headers)
-        at = names.index(_TIMEOUT) if timeouts else len(names)
-        others = headers[:at] + headers[at + 1 :]
-        known = self._known.get(others)
-        if known is None:
-            known = self._interpret(others)
-            if len(self._known) >= KNOWN_HEADS:
-                self._known.clear()
-            self._known[others] = known
-        if not timeouts:
+        at = len(headers) - 1
+        while at >= 0 and headers[at][0] != _TIMEOUT:  # it is usually one of the last fields
+            at -= 1
+        others = headers if at < 0 else headers[:at] + headers[at + 1 :]
+        known = self._known.get(others) or self._remember(others)
+        if at < 0:
             return known
-        if known.call is None or known.call.fault is not None:
+        shared = known.fast_call
+        if shared is None or shared.timeout is not None:
             return self._interpret(headers)
-        return self._with_timeout(headers, known.call, headers[at][1])
-
-    def _with_timeout(
-        self, headers: Headers, known: CallHeaders, timeout: bytes
-    ) -> ClassifiedHeaders:
-        context = known.context
-        call = CallHeaders(known.method, context, known.batch, known.body_bytes, known.counts)
+        same, fault = shared.context, None
         try:
-            call.timeout = seconds_of(timeout)
-            call.context = Context(
-                context.path,
-                context.metadata,
-                context.peer,
-                call.timeout,
-                context.encoding,
-                context.content_type,
-            )
-        except EtcdError as fault:
-            call.fault = fault
+            seconds = seconds_of(headers[at][1])
+        except EtcdError as error:
+            seconds, fault = None, error
+        context = Context(
+            same.path, same.metadata, same.peer, seconds, same.encoding, same.content_type
+        )
+        call = CallHeaders(shared.method, context, shared.batch, shared.body_bytes, shared.counts)
+        call.fault = fault
         return ClassifiedHeaders(headers, call)
+
+    def _remember(self, headers: Headers) -> ClassifiedHeaders:
+        if len(self._known) >= KNOWN_HEADS:
+            self._known.clear()
+        known = self._known[headers] = self._interpret(headers)
+        return known
 
     def _interpret(self, headers: Headers) -> ClassifiedHeaders:
         return classify(headers, self._registry, self._peer, self._batch_for)
