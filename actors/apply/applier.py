@@ -12,7 +12,7 @@ import math
 from collections import defaultdict
 from collections.abc import Callable
 from functools import partial
-from typing import ParamSpec, Protocol, TypeVar
+from typing import Protocol
 
 from google.protobuf.message import DecodeError
 
@@ -100,7 +100,7 @@ class Applier:
         self.is_awaited: Callable[[bytes], bool] = lambda _: True
         self._auth_applied = auth_applied
         self._apply: dict[int, Callable[[bytes], tuple[int, bytes]]] = {
-            FIELDS[name]: self.times.counted(FIELDS[name], step)
+            FIELDS[name]: step
             for name, step in {
                 "range": self._range,
                 "delete_range": self._delete_range,
@@ -116,7 +116,7 @@ class Applier:
         }
         # Used instead while authentication is on: they check the user's permissions, too.
         self._apply_for: dict[int, Callable[[bytes, Principal], tuple[int, bytes]]] = {
-            FIELDS[name]: self.times.counted(FIELDS[name], checked)
+            FIELDS[name]: checked
             for name, checked in {
                 "range": self._range_for,
                 "delete_range": self._delete_range_for,
@@ -137,22 +137,21 @@ class Applier:
             number, start, end = locate(data)
             if number == PUT:  # the hot path, which is not counted
                 return self._put(data, start, end)
-            if self.auth.enabled and number in self._apply_for:
-                return self._apply_for[number](data[start:end], self._author_of(data, end))
             if number == TXN:
                 answer = self._txn(data, start, end)
-                self.times.count(TXN)
-                return answer
-            payload = data[start:end]
-            step = self._apply.get(number)
-            if step is None:
-                return self._apply_rare(number, payload, data, index)
-            return step(payload)
+            elif self.auth.enabled and number in self._apply_for:
+                answer = self._apply_for[number](data[start:end], self._author_of(data, end))
+            elif number in self._apply:
+                answer = self._apply[number](data[start:end])
+            else:
+                return self._apply_rare(number, data[start:end], data, index)
         except EtcdError as refusal:
             self.times.refused(number)
             return refusal
         except (Malformed, DecodeError) as error:
             return self._apply_v2(data, index, f"it cannot be read ({error})")
+        self.times.count(number)
+        return answer
 
     def finish(self, data: bytes, work: Slices[tuple[int, bytes]]) -> Slices[Result]:
         """Apply in slices an entry for which `apply` has raised NeedsIncrementalRun.
@@ -402,10 +401,6 @@ class CheckedTxns:
         return found and found[1]
 
 
-P = ParamSpec("P")
-T = TypeVar("T")
-
-
 def operation_name(number: int) -> str:
     """Name of an operation in etcd's metrics: `lease_grant` is LeaseGrant."""
     return "".join(word.capitalize() for word in NAMES[number].split("_"))
@@ -430,16 +425,6 @@ class ApplyTimes:
         self.v2_requests = 0  # requests of the v2 API in the present slice
         # Requests of the present slice other than successful puts, by kind and success.
         self._counted: defaultdict[tuple[int, bool], int] = defaultdict(int)
-
-    def counted(self, number: int, step: Callable[P, T]) -> Callable[P, T]:
-        """Wrap the function of an operation other than a put, so that each success is counted."""
-
-        def run(*args: P.args, **kwargs: P.kwargs) -> T:
-            answer = step(*args, **kwargs)
-            self.count(number)
-            return answer
-
-        return run
 
     def count(self, number: int) -> None:
         """Count a successful operation of the present slice."""

@@ -81,6 +81,7 @@ class KeyIndex:
         self.last = 0  # main revision of the last change
         # The newest record of a key, or None; bound, because every request calls it.
         self.get = self._newest.get
+        self.count = self._live.count  # the number of live keys in [start, stop)
 
     def __len__(self) -> int:
         """Return the number of live keys."""
@@ -183,10 +184,6 @@ class KeyIndex:
             keys.update(waiting)
 
     # -- Reads of the current revision
-
-    def count(self, start: bytes, stop: bytes | None) -> int:
-        """Return the number of live keys in [start, stop)."""
-        return self._live.count(start, stop)
 
     def keys(self, start: bytes, stop: bytes | None, limit: int) -> list[bytes]:
         """Return the first `limit` live keys in [start, stop), in order."""

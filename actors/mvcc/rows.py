@@ -89,7 +89,7 @@ def encode_put(key: bytes, value: bytes, create: int, mod: int, version: int, le
     """Return the stored form of a put."""
     mod_bytes = encode(mod)
     create_bytes = mod_bytes if create == mod else encode(create)
-    size, version_bytes = encode_length(len(key)), encode(version)
+    size, version_bytes = encode_length(len(key)), encode_length(version)
     # Two complete tuples, because concatenating tuples costs as much as the join.
     if value:
         row = _join(
@@ -105,7 +105,7 @@ def encode_put(key: bytes, value: bytes, create: int, mod: int, version: int, le
 
 def encode_tombstone(key: bytes) -> bytes:
     """Return the stored form of a deletion: field 1, the key, and nothing else."""
-    return b"\x0a" + encode(len(key)) + key
+    return b"\x0a" + encode_length(len(key)) + key
 
 
 def is_created_at(keyvalue: bytes, key: bytes, revision: int) -> bool:

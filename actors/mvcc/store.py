@@ -343,7 +343,7 @@ class Store:
             previous = b"".join(rows)
         self._delete_run(keys)
         # Field 2, deleted, and field 3, prev_kvs.
-        return b"\x10" + encode(len(keys)) + previous if keys else b""
+        return b"\x10" + encode_length(len(keys)) + previous if keys else b""
 
     def delete_range_incrementally(self, request: etcdserverpb.DeleteRangeRequest) -> Slices[bytes]:
         """Like `delete_range`, in slices."""

@@ -111,12 +111,16 @@ _KINDS: dict[int, tuple[str, Any]] = {  # by the tag of the field in RequestOp
 # what a target is compared with.
 _GIVEN = (0x20, 0x28, 0x30, 0x3A, 0x40)
 
+_Parsed = dict[tuple[str, bytes], Any]
+"""A transaction's requests with options, by kind and bytes: both branches often have the same."""
+
 
 def decode_txn(data: bytes) -> Txn | None:
     """Decode a TxnRequest if it is flat, not long, and read by every parser in the same way."""
     comparisons: list[Comparison] = []
     success: list[Operation] = []
     failure: list[Operation] = []
+    parsed: _Parsed = {}
     at, size, count = 0, len(data), 0
     try:
         while at < size and count < SLICE_OPERATIONS - 1:
@@ -127,11 +131,11 @@ def decode_txn(data: bytes) -> Txn | None:
             at = start + length
             # compare = 1, success = 2, failure = 3.
             if field == 0x12:
-                success.append(_operation(data, start, at))
+                success.append(_operation(data, start, at, parsed))
             elif field == 0x0A:
                 comparisons.append(_comparison(data, start, at))
             elif field == 0x1A:
-                failure.append(_operation(data, start, at))
+                failure.append(_operation(data, start, at, parsed))
             else:
                 return None
     except (IndexError, KeyError, ValueError, DecodeError):
@@ -168,7 +172,7 @@ def _comparison(data: bytes, at: int, end: int) -> Comparison:
     return result, target, key, b"", given
 
 
-def _operation(data: bytes, at: int, end: int) -> Operation:
+def _operation(data: bytes, at: int, end: int, parsed: _Parsed) -> Operation:
     """Decode the RequestOp data[at:end]."""
     kind, message = _KINDS[data[at]]
     length, start = data[at + 1], at + 2
@@ -194,7 +198,10 @@ def _operation(data: bytes, at: int, end: int) -> Operation:
         raise ValueError("no key")
     if stop == end:
         return kind, key, value, lease, None
-    return kind, key, value, lease, _parse(message, data[start:end])
+    identity = kind, data[start:end]
+    if identity not in parsed:
+        parsed[identity] = _parse(message, data[start:end])
+    return kind, key, value, lease, parsed[identity]
 
 
 def _parse(kind: Any, data: bytes) -> Any:

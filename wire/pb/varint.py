@@ -11,7 +11,6 @@ from collections.abc import Callable
 
 MAX_BYTES = 10  # of a 64-bit number
 RUN = 0x80  # numbers whose varints differ in the first byte only
-_LAST_SHIFT = 7 * (MAX_BYTES - 1)
 
 # Tables of all varints of one and two bytes, and of the low 14 bits of longer ones: 2 MB.
 # Joined from single bytes: `bytes((low, last))` takes ten times as long, at every startup.
@@ -33,7 +32,7 @@ def encode(n: int) -> bytes:
         return _LOW[n & 0x3FFF] + _TWO[n >> 14]
     if n < 1 << 35:  # checksums have 32 bits
         return _LOW[n & 0x3FFF] + _LOW[n >> 14 & 0x3FFF] + _ONE[n >> 28]
-    return _LOW[n & 0x3FFF] + encode(n >> 14)
+    return _LOW[n & 0x3FFF] + _LOW[n >> 14 & 0x3FFF] + encode(n >> 28)
 
 
 class _Lengths(dict[int, bytes]):
@@ -72,20 +71,16 @@ def decode(data: bytes | bytearray, at: int) -> tuple[int, int]:
     Raises:
         ValueError: the data end inside the number, or it is longer than 64 bits.
     """
-    n, shift, end = 0, 0, at
-    try:
-        while (byte := data[end]) > 0x7F and shift < _LAST_SHIFT:
-            n |= (byte & 0x7F) << shift
-            shift += 7
-            end += 1
-    except IndexError:
-        byte = 0x80
-    if byte > 0x7F:
-        raise ValueError(f"no whole number at {at}")
-    n |= byte << shift
-    if n >> 64:
-        raise ValueError(f"number at {at} is longer than 64 bits")
-    return n, end + 1
+    n = shift = 0
+    for byte in data[at : at + MAX_BYTES]:
+        if byte < 0x80:
+            n |= byte << shift
+            if n >> 64:
+                raise ValueError(f"number at {at} is longer than 64 bits")
+            return n, at + shift // 7 + 1
+        n |= (byte & 0x7F) << shift
+        shift += 7
+    raise ValueError(f"no whole number at {at}")
 
 
 def decode_length(data: bytes, at: int) -> tuple[int, int]:
