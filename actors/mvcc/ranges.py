@@ -22,7 +22,7 @@ from trioetcd.actors.mvcc.rows import encode_put, missing_row, parse_row, row_ke
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, SORTED_ITEMS, sort_in_slices
 from trioetcd.wire.errors import Compacted, FutureRevision
 from trioetcd.wire.pb import etcdserverpb, mvccpb
-from trioetcd.wire.pb.varint import encode
+from trioetcd.wire.pb.varint import encode_length
 from trioetcd.wire.support.invariant import invariant
 
 SLICE_KEYS = 1000  # read in one step: a few milliseconds
@@ -84,8 +84,8 @@ def keys_to_read(index: KeyIndex, request: _Range) -> int:
     """Return an upper bound of the keys that a range reads."""
     start, stop = bounds(request.key, request.range_end)
     count = 0 if request.count_only else index.count(start, stop)
-    if request.limit > 0 and is_key_order(request) and not has_filters(request):
-        count = min(count, request.limit)
+    if 0 < request.limit < count and is_key_order(request) and not has_filters(request):
+        count = request.limit
     if request.revision > 0:
         return min(count + index.turnover(request.revision), index.count_all(start, stop))
     return count
@@ -323,9 +323,10 @@ class RangeCursor:
     def _add_rows(self, entries: Sequence[tuple[int, ...]]) -> int:
         """Add the first rows to the response, as many as one step may read.  Returns how many.
 
-        A long range, which has a pin, would evict everything else from the cache.
+        A long range, which has a pin, would evict everything else from the cache, and a single row
+        is read sooner than it is cached.
         """
-        listed = self._rows.listed if self._pin is None else None
+        listed = self._rows.listed if self._pin is None and len(entries) > 1 else None
         if listed is not None and listed.has_any(entries):
             rows, size = listed.rows(entries, SLICE_BYTES, self._read)
             self._response.add_framed(rows, size)
@@ -349,7 +350,7 @@ class RangeCursor:
             self._is_searched = True
             return True
         if count:
-            self._response.pieces.append(b"\x20" + encode(count))  # field 4, count
+            self._response.pieces.append(b"\x20" + encode_length(count))  # field 4, count
         return False
 
 
@@ -357,6 +358,7 @@ class _ResponseBody:
     """The body of a RangeResponse: rows are encoded as they come, and sorted at the end."""
 
     _slices: Iterator[list[bytes]] | None = None  # while many rows are sorted
+    _has_more = False  # the index has shown that the limit leaves out rows which pass the filter
     _rows_left = 0  # rows that may still be added from `_slices`
 
     def __init__(self, plan: RangePlan, store: ReadableStore) -> None:
@@ -364,6 +366,7 @@ class _ResponseBody:
         self._store = store
         self._matched = 0  # number of rows that passed the filter
         self.pieces: list[bytes] = []  # encoded rows: one each if they are sorted
+        self._filter = plan.filter  # None if only rows that pass it come
         self._sort_key = plan.sort_key  # None if the rows come in the order of the response
         self._order: list[Any] = []  # sort key of each piece
 
@@ -388,8 +391,9 @@ class _ResponseBody:
         plan, store = self._plan, self._store
         if plan.filter is not None or (plan.sort_key is not None and plan.max_rows == NO_LIMIT):
             chosen = _candidates(plan, keys, records)
-            if is_whole and plan.filter is None and plan.sort_target != _VALUE:
-                self._sort_key = None
+            if is_whole and plan.sort_target != _VALUE:  # no row has to be parsed
+                self._filter = self._sort_key = None
+                self._has_more, chosen = len(chosen) > plan.limit, chosen[: plan.limit]
             keys, records = [keys[at] for at in chosen], [records[at] for at in chosen]
         elif len(keys) > (remaining := plan.max_rows - self._matched):
             keys, records = keys[:remaining], records[:remaining]
@@ -403,8 +407,7 @@ class _ResponseBody:
 
     def add_framed(self, rows: list[bytes], size: int) -> None:
         """Like `add`, for framed rows of `size` bytes in total."""
-        plan = self._plan
-        if self._sort_key is None and plan.filter is None and not plan.keys_only:
+        if self._sort_key is None and self._filter is None and not self._plan.keys_only:
             self._matched += len(rows)
             if size >= LARGE_ROW_BYTES * len(rows):
                 self.pieces += rows
@@ -416,8 +419,8 @@ class _ResponseBody:
     def add(self, kvs: list[bytes], *, is_stripped: bool = False) -> None:
         """Add at most `remaining` further rows.  Rows with equal sort keys come in key order."""
         plan = self._plan
-        if plan.filter is not None:
-            kvs = list(filter(plan.filter.passes, kvs))
+        if self._filter is not None:
+            kvs = list(filter(self._filter.passes, kvs))
         remaining = max(0, plan.max_rows - self._matched)
         self._matched += len(kvs)
         kvs = kvs[:remaining]
@@ -444,7 +447,7 @@ class _ResponseBody:
         if len(self._order) > 1 and self._is_sorting():
             return True
         matched = count if plan.filter is None else self._matched
-        if matched > plan.limit:
+        if matched > plan.limit or self._has_more:
             self.pieces.append(b"\x18\x01")  # field 3, more
         return False
 
