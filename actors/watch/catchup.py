@@ -73,10 +73,10 @@ class _FairQueue:
 
     def __init__(self) -> None:
         self._of: OrderedDict[Client, OrderedDict[Watcher, None]] = OrderedDict()
-        self._size = 0
+        self.size = 0
 
     def __len__(self) -> int:
-        return self._size
+        return self.size
 
     def __contains__(self, watcher: Watcher) -> bool:
         return watcher in self._of.get(watcher.stream.client, ())
@@ -90,12 +90,12 @@ class _FairQueue:
             if own is None:
                 own = self._of[watcher.stream.client] = OrderedDict()
             own[watcher] = None
-            self._size += 1
+            self.size += 1
 
     def remove(self, watcher: Watcher) -> None:
         client = watcher.stream.client
         del self._of[client][watcher]
-        self._size -= 1
+        self.size -= 1
         if not self._of[client]:
             del self._of[client]
 
@@ -126,7 +126,7 @@ class CatchUp:
         self._limit = FIRST_CHANGES  # changes to read in the next step
 
     def __len__(self) -> int:
-        return len(self._new) + len(self._queue) + len(self._round)
+        return self._new.size + self._queue.size + len(self._round)
 
     def add(self, watcher: Watcher) -> None:
         watcher.state = State.BEHIND

@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Generic, TypeVar
 
-from sortedcontainers import SortedDict
+from trioetcd.actors.mvcc.key_set import KeySet
 
 T = TypeVar("T")
 
@@ -56,7 +56,8 @@ class IntervalTree(Generic[T]):
 
     def __init__(self) -> None:
         self._root: _Node[T] | None = None
-        self._endless: SortedDict = SortedDict()  # start -> value
+        self._endless: dict[bytes, T] = {}  # by start
+        self._endless_starts = KeySet()
         self._values: dict[tuple[bytes, bytes | None], T] = {}
 
     def __len__(self) -> int:
@@ -74,6 +75,7 @@ class IntervalTree(Generic[T]):
         self._values[start, end] = value
         if end is None:
             self._endless[start] = value
+            self._endless_starts.add(start)
         else:
             self._root = _insert(self._root, _Node(start, end, value))
 
@@ -82,6 +84,7 @@ class IntervalTree(Generic[T]):
         del self._values[start, end]
         if end is None:
             del self._endless[start]
+            self._endless_starts.remove([start])
         else:
             self._root = _remove(self._root, start, end)
 
@@ -104,7 +107,8 @@ class IntervalTree(Generic[T]):
                 found.append(node.value)
             node = node.right
         if self._endless:
-            found += self._endless.values()[: self._endless.bisect_right(key)]
+            starts = self._endless_starts.between(b"", key + b"\0", len(self._endless))
+            found += map(self._endless.__getitem__, starts)
         return found
 
 
