@@ -43,6 +43,7 @@ MAX_REFERENCES = 2048  # indexed fields that are skipped in a block that is too 
 MAX_LITERALS = 16384  # literal fields that are skipped in a block that is too large
 LEADING_FIELDS = 32  # indexed ones that are decoded together, before their size is checked
 _TOO_LONG = bytes(TABLE_BYTES)  # stands for any string that does not fit the table
+_SHIFTS = range(0, 7 * INTEGER_OCTETS, 7)  # of the octets after an integer's prefix
 _DYNAMIC = len(STATIC) + 1  # the first index of the dynamic table
 _ONE_BYTE = bytes(range(0x81, 0xFF))  # each is a whole indexed field
 _POSITIONS = bytes.maketrans(_ONE_BYTE, bytes(range(len(_ONE_BYTE))))  # in `FieldTable.fields`
@@ -91,32 +92,28 @@ class BlockDecoder:
         at = len(leading)
         while at < end and left >= 0:
             start, first = at, block[at]
-            if first & 0xE0 == 0x20:  # a size update
-                if fields:
-                    raise BadBlock("table size update behind a field")
-                at = self._resize(block, at)
-                continue
-            prefix = 0x7F if first & 0x80 else 0x3F if first & 0x40 else 0x0F
-            index, at = first & prefix, at + 1
-            if index == prefix:
-                index, at = _integer(block, start, prefix)
             if first & 0x80:  # indexed
+                index, at = (first - 0x80, at + 1) if first < 0xFF else _integer(block, at, 0x7F)
                 if not index:
                     raise BadBlock("index 0")
                 fields.append(table.fields[index - 1])
                 left -= table.sizes[index - 1]
-                continue
-            # A literal: to be indexed, not, or never.
-            name, at = (table.fields[index - 1][0], at) if index else _string(block, at, left)
-            value, at = _string(block, at, left)
-            if value is None or name is None:
-                at, left = start, -1
-                break
-            field = name, value
-            fields.append(field)
-            left -= len(name) + len(value) + FIELD_BYTES
-            if first & 0x40:
-                table.add(field)
+            elif first & 0xE0 == 0x20:  # a size update
+                if fields:
+                    raise BadBlock("table size update behind a field")
+                at = self._resize(block, at)
+            else:  # a literal: to be indexed, not, or never
+                index, at = _integer(block, at, 0x3F if first & 0x40 else 0x0F)
+                name, at = (table.fields[index - 1][0], at) if index else _string(block, at, left)
+                value, at = _string(block, at, left)
+                if value is None or name is None:
+                    self._skim(block, start)
+                    raise TooManyHeaders
+                field = name, value
+                fields.append(field)
+                left -= len(name) + len(value) + FIELD_BYTES
+                if first & 0x40:
+                    table.add(field)
         if left < 0:
             self._skim(block, at)
             raise TooManyHeaders
@@ -189,7 +186,7 @@ def _integer(block: bytes, at: int, maximum: int) -> tuple[int, int]:
     at += 1
     if number < maximum:
         return number, at
-    for shift in range(0, 7 * INTEGER_OCTETS, 7):
+    for shift in _SHIFTS:
         octet = block[at]
         at += 1
         number += (octet & 0x7F) << shift
