@@ -181,6 +181,17 @@ def test_a_timeout_that_is_wrong_is_the_calls_fault_alone(understanding: HeaderC
     assert understanding(tuple(request_fields(ECHO))).fast_call is not None
 
 
+@pytest.mark.parametrize("timeout", [b"", b"S", b"5", b"5s", b"+5S", b"1_0S", b"123456789S"])
+def test_a_timeout_has_one_to_eight_digits_and_a_unit(
+    understanding: HeaderClassifier, timeout: bytes
+) -> None:
+    longest = understanding(tuple(request_fields(ECHO, (b"grpc-timeout", b"12345678S"))))
+    wrong = understanding(tuple(request_fields(ECHO, (b"grpc-timeout", timeout))))
+
+    assert longest.fast_call.timeout == 12345678
+    assert "malformed grpc-timeout" in str(wrong.call.fault)
+
+
 def test_what_we_encode_needs_no_table() -> None:
     decoder = hpack.Decoder()
     decoder.max_allowed_table_size = decoder.header_table_size = 0
