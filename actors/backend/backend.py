@@ -190,6 +190,8 @@ class Backend:
 
         No further row is read: each may be as large as a request.
         """
+        if len(revisions) == 1:  # the iterators would cost more than the read
+            return [self.row(revisions[0])]
         found: list[bytes | None] = []
         for row in self._each_row(revisions):
             found.append(row)

@@ -31,7 +31,7 @@ def read_from(store: Store, monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """Return a list that will have the number of rows of each read of the database."""
     counts: list[int] = []
     engine = store.backend.engine
-    read = engine.rows
+    read, get = engine.rows, engine.get
 
     def counted(revisions: list[bytes]) -> Iterator[bytes | None]:
         counts.append(0)
@@ -39,7 +39,12 @@ def read_from(store: Store, monkeypatch: pytest.MonkeyPatch) -> list[int]:
             counts[-1] += 1
             yield row
 
+    def counted_get(bucket: str, key: bytes) -> bytes | None:
+        counts.append(1)
+        return get(bucket, key)
+
     monkeypatch.setattr(engine, "rows", counted)
+    monkeypatch.setattr(engine, "get", counted_get)
     return counts
 
 
@@ -62,7 +67,7 @@ def test_a_list_is_read_from_the_database_once(monkeypatch: pytest.MonkeyPatch):
     assert values(store) == changed  # from what is not committed yet
     commit(store)
     assert values(store) == values(store) == changed
-    assert counts == [10, 1]
+    assert counts == [10]  # the new row was cached before its commit
 
 
 def test_a_long_list_is_not_kept_and_leaves_the_others_in_memory(monkeypatch: pytest.MonkeyPatch):
