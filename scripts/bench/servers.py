@@ -42,6 +42,7 @@ class Server:
     processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
     figures: dict[str, list[float]] = field(default_factory=dict)
     _ports: list[tuple[int, int]] = field(default_factory=list)  # for clients, for members
+    _relay_ports: list[int] = field(default_factory=list)  # advertised instead of the peer ports
 
     def start(self) -> float:
         """Start it and return the seconds until it answered a range."""
@@ -53,11 +54,20 @@ class Server:
         self.port, _ = self._ports[(self.leader + self.is_asked_at_follower) % self.members]
         return took
 
-    def cluster_flags(self, number: int) -> list[str]:
-        """Who a member is, for `serve` and for `snapshot restore`."""
+    def _peer_ports(self) -> list[int]:
         if not self._ports:
             self._ports = [(free_port(), free_port()) for _ in range(self.members)]
-        urls = [f"{self.security.peer_scheme}://127.0.0.1:{peer}" for _, peer in self._ports]
+        return [peer for _, peer in self._ports]
+
+    def route_through_relay(self) -> dict[int, int]:
+        """Let the members advertise other ports; returns the peer port behind each of them."""
+        self._relay_ports = [free_port() for _ in range(self.members)]
+        return dict(zip(self._relay_ports, self._peer_ports(), strict=True))
+
+    def cluster_flags(self, number: int) -> list[str]:
+        """Who a member is, for `serve` and for `snapshot restore`."""
+        advertised = self._relay_ports or self._peer_ports()
+        urls = [f"{self.security.peer_scheme}://127.0.0.1:{port}" for port in advertised]
         cluster = ",".join(f"{self.name}-{at}={url}" for at, url in enumerate(urls))
         return [
             f"--name={self.name}-{number}",

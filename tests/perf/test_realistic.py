@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import re
+import socket
+import time
 from pathlib import Path
 
 import pytest
 
 from scripts.bench.realistic import compare, tables
+from scripts.bench.realistic.deployment import relaying
 from scripts.bench.realistic.driver import Load
 from scripts.bench.servers import Server
+from tests.free_port import free_port
 
 
 @pytest.mark.parametrize("text", ["locks", "ycsb-a@300", "puts:user", "puts@50:user"])
@@ -54,16 +58,51 @@ def test_the_table_has_medians_and_the_ratios_of_the_rounds():
     ]
 
 
-def test_the_summary_has_the_rows_that_were_measured():
-    etcd = Server("go", [], Path(), figures={"locks rate": [1000], "ycsb-a@300 cpu": [0.4]})
-    ours = Server("ours", [], Path(), figures={"locks rate": [1500], "ycsb-a@300 cpu": [0.5]})
-    assert list(tables.summary(etcd, ours)) == [
-        "| Figure | go | ours | Ratio |",
-        "|---|---|---|---|",
-        "| CPU time of all members, at 300 calls a second | 40 % of a core | 50 % of a core "
-        "| 1.25 |",
-        "| Locks a second | 1,000 | 1,500 | 1.50 |",
+def test_the_summary_has_the_measured_rows_and_a_column_for_each_deployment():
+    def server(rate, cpu):
+        return Server("any", [], Path(), figures={"locks rate": [rate], "ycsb-a@200 cpu": [cpu]})
+
+    deployments = {
+        "zones": [server(1000, 0.4), server(1, 1), server(1500, 0.5)],
+        "loopback": [server(2000, 0.2), server(1, 1), server(1000, 0.3)],
+    }
+    assert list(tables.summary(deployments)) == [
+        "| Figure | Zones | Loopback |",
+        "|---|---|---|",
+        "| CPU time of all members, at 200 calls a second | 50 % of a core (1.25) "
+        "| 30 % of a core (1.50) |",
+        "| Locks a second | 1,500 (1.50) | 1,000 (0.50) |",
     ]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "delays"),
+    [
+        ([], [(0, 0)]),
+        (["--deployments=zones,regions,loopback"], [(2, 2), (30, 2), (0, 0)]),
+        (["--round-trip=10"], [(10, 0)]),
+        (["--deployments=zones", "--sync-delay=0.5"], [(2, 2), (0, 0.5)]),
+    ],
+)
+def test_deployments_are_chosen_by_name_or_by_their_delays(arguments, delays):
+    chosen = compare.parse_arguments(arguments).deployments
+    assert [(one.round_trip, one.sync_delay) for one in chosen] == delays
+
+
+@pytest.mark.slow
+def test_the_relay_passes_all_bytes_and_the_end_after_the_round_trip(tmp_path: Path):
+    sent, port = bytes(range(256)) * 100, free_port()
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        relaying({port: listener.getsockname()[1]}, 100, tmp_path),
+        socket.create_connection(("127.0.0.1", port)) as client,
+    ):
+        began = time.monotonic()
+        client.sendall(sent)
+        with listener.accept()[0] as server:
+            server.sendall(server.recv(len(sent), socket.MSG_WAITALL))
+        assert client.recv(len(sent) + 1, socket.MSG_WAITALL) == sent
+        assert time.monotonic() - began >= 0.1
 
 
 def test_loads_with_and_without_a_user_run_in_the_same_rounds():

@@ -3,11 +3,15 @@
     python scripts/bench.py realistic                       # all loads
     python scripts/bench.py realistic --baseline COMMIT     # with a column for that commit
     python scripts/bench.py realistic --members 1 locks kubernetes@500 puts puts:user
-    python scripts/bench.py realistic --sync-delay 2 ycsb-a@300     # as on a cloud disk
+    python scripts/bench.py realistic --deployments zones,regions,loopback ycsb-a@200
+    python scripts/bench.py realistic --round-trip 10 --sync-delay 1 ycsb-a@300
 
 A load is a workload of workloads.go, or `idle`.  It runs at full speed, unless `@RATE` gives the
 operations a second.  With `:user`, the client has logged in.  The servers get each load in turn,
 and the others are suspended meanwhile, because their background work would take CPU time.
+
+Members in `zones` have a round trip of 2 ms, and members in `regions` one of 30 ms.  In both, each
+sync takes 2 ms more, as on a cloud disk.
 """
 
 from __future__ import annotations
@@ -19,6 +23,13 @@ from contextlib import ExitStack, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
+from scripts.bench.realistic.deployment import (
+    DEPLOYMENTS,
+    LOOPBACK,
+    Deployment,
+    delaying_syncs,
+    relaying,
+)
 from scripts.bench.realistic.driver import (
     IDLE,
     Driver,
@@ -42,7 +53,7 @@ WORKLOADS = ("ycsb-a", "ycsb-b", "ycsb-e", "ycsb-f", "kubernetes", "discovery", 
 WRITES = ("puts", "transactions")
 KNOWN = (*WORKLOADS, "gets", *WRITES)
 MIN_KEYS = 6000  # with fewer, some callers of the Kubernetes workload would have no node
-ORDINARY_RATE = 300  # operations a second
+ORDINARY_RATE = 200  # operations a second; between regions, ten callers cannot make many more
 FULL_SPEED = [Load(name) for name in WORKLOADS]
 DEFAULT_LOADS = {  # by the number of members
     3: [IDLE, *(Load(name, ORDINARY_RATE) for name in WORKLOADS), *FULL_SPEED],
@@ -68,17 +79,30 @@ def main(arguments: list[str]) -> None:
             for package in ("trioetcd", "actors", "wire"):  # as an installation has them
                 compileall.compile_dir(tree / package, quiet=2)
         for members in [options.members] if options.members else DEFAULT_LOADS:
-            loads = options.loads or DEFAULT_LOADS.get(members, DEFAULT_LOADS[3])
-            servers = [
-                Server(name, command, scratch / f"{name}-{members}", members)
-                for name, command in found.items()
-            ]
-            measure(servers, loads, driver, options)
-            print(f"\nMembers: {members}, keys: {options.keys:,}\n")
-            print("\n".join(table(servers, loads)), flush=True)
-            if members > 1 and len(servers) > 1:
-                print("", *summary(servers[0], servers[-1]), sep="\n", flush=True)
+            compare(found, members, scratch, driver, options)
     print(f"\nThe benchmark took {time.monotonic() - began:.0f} s.")
+
+
+def compare(
+    found: dict[str, list[str]],
+    members: int,
+    scratch: Path,
+    driver: Driver,
+    options: argparse.Namespace,
+) -> None:
+    """Measure clusters of one size in each deployment, and print the tables."""
+    loads = options.loads or DEFAULT_LOADS.get(members, DEFAULT_LOADS[3])
+    measured: dict[str, list[Server]] = {}
+    for deployment in options.deployments:
+        servers = measured[deployment.name] = [
+            Server(name, command, scratch / f"{name}-{members}-{deployment.name}", members)
+            for name, command in found.items()
+        ]
+        measure(servers, deployment, loads, driver, options)
+        print(f"\nMembers: {members}, keys: {options.keys:,}, {deployment}\n")
+        print("\n".join(table(servers, loads)), flush=True)
+    if members > 1 and len(found) > 1:
+        print("", *summary(measured), sep="\n", flush=True)
 
 
 def parse_arguments(arguments: list[str]) -> argparse.Namespace:
@@ -93,6 +117,12 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=1.0, help="of each run")
     parser.add_argument(
+        "--deployments", type=parse_deployments, metavar="NAMES", help=",".join(DEPLOYMENTS)
+    )
+    parser.add_argument(
+        "--round-trip", type=float, default=0, metavar="MS", help="added between the members"
+    )
+    parser.add_argument(
         "--sync-delay", type=float, default=0, metavar="MS", help="added to each sync, by strace"
     )
     add_server_options(parser)
@@ -103,19 +133,39 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     for load in options.loads:
         if load != IDLE and load.workload not in KNOWN:
             parser.error(f"there is no workload {load.workload}")
+    if min(options.round_trip, options.sync_delay) < 0:
+        parser.error("a delay cannot be negative")
+    options.deployments = options.deployments or []
+    if options.round_trip or options.sync_delay:
+        options.deployments.append(Deployment("custom", options.round_trip, options.sync_delay))
+    options.deployments = options.deployments or [LOOPBACK]
     options.only = options.only or ",".join(commands(options))
     return options
 
 
+def parse_deployments(names: str) -> list[Deployment]:
+    try:
+        return [DEPLOYMENTS[name] for name in names.split(",")]
+    except KeyError as unknown:
+        raise argparse.ArgumentTypeError(f"there is no deployment {unknown.args[0]}") from None
+
+
 def measure(
-    servers: list[Server], loads: list[Load], driver: Driver, options: argparse.Namespace
+    servers: list[Server],
+    deployment: Deployment,
+    loads: list[Load],
+    driver: Driver,
+    options: argparse.Namespace,
 ) -> None:
     """Start and fill the servers, and note the figures of all loads in them."""
     with ExitStack() as running:
         for server in servers:
             server.home.mkdir()
-            if options.sync_delay:
-                server.command = [*delaying_syncs(options.sync_delay), *server.command]
+            if deployment.sync_delay:
+                server.command = [*delaying_syncs(deployment.sync_delay), *server.command]
+            if deployment.round_trip:
+                routes = server.route_through_relay()
+                running.enter_context(relaying(routes, deployment.round_trip, server.home))
             running.callback(server.forget)
             server.start()
             driver.fill(server)
@@ -136,12 +186,6 @@ def side_by_side(loads: list[Load]) -> list[list[Load]]:
         if load != IDLE:
             groups.setdefault(replace(load, has_user=False), []).append(load)
     return list(groups.values())
-
-
-def delaying_syncs(milliseconds: float) -> list[str]:
-    """The start of a command whose syncs take longer.  The command keeps its process id."""
-    delay = f"-einject=fsync,fdatasync:delay_enter={round(1000 * milliseconds)}"
-    return ["strace", "-Dfqq", "--seccomp-bpf", "-o/dev/null", "-etrace=fsync,fdatasync", delay]
 
 
 def measure_idle(servers: list[Server]) -> None:

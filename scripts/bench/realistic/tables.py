@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import statistics
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from scripts.bench.compare import ratio
 from scripts.bench.realistic.driver import IDLE, Load
@@ -11,9 +11,9 @@ from scripts.bench.servers import Server
 
 _MILLISECONDS, _CORES, _RATE = (1000, "{:.1f} ms"), (100, "{:.0f} % of a core"), (1, "{:,.0f}")
 SUMMARY = {  # by the name of each figure: the title of its row, its factor and its format
-    "ycsb-a@300 put median": ("Median latency of a put, at 300 calls a second", *_MILLISECONDS),
-    "ycsb-a@300 get median": ("Median latency of a get, at 300 calls a second", *_MILLISECONDS),
-    "ycsb-a@300 cpu": ("CPU time of all members, at 300 calls a second", *_CORES),
+    "ycsb-a@200 get median": ("Median latency of a get, at 200 calls a second", *_MILLISECONDS),
+    "ycsb-a@200 put median": ("Median latency of a put, at 200 calls a second", *_MILLISECONDS),
+    "ycsb-a@200 cpu": ("CPU time of all members, at 200 calls a second", *_CORES),
     "kubernetes rate": ("Kubernetes, operations a second", *_RATE),
     "discovery rate": ("Service discovery, operations a second", *_RATE),
     "locks rate": ("Locks a second", *_RATE),
@@ -22,15 +22,22 @@ SUMMARY = {  # by the name of each figure: the title of its row, its factor and 
 }
 
 
-def summary(etcd: Server, ours: Server) -> Iterator[str]:
-    """Yield the README's table, with the rows that were measured."""
-    yield f"| Figure | {etcd.name} | {ours.name} | Ratio |"
-    yield "|---|---|---|---|"
+def summary(deployments: Mapping[str, list[Server]]) -> Iterator[str]:
+    """Yield the README's table, with a column for each deployment and the rows that were measured.
+
+    A cell has the figure of the last server, and in brackets its ratio to that of the first.
+    """
+    yield f"| Figure | {' | '.join(name.capitalize() for name in deployments)} |"
+    yield "|---" * (1 + len(deployments)) + "|"
     for name, (title, factor, form) in SUMMARY.items():
-        if name in ours.figures:
-            theirs, own = etcd.figures[name], ours.figures[name]
-            cells = [form.format(factor * statistics.median(rounds)) for rounds in (theirs, own)]
-            yield f"| {title} | {' | '.join(cells)} | {ratio(own, theirs):.2f} |"
+        cells = [
+            f"{form.format(factor * statistics.median(ours.figures[name]))} "
+            f"({ratio(ours.figures[name], etcd.figures[name]):.2f})"
+            for etcd, *_, ours in deployments.values()
+            if name in ours.figures
+        ]
+        if cells:
+            yield f"| {title} | {' | '.join(cells)} |"
 
 
 def table(servers: list[Server], loads: list[Load]) -> Iterator[str]:
