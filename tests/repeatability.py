@@ -66,7 +66,7 @@ def pytest_runtest_call(item):
     if MOCK_CLOCKS.isdisjoint(item.fixturenames):
         trio._core._run._r.seed(seed)
         return (yield)
-    with repeatable(seed), _seeded_generators(seed), _idle_machine():
+    with repeatable(seed), _seeded_generators(seed):
         return (yield)
 
 
@@ -80,8 +80,3 @@ def _seeded_generators(first_seed):
 
     with patch.object(random.Random, "seed", seed):
         yield
-
-
-def _idle_machine():
-    """A member batches its work differently while it has to wait for a real CPU."""
-    return patch("trioetcd.server.node.seams.CPULoad.is_busy", lambda _: False)

@@ -19,7 +19,7 @@ from typing import Protocol
 
 import trio
 
-from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice, Reply
+from trioetcd.actors.kernel import Call, Inbox, Notice, Reply
 from trioetcd.actors.raft.driver import Driver
 from trioetcd.actors.raft.proposals import ProposalTiming
 from trioetcd.actors.raft.status import RaftStatus
@@ -35,7 +35,6 @@ from trioetcd.actors.raft.types import (
 
 INBOX_CALLS = 1024
 INBOX_PACKETS = 4096
-MAX_GATHER_STEPS = 8  # for which messages wait for further proposals
 
 Duty = Callable[[int], Awaitable[None]]
 """A task that runs only on the leader and is cancelled when it steps down; gets the term."""
@@ -290,35 +289,8 @@ class _Role:
         self._leading_term = driver.core.leading_term
         self._now = trio.lowlevel.current_clock().current_time
         self.deadline = self._core.deadline
-        self._gathered: list[object] = []  # messages that wait for further proposals
-        self._gathered_entries = self._gather_steps = 0
-        self._expected_entries = 0  # in the latest step that had proposals
 
-    def step(self, messages: list[object]) -> Continuation | None:
-        """Gather proposals until there are as many entries as last time, or no more arrive.
-
-        Clients that got their responses together write again together, but not within one pass of
-        the event loop. Each part would otherwise cost its own fsync on every member.
-        """
-        self._gathered += messages
-        entries = 0
-        for message in messages:
-            if isinstance(message, Propose):
-                entries += len(message.entries)
-        self._gathered_entries += entries
-        is_incomplete = entries and self._gathered_entries < self._expected_entries
-        # A cancelled role gets no further step, so it must not keep messages.
-        may_wait = self._gather_steps < MAX_GATHER_STEPS and not self._scope.cancel_called
-        if is_incomplete and may_wait:
-            self._gather_steps += 1
-            return trio.lowlevel.checkpoint
-        self._expected_entries = self._gathered_entries or self._expected_entries
-        messages, self._gathered = self._gathered, []
-        self._gathered_entries = self._gather_steps = 0
-        self._advance(messages)
-        return None
-
-    def _advance(self, messages: list[object]) -> None:
+    def step(self, messages: list[object]) -> None:
         """Handle the messages, then the time, then all that raft asks for."""
         core, now = self._core, self._now()
         late = now - self.deadline - core.config.heartbeat_interval

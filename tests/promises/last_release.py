@@ -32,6 +32,7 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 RENAMED = {
     'blocking.client, "_start_lock"': 'blocking.reopening, "switch_lock"',
     "recipes.queue.producer import READ_AHEAD": "value_stream import PART_VALUES as READ_AHEAD",
+    'patch("trioetcd.server.node.seams.CPULoad.is_busy", lambda _: False)': "patch.dict({})",
 }
 # Tests of internals, by the beginning of their IDs.
 INTERNAL = {

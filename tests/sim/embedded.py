@@ -237,7 +237,6 @@ def run(seed: int, trace=None) -> World:
     )
     with (
         patch.object(seams, "time", wall_clock),
-        patch.object(seams.CPULoad, "is_busy", lambda _: False),
         repeatable(seed),
         rare_collections(),
     ):

@@ -208,7 +208,6 @@ class Member:
             self._rng,
             self._rng,
             lambda: EPOCH_SECONDS + clock() - booted,
-            lambda: clock() % 2 > 1,  # the CPU is busy every other second
             backup=self.backup,
             file_executor=self.new_executor(mount),
         )

@@ -49,7 +49,7 @@ class Abstainer:
     def in_lease(self, now: float) -> bool:
         return False
 
-    def propose(self, datas: Sequence[bytes], now: float) -> int:
+    def propose(self, datas: Sequence[bytes]) -> int:
         raise NoLeader(_WHY)
 
     def propose_conf_change(self, change: AnyConfChange) -> int:

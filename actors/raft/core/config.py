@@ -11,10 +11,6 @@ from trioetcd.wire.support.invariant import invariant
 MIB = 1024 * 1024
 
 
-def never() -> bool:
-    return False
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
     """Settings of one member. Times are in seconds; every queue of the core has its limit here."""
@@ -23,10 +19,6 @@ class Config:
 
     election_timeout: float = 1.0  # the shortest wait; each is drawn from [1, 2) times this
     heartbeat_interval: float = 0.1
-    # How long a new commit index may wait for entries to travel with, when no follower needs it.
-    commit_delay: float = 0.0
-    # Sampled at each heartbeat of a leader; see `replication.AppendBatching`.
-    cpus_are_busy: Callable[[], bool] = never
     # Asked before a follower appends entries, since `Raft.set_room` may come too late for them.
     has_room_for: Callable[[Sequence[Entry]], bool] = lambda _: True
     pre_vote: bool = True  # thesis §9.6

@@ -105,7 +105,7 @@ class Candidate:
 
     # Requests. All are refused, because there is no leader.
 
-    def propose(self, datas: Sequence[bytes], now: float) -> int:
+    def propose(self, datas: Sequence[bytes]) -> int:
         raise NoLeader(f"an election is under way in term {self._raft.term}")
 
     def propose_conf_change(self, change: AnyConfChange) -> int:

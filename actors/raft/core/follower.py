@@ -85,7 +85,7 @@ class Follower:
 
     # Requests
 
-    def propose(self, datas: Sequence[bytes], now: float) -> int:
+    def propose(self, datas: Sequence[bytes]) -> int:
         self._send_proposal([Entry(EntryType.NORMAL, 0, 0, data) for data in datas])
         return 0
 

@@ -22,7 +22,7 @@ from trioetcd.actors.raft.core.errors import (
 )
 from trioetcd.actors.raft.core.progress import Progress
 from trioetcd.actors.raft.core.read_rounds import LeaderReads
-from trioetcd.actors.raft.core.replication import AppendBatching, CommitDelay, Replication
+from trioetcd.actors.raft.core.replication import Replication
 from trioetcd.actors.raft.types import (
     IDLE,
     NO_NODE,
@@ -73,8 +73,6 @@ class Leader:
         self._check_quorum_at = now + raft.config.election_timeout
         self._grace_given = False
         self._deferred = DeferredProposals(raft.config.max_uncommitted_bytes)
-        self._commit_delay = CommitDelay(raft.config.commit_delay)
-        self._batching = AppendBatching(raft.log, raft.config.cpus_are_busy)
         self._losing_vote = False  # an unapplied change in the log removes this member's vote
         # That change is applied, and a quorum must know of this commit index first.
         self._vote_lost_at = 0
@@ -94,12 +92,7 @@ class Leader:
     def deadline(self) -> float:
         if not self.replication.peers:
             return math.inf
-        return min(
-            self._heartbeat_at,
-            self._check_quorum_at,
-            self._transfer_until,
-            self._commit_delay.send_at,
-        )
+        return min(self._heartbeat_at, self._check_quorum_at, self._transfer_until)
 
     def wake(self, now: float) -> None:
         """Do what is due at `now`: heartbeats, the quorum check, the end of a transfer.
@@ -116,10 +109,8 @@ class Leader:
             self._check_quorum(now)
             if self._raft.role is not Role.LEADER:
                 return
-        self._commit_delay.wake(now)
         if now >= self._heartbeat_at:
             self._heartbeat_at = now + config.heartbeat_interval
-            self._batching.sample_cpu_load()
             self.replication.send_heartbeats(self._reads.rounds.context)
             self.replication.send_replica_heartbeats()
 
@@ -162,7 +153,7 @@ class Leader:
 
     # Requests
 
-    def propose(self, datas: Sequence[bytes], now: float) -> int:
+    def propose(self, datas: Sequence[bytes]) -> int:
         """Append `datas` and return the index of the first; etcd-io/raft `appendEntry`."""
         self._check_accepts_proposals()
         log = self._raft.log
@@ -174,7 +165,6 @@ class Leader:
             if unapplied + sum(map(len, datas)) > limit:
                 raise TooManyUncommitted(f"{unapplied} of {limit} bytes are not applied yet")
         log.append_data(self._raft.term, datas)
-        self._commit_delay.appended(now)
         return last + 1
 
     def propose_conf_change(self, change: AnyConfChange) -> int:
@@ -236,9 +226,9 @@ class Leader:
 
     # What the driver did
 
-    def persisted(self, now: float) -> None:
+    def persisted(self) -> None:
         self.replication.persisted()
-        self._maybe_commit(now)
+        self._maybe_commit()
 
     def applied(self) -> None:
         """Append the end of a joint configuration as soon as that configuration is in use here.
@@ -256,7 +246,7 @@ class Leader:
         self.replication.follow_configuration(active=True)
         self._losing_vote = not raft.configuration.is_voter(raft.id)
         self._vote_lost_at = raft.log.committed if self._losing_vote else 0
-        self._maybe_commit(now)  # the new quorum may have reached a higher index
+        self._maybe_commit()  # the new quorum may have reached a higher index
         if self.transferring_to and not raft.configuration.is_voter(self.transferring_to):
             self._end_transfer()
 
@@ -273,23 +263,14 @@ class Leader:
 
     # Sending
 
-    def flush(self) -> int:
+    def flush(self) -> None:
         """Send followers what they lack, and open a round of reads.
 
-        Returns the index of the last entry that is not held back for batching.
         Source: etcd-io/raft `bcastAppend`, `bcastHeartbeatWithCtx`.
         """
         if self._reads.rounds.gathering:
             self._reads.open_round()
-        log = self._raft.log
-        if not self.replication.peers:
-            return log.last_index
-        # The commit index of a change of configuration is sent before the change is applied here: a
-        # removed member would otherwise never learn of it.
-        is_due = not self._commit_delay.is_delaying or log.committed_change > log.applying
-        last = self._batching.release()
-        self.replication.send_appends(last, commit_is_due=is_due)
-        return last
+        self.replication.send_appends()
 
     # Messages
 
@@ -298,14 +279,14 @@ class Leader:
         progress = self.replication.progress.get(message.sender)
         kind = message.type
         if kind is _PROPOSE:
-            self._append_forwarded(message, now)
+            self._append_forwarded(message)
         elif progress is None:
             return  # the sender is no member
         elif kind is _APPEND_REPLY or kind is MessageType.HEARTBEAT_REPLY:
             progress.recent_active = True
             progress.commit = max(progress.commit, message.commit)
             if kind is _APPEND_REPLY:
-                self._append_replied(progress, message, now)
+                self._append_replied(progress, message)
             else:
                 self._heartbeat_replied(progress, message, now)
             if self._vote_lost_at:
@@ -317,11 +298,10 @@ class Leader:
             if self._raft.configuration.is_voter(to):
                 self.transfer_leadership(to, now)
 
-    def _append_forwarded(self, message: Message, now: float = math.inf) -> None:
+    def _append_forwarded(self, message: Message) -> None:
         """Append proposals of a follower: entries, or one change of configuration.
 
-        Proposals that this leader or the next one can append later are deferred. Their retry passes
-        no time: it says nothing about the pace of clients.
+        Proposals that this leader or the next one can append later are deferred.
         """
         entries, raft = message.entries, self._raft
         # The follower answers its clients without waiting for this member to apply their entries.
@@ -332,7 +312,7 @@ class Leader:
         try:
             datas = [data for kind, _, _, data in entries if not kind]  # of normal entries
             if 0 < len(datas) == len(entries):
-                self.propose(datas, now)
+                self.propose(datas)
             elif len(entries) == 1:
                 self.propose_conf_change(conf_change_of(entries[0]))
         except RaftRefusal as refusal:
@@ -344,8 +324,6 @@ class Leader:
             )
         except ConfChangeMalformed:
             self._raft.decline(message, DeclineReason.NOT_LEGAL)
-        else:
-            self.replication.expect_commit(message.sender, self._raft.log.last_index)
 
     def _append_deferred(self) -> None:
         for message in self._deferred.take_all():
@@ -359,20 +337,16 @@ class Leader:
         for message in self._deferred.take_all():
             self._raft.decline(message)
 
-    def _append_replied(self, progress: Progress, message: Message, now: float) -> None:
+    def _append_replied(self, progress: Progress, message: Message) -> None:
         if message.reject:
             self.replication.rejected(progress, message)
             return
         if self.replication.acknowledged(progress, message.index):
-            self._follower_advanced(message.sender, message.index, now)
+            self._follower_advanced(message.sender, message.index)
 
-    def _follower_advanced(self, peer: NodeID, index: int, now: float) -> None:
-        log = self._raft.log
-        if index > log.committed:  # else a quorum has had it without this follower
-            self._maybe_commit(now)
-        elif log.applying == log.last_index and self.replication.all_match(log.last_index):
-            # Clients of this member were answered in an earlier step, and do not wait for this.
-            self._commit_delay.all_acknowledged()
+    def _follower_advanced(self, peer: NodeID, index: int) -> None:
+        if index > self._raft.log.committed:  # else a quorum has had it without this follower
+            self._maybe_commit()
         if peer == self.transferring_to:
             self._send_timeout_now()
 
@@ -387,7 +361,7 @@ class Leader:
 
     # Committing
 
-    def _maybe_commit(self, now: float) -> None:
+    def _maybe_commit(self) -> None:
         """Commit what a quorum has on disk; etcd-io/raft `maybeCommit`.
 
         Only entries of this term are committed by counting; thesis §3.6.2, figure 3.7.
@@ -396,7 +370,6 @@ class Leader:
         index = self.replication.agreed_index()
         if index > raft.log.committed and raft.log.term(index) == raft.term:
             raft.log.commit_to(index)
-            self._commit_delay.committed(now)
 
 
 class StallDetector:

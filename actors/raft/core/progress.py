@@ -63,7 +63,6 @@ class Progress:
 
     __slots__ = (
         "applied",
-        "awaited_commit",
         "commit",
         "has_room",
         "inflights",
@@ -91,7 +90,6 @@ class Progress:
         # The highest commit index that it was sent, unless that message was lost
         self.sent_commit = 0
         self.makes_quorum = False  # together with the leader
-        self.awaited_commit = 0  # clients of the follower wait until its commit index is this high
         self.pending_snapshot = 0  # SNAPSHOT: the least index that the snapshot includes
         # The log after `kept_from` is kept for the follower while it receives a snapshot, and for a
         # while after.
@@ -109,21 +107,13 @@ class Progress:
     def may_send(self) -> bool:
         return self.state is not SNAPSHOT and not self.paused and self.has_room
 
-    def lacks(self, last_index: int, commit: int, is_due: bool = True) -> bool:
-        """Whether there is something to send: entries, a probe, or a commit index.
-
-        A new commit index is sent alone only if it `is_due`, or if clients of the follower wait for
-        it.
-        """
+    def lacks(self, last_index: int, commit: int) -> bool:
+        """Whether there is something to send: entries, a probe, or a commit index."""
         return (
             self.next <= last_index
             or self.needs_append
             or self.state is PROBE
-            or (
-                self.sent_commit < commit
-                and self.sent_commit < self.next - 1
-                and (is_due or self.sent_commit < self.awaited_commit)
-            )
+            or (self.sent_commit < commit and self.sent_commit < self.next - 1)
         )
 
     def sent(self, count: int, size_bytes: int, commit: int) -> None:

@@ -150,7 +150,7 @@ class Raft:
         Raises:
             NoLeader, ProposalDropped, TooManyUncommitted: nothing was appended.
         """
-        return self.role_state.propose(datas, now)
+        return self.role_state.propose(datas)
 
     def propose_conf_change(self, change: AnyConfChange, now: float) -> int:
         """Like `propose`, for one change of configuration.
@@ -292,8 +292,9 @@ class Raft:
     def ready(self) -> Ready | None:
         """Return what the driver must do, or None; etcd-io/raft rawnode.go (Ready)."""
         role = self.role_state
-        last = role.flush() if isinstance(role, Leader) else self.log.last_index
-        write, free = self.writes.begin(self.log, last, self.term, self.vote, self._snapshot)
+        if isinstance(role, Leader):
+            role.flush()
+        write, free = self.writes.begin(self.log, self.term, self.vote, self._snapshot)
         self._snapshot = None
         self._outbox += free  # never a candidate's own vote, which waits for a write
         committed = self.log.begin_apply(self.config.max_apply_bytes) if self.has_state else []
@@ -313,7 +314,7 @@ class Raft:
         """Record that the write with this receipt, and every one before it, is durable."""
         free = self.writes.finish(self.log, receipt)
         if isinstance(self.role_state, Leader):
-            self.role_state.persisted(now)
+            self.role_state.persisted()
         elif self._offered is not None:
             self._take_offered_state()
         for message in free:

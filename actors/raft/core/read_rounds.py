@@ -140,6 +140,5 @@ class LeaderReads:
         if requester == raft.id:
             raft.answer_read(token, index)
         else:
-            self._replication.expect_commit(requester, index)
             reply = MessageType.READ_INDEX_REPLY
             raft.send(Message(reply, requester, term=raft.term, index=index, context=token))

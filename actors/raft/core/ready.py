@@ -134,18 +134,16 @@ class LogWrites:
         self._unwritten.append(message)
 
     def begin(
-        self, log: Log, last: int, term: int, vote: NodeID, snapshot: Snapshot | None
+        self, log: Log, term: int, vote: NodeID, snapshot: Snapshot | None
     ) -> tuple[Write | None, list[Message]]:
-        """Return the next write, if there is one, and the held messages that depend on no write.
-
-        Entries after `last` do not need a write of their own yet.
-        """
+        """Return the next write, if there is one, and the held messages that depend on none."""
         last_term, last_vote, last_commit = self._last
         write = None
         voted = term != last_term or vote != last_vote
         # A new commit index alone waits for the next write, unless a change of configuration
         # depends on it.
-        if voted or log.in_progress < last or snapshot or log.committed_change > last_commit:
+        has_entries = log.in_progress < log.last_index
+        if voted or has_entries or snapshot or log.committed_change > last_commit:
             hard_state = None
             if voted or log.committed != last_commit:
                 hard_state = self._last = HardState(term, vote, log.committed)

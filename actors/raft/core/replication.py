@@ -7,11 +7,7 @@ Source: Raft thesis §3.5, §10.2.1; etcd-io/raft raft.go (maybeSendAppend, step
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable
-
 from trioetcd.actors.raft.core.context import RaftContext
-from trioetcd.actors.raft.core.log import Log
 from trioetcd.actors.raft.core.progress import PROBE, REPLICATE, SNAPSHOT, Inflights, Progress
 from trioetcd.actors.raft.core.ready import PeerStatus
 from trioetcd.actors.raft.types import (
@@ -77,12 +73,6 @@ class Replication:
             own.become_replicate()
         self.persisted()
 
-    def expect_commit(self, node: NodeID, commit: int) -> None:
-        """Clients of a follower wait until it knows that this index is committed."""
-        progress = self.progress.get(node)
-        if progress is not None:
-            progress.awaited_commit = max(progress.awaited_commit, commit)
-
     # State of the quorum
 
     def persisted(self) -> None:
@@ -101,10 +91,6 @@ class Replication:
             return sorted((stable, one, other))[1]
         reached = {node: progress.match for node, progress in self.progress.items()}
         return self._raft.configuration.agreed_index(reached)
-
-    def all_match(self, index: int) -> bool:
-        """Whether every follower has all through `index` on disk."""
-        return all(progress.match >= index for _, progress in self.followers)
 
     def known_commit(self) -> int:
         """The highest index that a quorum, not counting the leader, knows to be committed."""
@@ -125,11 +111,11 @@ class Replication:
 
     # Sending
 
-    def send_appends(self, last_index: int, *, commit_is_due: bool) -> None:
-        """Send every follower what it lacks up to `last_index`, as far as its window allows."""
-        commit = self._raft.log.safe_commit
+    def send_appends(self) -> None:
+        """Send every follower what it lacks, as far as its window allows."""
+        last_index, commit = self._raft.log.last_index, self._raft.log.safe_commit
         for peer, progress in self.peers:
-            while progress.lacks(last_index, commit, commit_is_due) and progress.may_send:
+            while progress.lacks(last_index, commit) and progress.may_send:
                 if not self._send_append(peer, progress, last_index):
                     break
 
@@ -334,81 +320,3 @@ def _adds_replica(entry: Entry) -> bool:
     return any(
         one.type is ConfChangeType.ADD_LEARNER and is_replica_id(one.node_id) for one in changes
     )
-
-
-# When to send
-
-# After a pause of this many commit delays, the leader assumes that entries arrive one at a time.
-IDLE_DELAYS = 4
-BATCH_ENTRIES = 16  # this many held entries are sent at once: a larger batch saves little more
-
-
-class CommitDelay:
-    """Delays a new commit index, so that it can travel with the next entries.
-
-    An APPEND that only carries a commit index wakes the leader and every follower once more. For a
-    client that writes in a loop, the delay halves the number of messages. When writes are rare, no
-    entries are expected: the index is sent with the last acknowledgement, which saves a timer.
-    """
-
-    def __init__(self, delay: float) -> None:
-        """`delay` is in seconds; 0 sends every commit index at once."""
-        self._delay = delay
-        self.send_at = math.inf  # deadline of the delayed commit index; infinite if there is none
-        self._idle_at = math.inf  # an append after this time means that writes are rare
-        self._expects_entries = True
-
-    @property
-    def is_delaying(self) -> bool:
-        return self.send_at != math.inf
-
-    def committed(self, now: float) -> None:
-        """Start the delay for a new commit index."""
-        if self._delay:
-            self._idle_at = now + IDLE_DELAYS * self._delay
-            self.send_at = min(self.send_at, now + self._delay)
-
-    def appended(self, now: float) -> None:
-        """End the delay: the new entries carry the commit index."""
-        if self._idle_at != math.inf:
-            self._expects_entries = now < self._idle_at
-            self._idle_at = math.inf
-        self.send_at = math.inf
-
-    def all_acknowledged(self) -> None:
-        """End the delay if writes are rare: no further reply will wake the leader."""
-        if not self._expects_entries:
-            self.send_at = math.inf
-
-    def wake(self, now: float) -> None:
-        """End the delay if its deadline has passed."""
-        if now >= self.send_at:
-            self.send_at = math.inf
-
-
-class AppendBatching:
-    """Holds back new entries until earlier ones are committed, while the CPUs are busy.
-
-    A message with one entry costs the members nearly as much CPU time as one with ten. With idle
-    CPUs, sending at once is still fastest. With busy CPUs, the held entries share one message and
-    one write.
-    Source: RFC 896 (Nagle's algorithm), which does the same for small packets.
-    """
-
-    def __init__(self, log: Log, cpus_are_busy: Callable[[], bool]) -> None:
-        self._log = log
-        self._cpus_are_busy = cpus_are_busy
-        self._is_busy = False
-        self._released = 0  # index of the last entry that may be written and sent
-
-    def sample_cpu_load(self) -> None:
-        """Called with each heartbeat."""
-        self._is_busy = self._cpus_are_busy()
-
-    def release(self) -> int:
-        """Return the index up to which entries are to be sent now."""
-        log = self._log
-        held = log.last_index - self._released
-        if not self._is_busy or log.committed >= self._released or held >= BATCH_ENTRIES:
-            self._released = log.last_index
-        return self._released

@@ -60,8 +60,6 @@ class Schedule:
             max_apply_bytes=rng.choice([1, 30, 10_000]),
             max_uncommitted_bytes=200,
             # Drawn apart: seeds stay good.
-            commit_delay=random.Random(seed).choice([0.0, 0.01]),
-            cpus_are_busy=partial(random.Random(f"busy {seed}").choice, (False, True)),
         )
         self._proposed = 0
         # How wild this run is: each kind of trouble has its own rate.

@@ -262,17 +262,15 @@ async def test_a_leader_reports_heartbeats_that_are_an_interval_late(autojump_cl
         assert raft.status.late_heartbeats == 1
 
 
-async def test_proposals_that_arrive_a_pass_apart_share_a_write(autojump_clock, monkeypatch):
-    """Clients that got their responses together write again together, but not in one pass."""
+async def test_proposals_that_arrive_in_one_pass_share_a_write(autojump_clock, monkeypatch):
     member, writes = Surroundings(ConfState(voters=(1,))), []
-    async with member.leading():
+    async with member.leading() as raft:
         monkeypatch.setattr(member, "write", lambda write: writes.append(len(write.entries)))
-        for batches in ([4], [1, 3], [1], [1]):
+        for batches in ([4], [1, 3], [1]):
             for count in batches:
-                await member.propose([b"x"] * count)
-                await trio.lowlevel.checkpoint()
+                raft.inbox.try_send(Propose([b"x"] * count))
             await wait_all_tasks_blocked()
-    assert writes == [4, 4, 1, 1]
+    assert writes == [4, 4, 1]
 
 
 async def test_a_proposal_that_arrives_while_the_role_changes_is_not_lost(
@@ -280,8 +278,6 @@ async def test_a_proposal_that_arrives_while_the_role_changes_is_not_lost(
 ):
     member, sent = Surroundings(ConfState(voters=(1, 2))), []
     async with member.leading() as raft:
-        await member.propose([b"x"] * 4)  # so that a smaller batch would wait for more
-        await wait_all_tasks_blocked()
         monkeypatch.setattr(member, "send", sent.extend)
         raft.inbox.post([Message(MessageType.HEARTBEAT, 1, sender=2, term=9)], inline=True)
         raft.inbox.try_send(Propose([b"late"]), inline=True)

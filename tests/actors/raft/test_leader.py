@@ -216,7 +216,7 @@ def test_a_new_voter_has_until_the_second_quorum_check_to_respond():
 
 
 def test_a_removal_commits_the_entries_that_the_smaller_quorum_has():
-    cluster = led_in_term_8(2, commit_delay=0.01)
+    cluster = led_in_term_8(2)
     cluster.propose_conf_change(1, remove(2))
     cluster.deliver_all()
     cluster.crash(2)
@@ -312,7 +312,6 @@ def test_one_unapplied_byte_counts_towards_the_limit_for_all_proposers():
         learners=[2],
         max_uncommitted_bytes=10,
         max_unapplied_bytes=ENTRY_BYTES + 1,
-        commit_delay=0.01,
     )
     cluster.auto = False
     cluster.propose(1, b"a")

@@ -145,13 +145,11 @@ def test_after_a_loss_only_the_commit_index_that_may_have_arrived_counts_as_sent
     assert (rejected.sent_commit, unreachable.sent_commit) == (kept, kept)
 
 
-def test_a_commit_index_is_sent_alone_only_if_it_is_new_to_the_follower_and_wanted():
+def test_a_commit_index_is_sent_alone_only_if_it_is_new_to_the_follower():
     follower = replicating(5)
-    assert not follower.lacks(5, 4, is_due=False)
-    follower.awaited_commit = 4
-    assert follower.lacks(5, 4, is_due=False)
+    assert follower.lacks(5, 4)
     follower.sent(0, 0, 4)
-    assert [follower.lacks(5, 5, is_due) for is_due in (False, True)] == [False, True]
+    assert [follower.lacks(5, commit) for commit in (4, 5)] == [False, True]
     follower.sent(0, 0, 5)
     assert not follower.lacks(5, 6)
     follower.become_probe()

@@ -294,49 +294,35 @@ def appends_to(cluster: Cluster, node: int) -> list[tuple[int, int]]:
     return seen
 
 
-def busy_cluster() -> Cluster:
-    """Member 1 leads, and entries have followed each other closely."""
-    cluster = Cluster(3, commit_delay=0.001)
+@pytest.mark.parametrize("proposer", [1, 2, 3])
+def test_a_follower_gets_a_commit_index_without_a_delay(proposer):
+    cluster = Cluster(3)
     cluster.elect(1)
-    for data in (b"x", b"y"):
+    seen, last = appends_to(cluster, 2), cluster[1].log.last_index
+    cluster.propose(proposer, b"a")
+    cluster.settle()
+    assert seen == [(1, last), (0, last + 1)]
+    assert cluster.applied_data(2) == [b"a"]
+
+
+def test_entries_are_sent_while_earlier_ones_are_not_committed():
+    cluster = Cluster(3)
+    cluster.elect(1)
+    cluster.auto = False
+    seen, last = appends_to(cluster, 2), cluster[1].log.last_index
+    for data in (b"a", b"b"):
         cluster.propose(1, data)
         cluster.settle()
-    return cluster
-
-
-def test_a_commit_index_travels_with_the_entries_that_follow_soon():
-    cluster = busy_cluster()
-    seen = appends_to(cluster, 2)
-    first = cluster.propose(1, b"a")
-    cluster.settle()
-    cluster.propose(1, b"b")
-    cluster.settle()
-    assert seen == [(1, first - 1), (1, first)]
-    cluster.run(0.002)
-    assert seen[2:] == [(0, first + 1)]
-    assert cluster.applied_data(2) == [b"x", b"y", b"a", b"b"]
-
-
-def test_a_commit_index_waits_for_no_entries_if_none_followed_the_last_one():
-    cluster = busy_cluster()
-    cluster.run(0.01)
-    seen = appends_to(cluster, 2)
-    first = cluster.propose(1, b"a")
-    cluster.settle()
-    assert seen == [(1, first - 1), (0, first)]
-    assert cluster.applied_data(2) == [b"x", b"y", b"a"]
-    cluster.propose(1, b"b")  # this one shows that entries follow again
-    cluster.settle()
-    assert seen[2:] == [(1, first)]
+    assert seen == [(1, last), (1, last)]
 
 
 def test_a_commit_index_is_sent_while_a_follower_is_away():
-    cluster = busy_cluster()
-    cluster.run(0.01)
+    cluster = Cluster(3)
+    cluster.elect(1)
     cluster.crash(3)
     cluster.propose(1, b"a")
-    cluster.run(0.002)
-    assert cluster.applied_data(2) == [b"x", b"y", b"a"]
+    cluster.settle()
+    assert cluster.applied_data(2) == [b"a"]
 
 
 def test_only_what_changes_something_for_the_leader_is_answered():
@@ -356,23 +342,8 @@ def test_only_what_changes_something_for_the_leader_is_answered():
     assert answers == [first]
 
 
-def test_a_commit_index_does_not_wait_while_a_followers_client_does():
-    cluster = busy_cluster()
-    for_others = appends_to(cluster, 3)
-    cluster.propose(2, b"a")
-    cluster.settle()
-    assert cluster.applied_data(2) == [b"x", b"y", b"a"]
-    assert len(for_others) == 1
-    cluster.propose(1, b"b")
-    cluster.settle()
-    token = cluster.read(3)
-    cluster.settle()
-    assert cluster.members[3].answered[token] == cluster[3].log.applied
-    assert cluster.applied_data(3) == [b"x", b"y", b"a", b"b"]
-
-
 def test_a_removed_member_learns_of_it_before_it_is_dropped():
-    cluster = Cluster(3, commit_delay=0.001)
+    cluster = Cluster(3)
     cluster.elect(1)
     cluster.propose(1, b"a")
     cluster.propose_conf_change(1, ConfChange(ConfChangeType.REMOVE_NODE, 3))

@@ -8,7 +8,6 @@ from tests.actors.raft.cluster import Cluster
 from tests.actors.raft.messages import add, commit, give_log, led_by_1, led_in_term_8, sent, step
 from trioetcd.actors.raft.core.log import ENTRY_BYTES
 from trioetcd.actors.raft.core.progress import PROBE, REPEATED_PROBE_BYTES, REPLICATE, SNAPSHOT
-from trioetcd.actors.raft.core.replication import BATCH_ENTRIES
 from trioetcd.actors.raft.types import (
     NO_REPLY,
     ConfChange,
@@ -275,33 +274,6 @@ def test_entries_that_a_follower_lacks_stay_in_memory_up_to_each_limit(limit):
 def test_beyond_the_limit_for_applied_entries_the_older_half_is_dropped():
     cluster = led_in_term_8(1, max_sole_bytes=6 * ENTRY_BYTES)
     assert [commit(cluster, b"") - cluster[1].log.offset for _ in range(6)] == [2, 3, 4, 5, 6, 3]
-
-
-@pytest.mark.parametrize("is_busy", [False, True])
-def test_only_busy_cpus_hold_entries_back_and_only_until_a_batch_is_full(is_busy):
-    cluster = led_in_term_8(**{"cpus_are_busy": lambda: True} if is_busy else {})
-    cluster.run(0.2)
-    for _ in range(1 + BATCH_ENTRIES):
-        cluster.propose(1, b"a")
-    assert appended_to(cluster, 2) == [1] + ([BATCH_ENTRIES] if is_busy else [1] * BATCH_ENTRIES)
-
-
-@pytest.mark.parametrize("is_written", [True, False])
-def test_the_commit_index_of_a_rare_write_goes_out_with_the_last_acknowledgement(is_written):
-    cluster = led_in_term_8(5, commit_delay=0.01)
-    cluster.run(0.25)
-    cluster.auto = False
-    index = commit(cluster, b"a")
-    for node in range(1 if is_written else 2, 6):
-        assert cluster[2].log.committed < index
-        cluster.write(node)
-        cluster.settle()
-    assert (cluster[2].log.committed == index) == is_written
-
-
-def test_a_new_leader_expects_entries_that_will_carry_its_first_commit_index():
-    cluster = led_in_term_8(commit_delay=0.01)
-    assert [cluster[node].log.committed for node in (1, 2)] == [1, 0]
 
 
 def test_a_probe_is_answered_even_if_the_follower_lacks_nothing():

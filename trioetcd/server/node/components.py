@@ -27,7 +27,7 @@ from trioetcd.actors.lease.ended import EndedLeases
 from trioetcd.actors.lease.ids import START_BITS, IDGenerator
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.raft.actor import Duty, RaftActor
-from trioetcd.actors.raft.core.config import Config, never
+from trioetcd.actors.raft.core.config import Config
 from trioetcd.actors.raft.core.raft import Raft
 from trioetcd.actors.snapshot.actor import Snapshotter
 from trioetcd.actors.wal.actor import WalActor
@@ -90,7 +90,6 @@ if TYPE_CHECKING:
 
 
 CHECKPOINT_SECONDS = 300.0  # between lease checkpoints; etcd's value
-COMMIT_DELAY = 0.001  # seconds; a client that writes one key at a time sends its next earlier
 
 
 @dataclass(frozen=True)
@@ -106,7 +105,6 @@ class Seams:
     rng: random.Random
     secrets: random.Random  # unpredictable
     unix_seconds: Callable[[], float]
-    cpus_are_busy: Callable[[], bool] = never
     steady_seconds: Callable[[], float] = trio.current_time  # also counts the time of a suspend
     backup: tuple[Archive, Executor] | None = None  # the executor abandons calls that hang
     file_executor: Executor | None = None  # for syncs that must not delay the log; None: the wal's
@@ -163,8 +161,6 @@ class Components:
                 node_id=storage.member_id,
                 election_timeout=settings.election_timeout,
                 heartbeat_interval=settings.heartbeat_interval,
-                commit_delay=COMMIT_DELAY,
-                cpus_are_busy=seams.cpus_are_busy,
                 snapshot_bytes=self.rows.engine.size_in_use,
                 skips_history=self._skips_history,
                 has_room_for=lambda entries: self.disk_space.has_room_for(entries),

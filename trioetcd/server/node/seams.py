@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import random
 import time
 from collections.abc import AsyncIterator, Callable
@@ -49,8 +48,6 @@ async def real_seams(
 ) -> AsyncIterator[Seams]:
     """Open a member's seams, with the caller's where given; the threads stop with the block."""
     async with AsyncExitStack() as stack:
-        load = CPULoad()
-        stack.callback(load.close)
         yield Seams(
             network,
             peer_tls,
@@ -61,7 +58,6 @@ async def real_seams(
             rng or random.Random(),
             rng or random.SystemRandom(),
             time.time,
-            load.is_busy,
             _steady_clock(),
             _backup(settings),
             await _executor("files", settings, stack),
@@ -125,35 +121,3 @@ def real_databases(settings: NodeSettings) -> Databases:
     if settings.data_dir is None:
         return Databases(lambda _: MemoryEngine(), lambda _: False)
     return Databases(partial(LMDBEngine, fsync=settings.fsync, tolerate_damage=True), has_database)
-
-
-WAIT_PER_RUN = 0.5  # seconds spent waiting for a CPU, per second of running
-
-
-class CPULoad:
-    """Run queue delay of the thread that creates this object; never busy without /proc.
-
-    A thread waits for a CPU when members share CPUs with each other, or with their clients.
-    Source: Linux Documentation/scheduler/sched-stats.rst, "/proc/<pid>/schedstat".
-    """
-
-    def __init__(self) -> None:
-        try:
-            self._descriptor = os.open("/proc/thread-self/schedstat", os.O_RDONLY)
-        except OSError:  # not Linux
-            self._descriptor = -1
-        self._ran = self._waited = 0  # nanoseconds
-        self.is_busy()  # discards the counts from before
-
-    def is_busy(self) -> bool:
-        """Whether the thread has spent much time in the run queue since the last call."""
-        if self._descriptor < 0:
-            return False
-        before = self._ran, self._waited
-        self._ran, self._waited, _ = map(int, portability.read_at(self._descriptor, 100, 0).split())
-        return self._waited - before[1] > WAIT_PER_RUN * (self._ran - before[0])
-
-    def close(self) -> None:
-        if self._descriptor >= 0:
-            os.close(self._descriptor)
-            self._descriptor = -1
