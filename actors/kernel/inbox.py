@@ -77,8 +77,9 @@ class Inbox:
         self._unanswered: dict[Reply[Any], None] = {}  # oldest first
         self._actor: Actor | None = None  # while it is served
         self._run_queue = _RunQueue()  # that of the event loop, once the actor is served
-        self._timer = trio.CancelScope()  # around the task's wait; expires at the actor's deadline
-        self._deadline = math.inf  # of `_timer`, whose property is slow to read
+        self._deadline = math.inf  # the actor's, after its latest step
+        self._timer = trio.CancelScope()  # around the task's wait; expires by that deadline
+        self._timer_at = -math.inf  # when it expires; minus infinity between two waits
         self._is_idle = False  # an inline step may run: nothing is in the channel or in progress
         self._is_due = False  # a step is in the run queue
         self._continuation: Continuation | None = None
@@ -188,14 +189,28 @@ class Inbox:
                 self._is_idle, self._is_due = self._inline_steps, True
                 self._run_queue.run(self._step)
                 if self._continuation is None and self._failure is None:
-                    with trio.CancelScope(deadline=self._deadline) as self._timer:
-                        self._received.append(await self._receiver.receive())
+                    await self._wait()
         except trio.Cancelled:
             if self._failure is None:
                 raise
         finally:
             self._actor, self._is_idle = None, False
         raise self._failure
+
+    async def _wait(self) -> None:
+        """Wait for an item in the channel, or for the actor's deadline.
+
+        Inline steps may change the deadline meanwhile.  A follower postpones its election with
+        every message, and moving a cancel scope is slow.  So the timer only follows a deadline that
+        comes closer, and is set again if it expires too early.
+        """
+        while True:
+            self._timer_at = self._deadline
+            with trio.CancelScope(deadline=self._deadline) as self._timer:
+                self._received.append(await self._receiver.receive())
+            if not self._timer.cancelled_caught or self._deadline <= self._timer_at:
+                self._timer_at = -math.inf
+                return
 
     def _receive_nowait(self) -> None:
         for _ in range(self._receiver.statistics().current_buffer_used):
@@ -214,8 +229,10 @@ class Inbox:
         if self._continuation is not None or self._failure is not None:
             self._is_idle = False
             self._sender.send_nowait(())
-        elif (deadline := actor.deadline) != self._deadline:
-            self._timer.deadline = self._deadline = deadline
+        else:
+            self._deadline = deadline = actor.deadline
+            if deadline < self._timer_at:
+                self._timer.deadline = self._timer_at = deadline
 
     def _pop_messages(self) -> list[Any]:
         messages: list[Any] = []

@@ -321,6 +321,24 @@ async def test_a_step_follows_at_the_deadline_that_the_last_step_has_set(
 
 
 @both_ways
+@pytest.mark.parametrize("deadlines", [(1, 2, 4), (4, 1, 4), (9, 4), (1, math.inf, 4)])
+async def test_only_the_latest_deadline_causes_a_step(inline_steps, deadlines, autojump_clock):
+    class Timed(Recorder):
+        def step(self, messages):
+            self.steps.append([trio.current_time()] if self.tasks else [])
+            self.tasks.append(trio.lowlevel.current_task())
+            self.deadline = messages[0] if messages else math.inf
+
+    actor = Timed(inline_steps=inline_steps)
+    async with running(actor):
+        for deadline in deadlines:
+            actor.inbox.post([deadline], inline=True)
+            await wait_all_tasks_blocked()
+        await trio.sleep(20)
+    assert actor.steps == [[0]] * len(deadlines) + [[4]]
+
+
+@both_ways
 @pytest.mark.parametrize("seed", range(10))
 async def test_a_change_of_cancel_scope_loses_and_reorders_nothing(inline_steps, seed):
     rng, scope = random.Random(seed), trio.CancelScope()
