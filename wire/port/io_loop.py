@@ -5,7 +5,8 @@ One task reads from every connection that has input, in one step.  That step is 
 1. Each connection is given the chunk that was read for it (`InputReceiver.receive`).
 2. Each of these connections is notified that the batch is complete (`InputReceiver.end_batch`).  So
    requests that arrive on many connections at the same time can become one raft proposal.
-3. The output that the batch has caused on any connection is written (`flush_soon`).
+3. The output that the batch has caused on any connection is written (`flush_soon`), also on those
+   of other ports.  So a client gets its response in the step that reads a peer's acknowledgement.
 
 A second task writes the output that arises between batches.  A connection's own task runs only when
 it has to wait for something: waking it for each chunk would cost about as much as a small request.
@@ -81,7 +82,7 @@ class IOLoop:
         # Invariant: while this is not empty, a batch is open or the writing task is awake.
         self._due: deque[Callable[[], None]] = deque()
         self._writer = trio.lowlevel.ParkingLot()
-        self._is_in_batch = False
+        self._batch = _OpenBatch.current()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Read and write until cancelled."""
@@ -134,7 +135,8 @@ class IOLoop:
 
     def _read_batch(self, ready: list[Reader]) -> list[Reader]:
         """Handle one batch; return the connections for which there was no time."""
-        self._is_in_batch = True
+        loops: list[IOLoop] = []
+        self._batch.loops = loops
         until, batch = self._now() + BATCH_SECONDS, []
         for subscription in ready:
             batch.append(subscription)
@@ -144,11 +146,11 @@ class IOLoop:
                     break
         for subscription in batch:
             subscription.end_batch()
-        if self._due:
-            self._flush()
-            if self._due:
-                self._writer.unpark()
-        self._is_in_batch = False
+        self._batch.loops = None
+        for loop in loops:
+            loop._flush()
+            if loop._due:
+                loop._writer.unpark()
         return ready[len(batch) :]
 
     # -- Writing
@@ -158,8 +160,11 @@ class IOLoop:
 
         So one write to a socket carries all the output of a step.  `flush` must not raise.
         """
-        if not self._due and not self._is_in_batch:
-            self._writer.unpark()
+        if not self._due:
+            if self._batch.loops is None:
+                self._writer.unpark()
+            else:
+                self._batch.loops.append(self)
         self._due.append(flush)
 
     async def _write(self) -> None:
@@ -177,6 +182,24 @@ class IOLoop:
             self._due.popleft()()
             if self._now() > until:
                 break
+
+
+class _OpenBatch:
+    """The batch that some port of this Trio run is handling; batches do not overlap."""
+
+    def __init__(self) -> None:
+        self.loops: list[IOLoop] | None = None  # that it has given output; None between batches
+
+    @staticmethod
+    def current() -> _OpenBatch:
+        try:
+            return _open_batch.get()
+        except LookupError:
+            _open_batch.set(_OpenBatch())
+            return _open_batch.get()
+
+
+_open_batch: trio.lowlevel.RunVar[_OpenBatch] = trio.lowlevel.RunVar("open batch")
 
 
 class Subscription:

@@ -93,6 +93,27 @@ async def test_an_error_leaves_no_receiver_to_the_garbage_collector(loop, autoju
         assert failed() is None
 
 
+async def test_a_batch_writes_its_output_for_another_port_without_a_task_switch(
+    loop, autojump_clock
+):
+    other, tasks = IOLoop(io_loop.StreamPoller()), []
+
+    def note_task() -> None:
+        tasks.append(trio.lowlevel.current_task())
+
+    def receive(data: bytes) -> bool:
+        note_task()
+        other.flush_soon(note_task)
+        return True
+
+    async with connected(other, 0), connected(loop, 1) as ([recorder], _):
+        recorder.receive = receive
+        await send([recorder], b"input")
+        other.flush_soon(note_task)  # between batches, the port's own task writes
+        await trio.testing.wait_all_tasks_blocked()
+    assert tasks[0] is tasks[1] is not tasks[2]
+
+
 async def test_input_of_several_connections_is_one_batch_and_its_output_follows(
     loop, autojump_clock
 ):
