@@ -130,6 +130,7 @@ class PeerService:
         self._executor = executor
         self._log = log
         self._is_receiving = False
+        self._arrived: list[Message] = []  # on all streams, in the port's current batch
 
     def register(self, registry: Registry, rpcs: Mapping[str, RPCHandler]) -> None:
         """`rpcs` are unary calls, by path: request bytes to response bytes."""
@@ -223,7 +224,7 @@ class PeerService:
             except MalformedMessage as error:
                 traffic.received_failures += 1
                 raise Refused(Status.INVALID_ARGUMENT, str(error)) from error
-            self._raft.step(messages)
+            self._arrived += messages
             if self._members.is_removed(caller.sender):
                 raise Removed
 
@@ -231,12 +232,18 @@ class PeerService:
         log_stream(self._log, caller.sender, "reader", for_entries=for_entries)
         reason = "EOF"
         try:
-            await consume(stream, deliver)
+            await consume(stream, deliver, self._pass_to_raft)
         except EtcdError as error:
             reason = str(error)
             raise
         finally:
             log_stream(self._log, caller.sender, "reader", for_entries=for_entries, lost=reason)
+
+    def _pass_to_raft(self, _: bool) -> None:
+        """Let the messages of all members that have arrived together share one step."""
+        if self._arrived:
+            messages, self._arrived = self._arrived, []
+            self._raft.step(messages)
 
     async def snapshot(self, stream: ServerStream) -> None:
         """Receive a snapshot, one at a time.  Raft gets the message once the data is durable."""
