@@ -8,8 +8,9 @@ Restarts  no: after a failed write or fsync the disk is not trusted again.  Only
 
 All writes that wait become one write and one fdatasync, while the next group gathers in the inbox.
 A step **blocks the event loop** for the fdatasync of a fast disk, but not for that of a slow or
-busy disk; `sync_policy` decides.  In a member with peers, the executor always makes the system
-calls, and a step waits for at most STALL_SECONDS: such a member can still serve without its disk.
+busy disk; `sync_policy` decides.  The executor makes the system calls, and a step waits for at most
+MAX_WAIT_SECONDS, because a member with peers can still serve without its disk.  Only a member
+without peers saves that handover, and syncs a fast disk on the event loop itself.
 
 Soon after a sync, `LogEndRecorder` records how far the log has come (`log_end.py`).  It uses
 another thread, so that no write waits for it.
@@ -33,7 +34,7 @@ from trioetcd.actors.wal.disk import DiskFull
 from trioetcd.actors.wal.log_end import LogEnd
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import Segment
-from trioetcd.actors.wal.sync_policy import STALL_SECONDS, SyncPolicy
+from trioetcd.actors.wal.sync_policy import MAX_WAIT_SECONDS, SyncPolicy
 from trioetcd.actors.wal.writer import LogWriter, NotWritten
 from trioetcd.wire.go import show_duration
 from trioetcd.wire.support.log import Log
@@ -186,8 +187,8 @@ class _Wal:
             return partial(self._write_on_executor, writes, calls)
         self._append(writes)
         try:
-            if self._wal.has_peers():
-                seconds = self._executor.run_within(STALL_SECONDS, self._write_and_sync)
+            if self._wal.has_peers() or not self._wal.policy.is_fast:
+                seconds = self._executor.run_within(MAX_WAIT_SECONDS, self._write_and_sync)
             else:
                 seconds = self._write_and_sync()
         except NotWritten:
@@ -228,8 +229,9 @@ class _Wal:
 
     async def _store(self, writes: list[Write]) -> None:
         """Make the appended records durable, on the executor."""
-        seconds = await self.finish_late_sync() or await self._with_room(self._write_and_sync)
-        self._report(writes, seconds, inline=False)
+        late = await self.finish_late_sync()
+        seconds = late or await self._with_room(self._write_and_sync)
+        self._report(writes, seconds, inline=late is not None)
         if self._writer.is_full:
             await self._cut()
 

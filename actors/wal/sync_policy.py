@@ -1,9 +1,10 @@
 """Decides whether the event loop waits for the next fdatasync ("inline"), or continues. Pure.
 
-The round trip to a thread costs as much as the fdatasync of a fast disk (100 to 200 µs), and the
-thread may then wait 5 ms for the interpreter lock of a busy event loop. But on the event loop a
-slow fdatasync blocks everything else, heartbeats included. So a group is synced inline only if the
-disk has proved fast and nothing suggests a stall.
+A result that a thread hands to a running event loop costs some hundred microseconds of CPU time,
+and the thread may have to wait for the interpreter lock first. That is more than the fdatasync of
+a fast disk takes. But a waiting event loop serves nothing, so on a cloud disk reads would wait
+behind other clients' writes. The rule is to wait only if the typical fdatasync takes less than
+FAST_SECONDS, and nothing suggests a stall.
 """
 
 from __future__ import annotations
@@ -14,11 +15,8 @@ from collections.abc import Callable, Sequence
 from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.types import data_bytes
 
-# The typical fdatasync must be shorter than this to run inline. A small group means that few
-# clients wait and the loop has little else to do, so its limit is higher.
-INLINE_SECONDS = 0.0005  # 1/200 of the heartbeat interval
-SMALL_GROUP_SECONDS = 0.005  # 1/20 of the heartbeat interval
-SMALL_GROUP_ENTRIES = 16
+FAST_SECONDS = 0.001  # local flash disks take less, and disks behind a network take more
+MAX_WAIT_SECONDS = 2 * FAST_SECONDS  # for a thread's fdatasync; then the event loop continues
 LARGE_GROUP_BYTES = 1 << 20  # takes milliseconds on every disk, so it never runs inline
 
 STEP = 1.25  # factor by which one fdatasync moves the typical duration
@@ -53,16 +51,18 @@ class SyncPolicy:
 
     def is_inline(self, writes: Sequence[Write], now: float) -> bool:
         """Whether to sync this group on the event loop. Call it once for each fdatasync."""
-        entries = size = 0
+        size = 0
         for write in writes:
             if write.snapshot is not None:
                 return False  # its file is saved first
-            entries += len(write.entries)
             size += data_bytes(write.entries)
         if size >= LARGE_GROUP_BYTES or self._may_stall(now):
             return False
-        limit = SMALL_GROUP_SECONDS if entries <= SMALL_GROUP_ENTRIES else INLINE_SECONDS
-        return self._typical < limit or self._is_sample_due()
+        return self.is_fast or self._is_sample_due()
+
+    @property
+    def is_fast(self) -> bool:
+        return self._typical < FAST_SECONDS
 
     def _may_stall(self, now: float) -> bool:
         """An fdatasync waits for all earlier writes to its disk, those of other processes too."""
@@ -75,11 +75,11 @@ class SyncPolicy:
         return self._since_sample == 0
 
     def synced(self, seconds: float, now: float, *, inline: bool) -> None:
-        """Record the duration of an fdatasync, and whether it ran on the event loop."""
+        """Record the duration of an fdatasync, and whether the event loop began to wait for it."""
         self._latest, self._synced_at = seconds, now
         if seconds > STALL_SECONDS:
             self._calm_at = max(self._calm_at, now + AFTER_STALL_FACTOR * seconds)
-        if not inline and seconds > INLINE_SECONDS:
+        if not inline and seconds > FAST_SECONDS:
             return  # it may have waited for the interpreter lock
         if inline and self._sample_every == FIRST_SAMPLE:
             self._sample_every = SAMPLE_EVERY

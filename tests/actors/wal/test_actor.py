@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 from collections.abc import Callable
 from typing import TypeVar
@@ -25,7 +26,13 @@ from trioetcd.actors.wal.disk import DiskFull
 from trioetcd.actors.wal.log_end import LogEnd
 from trioetcd.actors.wal.reader import read_log
 from trioetcd.actors.wal.records import Encoder, SnapshotRecord
-from trioetcd.actors.wal.sync_policy import AFTER_STALL_FACTOR, LOAD_CHECK_SECONDS, SyncPolicy
+from trioetcd.actors.wal.sync_policy import (
+    AFTER_STALL_FACTOR,
+    LOAD_CHECK_SECONDS,
+    MAX_WAIT_SECONDS,
+    SAMPLE_EVERY,
+    SyncPolicy,
+)
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.wire.support.log import NullLog
@@ -235,6 +242,49 @@ async def test_a_disk_that_has_stalled_is_not_waited_for_on_the_event_loop(
         await trio.sleep(AFTER_STALL_FACTOR * 2 * LONG_SECONDS)
         assert bench.write(wal, Write(4, None, entries(4, 1), None))
         assert long_steps().kinds["log"].count == 1
+        nursery.cancel_scope.cancel()
+
+
+class CloudDisk(InlineExecutor):
+    """Its syncs take longer than the event loop waits; it records each wait."""
+
+    def __init__(self) -> None:
+        self.waits: list[float] = []
+
+    def run_within(self, seconds: float, function: Callable[[], T]) -> T:
+        self.waits.append(seconds)
+        raise StillRunning(lambda: self.run(function))
+
+
+@pytest.mark.parametrize("has_peers", [False, True])
+async def test_once_a_disk_has_become_slow_the_event_loop_waits_only_for_short_samples(
+    has_peers, monkeypatch, autojump_clock
+):
+    bench, executor, sync = Bench(), CloudDisk(), LogWriter.sync
+    bench.executor, bench.has_peers = executor, has_peers
+
+    def sync_slowly(self: LogWriter) -> None:
+        autojump_clock.jump(2 * MAX_WAIT_SECONDS)
+        sync(self)
+
+    monkeypatch.setattr(LogWriter, "sync", sync_slowly)
+    bench.policy.synced(0.0001, 0.0, inline=True)
+    async with trio.open_nursery() as nursery:
+        wal = await bench.start(nursery)
+        receipts = itertools.count(1)
+
+        async def blocked_writes(count: int) -> int:
+            blocked = 0
+            for receipt in itertools.islice(receipts, count):
+                blocked += bench.write(wal, Write(receipt, None, entries(receipt, 1), None))
+                await trio.testing.wait_all_tasks_blocked()
+                assert bench.persisted[-1] == (receipt, receipt)
+            return blocked
+
+        await blocked_writes(20)
+        executor.waits.clear()
+        assert await blocked_writes(2 * SAMPLE_EVERY) == 0
+        assert executor.waits == [MAX_WAIT_SECONDS] * 2
         nursery.cancel_scope.cancel()
 
 

@@ -11,7 +11,6 @@ from trioetcd.actors.raft.types import Entry
 from trioetcd.actors.wal.sync_policy import (
     LARGE_GROUP_BYTES,
     SAMPLE_EVERY,
-    SMALL_GROUP_ENTRIES,
     SyncPolicy,
 )
 
@@ -69,12 +68,13 @@ def test_a_fast_disk_is_known_under_load_too():
     assert run(policy, 1000, 0.00013, lock_seconds=SWITCH_INTERVAL) == 1.0
 
 
-@pytest.mark.parametrize("disk_seconds", [0.001, 0.004, 0.015])
-def test_a_slow_disk_blocks_the_event_loop_only_to_be_measured(disk_seconds: float):
+@pytest.mark.parametrize("disk_seconds", [0.0015, 0.002, 0.004, 0.015])
+@pytest.mark.parametrize("entries", [1, MANY])
+def test_a_slow_disk_blocks_the_event_loop_only_to_be_measured(disk_seconds: float, entries: int):
     policy = new_policy()
     run(policy, 1000, 0.0001)
     run(policy, 30, disk_seconds)  # it was fast, and has become slow
-    assert run(policy, 100 * SAMPLE_EVERY, disk_seconds) == 1 / SAMPLE_EVERY
+    assert run(policy, 100 * SAMPLE_EVERY, disk_seconds, entries=entries) == 1 / SAMPLE_EVERY
 
 
 def test_a_very_slow_disk_never_blocks_the_event_loop():
@@ -104,15 +104,6 @@ def test_a_disk_that_has_become_fast_is_found_out():
     run(policy, 500, 0.015)
     run(policy, 20 * SAMPLE_EVERY, 0.0002)
     assert run(policy, 100, 0.0002) == 1.0
-
-
-def test_small_groups_are_synced_on_the_event_loop_of_a_medium_disk_too():
-    policy = new_policy()
-    run(policy, 20 * SAMPLE_EVERY, 0.002)
-    assert run(policy, 10 * SAMPLE_EVERY, 0.002) == 1 / SAMPLE_EVERY
-    assert run(policy, 1000, 0.002, entries=SMALL_GROUP_ENTRIES) == 1.0
-    run(policy, 100, 0.015, entries=1)
-    assert run(policy, 10 * SAMPLE_EVERY, 0.015, entries=1) == 1 / SAMPLE_EVERY
 
 
 def test_large_groups_never_block_the_event_loop():
