@@ -80,6 +80,14 @@ READS = [
         _focus("left-behind"),
     ),
     _bug(
+        "earlier-round-answers-later-read",
+        StaleRead,
+        f"{PIPELINE}/reads.py",
+        "self._unconfirmed[0].first_attempt <= attempt:",
+        "self._unconfirmed[0].first_attempt <= self._reads.attempts:",
+        _focus("left-behind", "distance"),
+    ),
+    _bug(
         "read-confirmed-by-old-heartbeat",
         UnconfirmedRead,
         f"{CORE}/read_rounds.py",

@@ -10,7 +10,9 @@ from tests.server.node.caller import Caller
 from trioetcd import Node, open_node
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.raft.reads import ReadIndexes
+from trioetcd.server.api.pipeline.reads import OPEN_ATTEMPTS, POLL_SECONDS, RETRY_SECONDS
 from trioetcd.testing.nodes import open_cluster
+from trioetcd.wire.errors import NoLeader
 from trioetcd.wire.pb import etcdserverpb as pb
 
 
@@ -36,6 +38,62 @@ async def test_a_read_is_not_served_by_a_request_from_before_it(requests, autoju
             requests.pop(0).answer(node.parts.rows.applied_index)
             await wait_all_tasks_blocked()
             assert (first.done, second.done) == (True, is_second_done)
+
+
+@pytest.mark.parametrize("answered", range(OPEN_ATTEMPTS))
+async def test_each_read_has_its_own_request_which_also_serves_the_earlier_reads(
+    answered, requests, autojump_clock
+):
+    async with open_node() as node:
+        reads = [await begin_read(node) for _ in range(OPEN_ATTEMPTS)]
+        assert len(requests) == OPEN_ATTEMPTS
+        requests[answered].answer(node.parts.rows.applied_index)
+        await wait_all_tasks_blocked()
+        assert [read.done for read in reads] == [at <= answered for at in range(OPEN_ATTEMPTS)]
+        assert len(requests) == OPEN_ATTEMPTS
+
+
+async def test_reads_beyond_the_open_requests_share_the_next_one(requests, autojump_clock):
+    async with open_node() as node:
+        reads = [await begin_read(node) for _ in range(3 * OPEN_ATTEMPTS)]
+        assert len(requests) == OPEN_ATTEMPTS
+        for answered, done in ((0, 1), (-1, len(reads))):
+            requests[answered].answer(node.parts.rows.applied_index)
+            await wait_all_tasks_blocked()
+            assert (len(requests), sum(read.done for read in reads)) == (OPEN_ATTEMPTS + 1, done)
+
+
+@pytest.mark.parametrize("count", [1, 2 * OPEN_ATTEMPTS])
+async def test_lost_requests_are_repeated_and_leave_no_limit_behind(
+    count, requests, autojump_clock
+):
+    async with open_node() as node:
+        reads = [await begin_read(node) for _ in range(count)]
+        requests.clear()
+        await trio.sleep(1.5 * RETRY_SECONDS)
+        [retry] = requests
+        retry.answer(node.parts.rows.applied_index)
+        await wait_all_tasks_blocked()
+        assert all(read.done for read in reads)
+        requests.clear()
+        for _ in range(OPEN_ATTEMPTS):
+            await begin_read(node)
+        assert len(requests) == OPEN_ATTEMPTS
+
+
+async def test_without_a_leader_all_reads_share_one_request_after_a_pause(requests, autojump_clock):
+    async with open_node() as node:
+        reads = [await begin_read(node) for _ in range(3)]
+        while requests:
+            requests.pop(0).refuse(NoLeader())
+        await wait_all_tasks_blocked()
+        reads.append(await begin_read(node))
+        assert not requests
+        await trio.sleep(1.5 * POLL_SECONDS)
+        [request] = requests
+        request.answer(node.parts.rows.applied_index)
+        await wait_all_tasks_blocked()
+        assert all(read.done for read in reads)
 
 
 async def test_a_read_waits_until_its_index_is_applied(requests, autojump_clock):

@@ -6,9 +6,11 @@ Restarts  yes: waiting reads fail.
 
 A linearizable read on a member that is not the whole quorum requests a *read index* from raft:
 once that index is applied here, the local state includes everything that was acknowledged before
-the request.  One request serves all waiting reads; reads that arrive meanwhile share the next one.
-A request may be lost, so it is repeated, but it may as well be slow, so it is never abandoned: the
-response to any attempt serves all reads that arrived before that attempt was sent.
+the request.  Each request is an *attempt*, and its response serves all reads that arrived before
+it was sent, but no later one.  A later read would lose up to a round trip by waiting for that
+response, so it gets an attempt of its own at once.  When too many are open, the reads that arrive
+share the next one.  A request may be lost, so it is repeated, but it may as well be slow, so it is
+never abandoned.
 
 Long lists are read in their clients' turns, each at its own revision.  They have passed their
 connection's backlog before, so no list waits here for its client to read.
@@ -45,6 +47,7 @@ from trioetcd.wire.support.log import Log
 INBOX_CALLS = 65_536  # reads that arrive between two steps
 LONG_READS = 8  # lists that are read concurrently, each with its response in memory; others wait
 LISTS_AT_ONCE = 2  # of LONG_READS, for one client
+OPEN_ATTEMPTS = 8  # requests for a read index that are under way at once, apart from retries
 RETRY_SECONDS = 0.5  # after which a read index is requested again; etcd's
 POLL_SECONDS = 0.02  # between attempts while there is no leader, or another actor's inbox is full
 
@@ -225,7 +228,9 @@ class _PendingReads:
         self._unconfirmed: deque[_Batch] = deque()  # wait for a read index
         self._applying: deque[_Batch] = deque()  # wait until their read index is applied
         self._awaits_apply = False  # a `WaitApplied` is outstanding
-        self._send_at = -math.inf  # earliest time of the next attempt
+        self._answered = reads.attempts  # no response is expected to this attempt or earlier ones
+        self._paused_until = -math.inf  # after a failure, no attempt is sent before this time
+        self._retry_at = math.inf  # when the latest attempt counts as lost
         self._warn_at = math.inf  # when to log that raft does not respond
         self._log_timeout_at = -math.inf  # timeouts are logged once per request timeout
 
@@ -237,6 +242,16 @@ class _PendingReads:
         if self._applying and not self._awaits_apply:
             deadline = min(deadline, trio.current_time() + POLL_SECONDS)
         return min(deadline, self._send_at, self._warn_at) if self._unconfirmed else deadline
+
+    @property
+    def _send_at(self) -> float:
+        """The time of the next attempt, while there are unconfirmed reads."""
+        attempts = self._reads.attempts
+        open_attempts = attempts - self._answered
+        is_covered = open_attempts > 0 and self._unconfirmed[-1].first_attempt <= attempts
+        if is_covered or open_attempts >= OPEN_ATTEMPTS:
+            return self._retry_at
+        return self._paused_until
 
     def step(self, messages: Sequence[object]) -> None:
         now = trio.current_time()
@@ -275,14 +290,18 @@ class _PendingReads:
             )
         if now < self._send_at:
             return
-        self._send_at = now + RETRY_SECONDS
+        self._retry_at = now + RETRY_SECONDS
         attempt = reads.attempts = reads.attempts + 1
         reply: Reply[int] = Reply(
             lambda index: reads.inbox.notify(AttemptSucceeded(attempt, index), inline=True),
             lambda error: reads.inbox.notify(AttemptFailed(attempt, error)),
         )
         if not reads.raft.inbox.try_send(ReadIndex(reply=reply), inline=reads.raft.is_quiet):
-            self._send_at = now + POLL_SECONDS
+            self._pause(now)
+
+    def _pause(self, now: float) -> None:
+        """The latest attempt has failed: send the next one a little later."""
+        self._answered, self._paused_until = self._reads.attempts, now + POLL_SECONDS
 
     def _served_by(self, attempt: int) -> Iterator[_Batch]:
         """Remove the batches that arrived before this attempt was sent."""
@@ -291,8 +310,7 @@ class _PendingReads:
 
     def _confirm(self, attempt: int, index: int, now: float) -> None:
         self._warn_at = now + RETRY_SECONDS
-        if attempt == self._reads.attempts:
-            self._send_at = now
+        self._answered = max(self._answered, attempt)
         for batch in self._served_by(attempt):
             batch.index = index
             self._applying.append(batch)
@@ -301,7 +319,7 @@ class _PendingReads:
         reads = self._reads
         if attempt != reads.attempts:
             return  # a later attempt serves the same reads
-        self._send_at = now + POLL_SECONDS
+        self._pause(now)
         if isinstance(error, NoLeader):
             return
         refusal = error if isinstance(error, EtcdError) else Stopped()
