@@ -275,8 +275,8 @@ STORAGE = [
         "log-reports-before-sync",
         LostWrite,
         "actors/wal/actor.py",
-        "seconds = await self.finish_late_sync()",
-        "writes and self._persisted(writes[-1].receipt); seconds = await self.finish_late_sync()",
+        "late = await self.finish_late_sync()",
+        "writes and self._persisted(writes[-1].receipt); late = await self.finish_late_sync()",
         _focus("power-failure", members=1),
     ),
     _bug(
