@@ -216,9 +216,12 @@ class RaftActor:
         """Transfer the leadership to another voter, and wait until it leads."""
         await self.inbox.call(TransferLeadership(to))
 
-    def step(self, messages: Sequence[Message]) -> bool:
-        """Deliver messages that another member sent together; returns False if any was dropped."""
-        return self.inbox.post(messages, inline=self.is_quiet)
+    def step(self, messages: Sequence[Message], *, is_whole_batch: bool = False) -> bool:
+        """Deliver messages of other members; returns False if any was dropped.
+
+        With `is_whole_batch`, no others have arrived in this pass of the loop to share the step.
+        """
+        return self.inbox.post(messages, inline=is_whole_batch or self.is_quiet)
 
     def persisted(self, receipt: int) -> None:
         self.inbox.notify(Persisted(receipt), inline=True)

@@ -227,9 +227,12 @@ async def test_a_member_alone_asks_before_it_reads_once_another_may_vote(autojum
         nursery.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize(("under_way", "writes"), [(1, [1, 1]), (2, [2])])
+@pytest.mark.parametrize(
+    ("under_way", "is_whole_batch", "writes"),
+    [(1, False, [1, 1]), (2, False, [2]), (2, True, [1, 1])],
+)
 async def test_messages_share_a_write_while_several_entries_are_under_way(
-    under_way: int, writes: list[int], autojump_clock, monkeypatch
+    under_way: int, is_whole_batch: bool, writes: list[int], autojump_clock, monkeypatch
 ):
     member = Surroundings(ConfState(voters=(1, 2)))
     seen: list[int] = []
@@ -237,7 +240,8 @@ async def test_messages_share_a_write_while_several_entries_are_under_way(
     def append(*indexes: int) -> None:
         entries, before = [Entry(0, 1, index, b"") for index in indexes], indexes[0] - 1
         message = Message(MessageType.APPEND, 1, sender=2, term=1, entries=entries)
-        member.raft.step((replace(message, index=before, log_term=min(before, 1)),))
+        message = replace(message, index=before, log_term=min(before, 1))
+        member.raft.step((message,), is_whole_batch=is_whole_batch)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(member.run)

@@ -66,7 +66,7 @@ class FakeRaft:
     async def wait_leader(self) -> None:
         await trio.lowlevel.checkpoint()
 
-    def step(self, messages: Iterable[Message]) -> bool:
+    def step(self, messages: Iterable[Message], *, is_whole_batch: bool = False) -> bool:
         if self.is_full:
             return False
         self.messages += messages

@@ -167,7 +167,7 @@ def test_a_write_survives_that_the_other_voter_does_not_know_to_be_committed():
         committed = leader.member.node.parts.core.log.committed
         raft = follower.member.node.parts.raft
         step = raft.step
-        raft.step = lambda messages: step([one for one in messages if one.commit <= committed])
+        raft.step = lambda messages, **_: step([one for one in messages if one.commit <= committed])
         await site.require_write(leader)
         await wipe(leader)
         await trio.sleep(1)

@@ -45,7 +45,7 @@ RPCHandler = Callable[[bytes], Awaitable[bytes]]
 
 
 class Raft(Protocol):
-    def step(self, messages: Sequence[Message]) -> bool:
+    def step(self, messages: Sequence[Message], *, is_whole_batch: bool = False) -> bool:
         """Never waits; False if any was dropped."""
         ...
 
@@ -239,11 +239,11 @@ class PeerService:
         finally:
             log_stream(self._log, caller.sender, "reader", for_entries=for_entries, lost=reason)
 
-    def _pass_to_raft(self, _: bool) -> None:
+    def _pass_to_raft(self, is_whole_batch: bool) -> None:
         """Let the messages of all members that have arrived together share one step."""
         if self._arrived:
             messages, self._arrived = self._arrived, []
-            self._raft.step(messages)
+            self._raft.step(messages, is_whole_batch=is_whole_batch)
 
     async def snapshot(self, stream: ServerStream) -> None:
         """Receive a snapshot, one at a time.  Raft gets the message once the data is durable."""
