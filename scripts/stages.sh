@@ -7,7 +7,7 @@ unset PYTHONDONTWRITEBYTECODE
 
 # Each program that the slow tests need, and the Debian package that has it.
 PROGRAMS=(etcd:etcd-server etcdctl:etcd-client h2load:nghttp2-client chromium:chromium
-    openssl:openssl curl:curl git:git ip:iproute2 systemd-analyze:systemd
+    openssl:openssl curl:curl jq:jq git:git ip:iproute2 systemd-analyze:systemd
     mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs pgrep:procps buildah:buildah
     haproxy:haproxy make:build-essential) # the last one compiles LMDB for PyPy
 # The same for programs that Debian lacks, with their packages in conda-forge.

@@ -1,8 +1,8 @@
 """Write docs/reference/python from the docstrings of the public modules.
 
 Run it after changing one: `python scripts/generate/reference.py`.  Examples in docstrings become
-blocks that tests/docs runs: so they must work in an async function that has a `client`, `trio`,
-`trioetcd` and `op`, each by itself.
+blocks that tests/docs runs: so they must work in an async function that has a `client`, `trio` and
+`trioetcd`, each by itself.
 """
 
 from __future__ import annotations
@@ -78,6 +78,7 @@ PARTS = {  # public for the client's other classes alone
     "Presence": {"close", "run"},
     "Retry": {"pause"},
 }
+SIBLINGS = {"PriorityQueue": "Queue"}  # the second class shows the methods that both inherit
 SEAMS = {  # parameters for the project's own tests and commands, whose types are not public
     "open_client": {"network", "options", "rng"},
     "open_node": {
@@ -271,7 +272,10 @@ class Shown:
 
     def _members(self) -> Iterator[str]:
         left_out = PARTS.get(self.kind.__name__, set())
-        for name in dir(self.kind):
+        sibling = SIBLINGS.get(self.name)
+        if sibling:
+            yield f"It also has all other methods of [`{sibling}`](#{sibling.lower()})."
+        for name in sorted(vars(self.kind)) if sibling else dir(self.kind):
             member = inspect.getattr_static(self.kind, name)
             if name.startswith("_") or name in left_out or not _is_ours(self.kind, name):
                 continue
@@ -353,12 +357,16 @@ def _is_error(thing: object) -> bool:
 
 
 def table_of_links(module: ModuleType, names: list[tuple[str, str]]) -> str:
-    rows = []
+    """Only the package's own page repeats the summaries.  The others just link to the names."""
+    links, rows = [], []
     for name, home in names:
         thing = getattr(module, name)
         is_whole = inspect.ismodule(thing) or home == "trioetcd.errors"
         link = f"{home}.md" + ("" if is_whole else f"#{name.lower()}")
-        rows.append(f"| [`{name}`]({link}) | {meaning(thing)} |")
+        links.append(f"[`{name}`]({link})")
+        rows.append(f"| {links[-1]} | {meaning(thing)} |")
+    if module.__name__ != "trioetcd":
+        return f"## Described elsewhere\n\nThis module also exports {', '.join(links)}."
     return "\n".join(["## Described elsewhere", "", "| Name | Summary |", "|---|---|", *rows])
 
 
@@ -385,6 +393,10 @@ def text_of(name: str, thing: Any, role: str) -> str:
     if inspect.isclass(thing):
         return Shown(name, thing).text()
     if inspect.isroutine(thing):
+        original = getattr(import_module("trioetcd.client"), name, thing)
+        if original is not thing and original.__doc__ == thing.__doc__:
+            link = f"[`trioetcd.{name}`](trioetcd.client.md#{name})"
+            return f"## {name}\n\n```\n{signature(name, thing)}\n```\n\nIt works like {link}."
         return function_text(name, thing, "##", role)
     return f"## {name}\n\n```\n{alias_doc(name)}\n```"
 

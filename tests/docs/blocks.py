@@ -59,7 +59,9 @@ class Block:
 
     @property
     def asks(self) -> bool:
-        """Whether it is Python that finds a server at the default address."""
+        """Whether it expects a server at the default address."""
+        if self.language == "sh" and self.role in ("", "fails"):
+            return "trioetcd ctl " in self.code or "curl " in self.code
         return self.language == "python" and self.role in ("", "waits", "program")
 
 

@@ -2,7 +2,8 @@
 
     unshare --net --map-root-user python -m tests.docs.play docs/tutorial.md
 
-Each page has a fresh directory, with the clone's scripts and examples in it; `unshare` gives them a
+Each page has a fresh directory, with the clone's scripts and examples in it.  Pages that are joined
+with `+` share one, as they do for a reader who follows one after the other.  `unshare` gives them a
 network of their own, in which all default ports are free.  Ends with a traceback, whose last line
 names the page's, at the first block that does otherwise than the page says.
 """
@@ -48,7 +49,7 @@ class Page:
 
     def begin(self, **names: object) -> None:
         """A new chapter, whose Python knows these names."""
-        self._names = {"trio": trio, "trioetcd": trioetcd, "op": trioetcd.op, **names}
+        self._names = {"trio": trio, "trioetcd": trioetcd, **names}
 
     async def do(self, block: Block) -> None:
         """Raises AssertionError: it prints something else, or fails."""
@@ -84,7 +85,8 @@ class Page:
 
     async def _run(self, block: Block) -> str:
         """As if it stood in an async function; what it prints."""
-        code = compile(block.code, "block", "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
+        flags = ast.PyCF_ALLOW_TOP_LEVEL_AWAIT
+        code = compile(block.code, "block", "exec", flags=flags, dont_inherit=True)
         with contextlib.redirect_stdout(io.StringIO()) as printed:
             outcome = eval(code, self._names)
             if inspect.iscoroutine(outcome):
@@ -104,7 +106,7 @@ async def stop_when_idle(scope: trio.CancelScope) -> None:
 
 @asynccontextmanager
 async def server(blocks: list[Block], *, has_own: bool) -> AsyncIterator[dict[str, object]]:
-    """One at the default address, for Python that asks it; what such Python has at hand."""
+    """One at the default address, for blocks that ask it; what their Python has at hand."""
     if has_own or not any(block.asks for block in blocks):
         yield {}
         return
@@ -150,8 +152,9 @@ def enter_folder(folder: str) -> None:
 
 if __name__ == "__main__":
     bring_up_loopback()
-    for page in [Path(name).resolve() for name in sys.argv[1:]]:
+    for pages in [[Path(name).resolve() for name in names.split("+")] for names in sys.argv[1:]]:
         with tempfile.TemporaryDirectory(prefix="manual-") as folder:
             enter_folder(folder)
-            trio.run(play, page)
+            for page in pages:
+                trio.run(play, page)
         os.chdir(ROOT)

@@ -26,7 +26,7 @@ _HEADING = re.compile(r"^#+ +(.+)$", re.MULTILINE)
 
 @cache
 def anchors(page: Path) -> set[str]:
-    """What GitHub calls the page's headings."""
+    """What GitHub calls the page's headings, and the anchors that are kept for older links."""
     text = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
     found: set[str] = set()
     for heading in _HEADING.findall(text):
@@ -34,7 +34,7 @@ def anchors(page: Path) -> set[str]:
         name = re.sub(r"[^\w\- ]", "", shown.lower()).strip().replace(" ", "-")
         copies = (f"{name}-{number}" for number in range(1, len(found) + 1))
         found.add(name if name not in found else next(one for one in copies if one not in found))
-    return found
+    return found | set(re.findall(r'<a id="([^"]+)">', text))
 
 
 def links(page: Path) -> list[str]:

@@ -22,12 +22,14 @@ from trioetcd.wire import errors
 
 OPERATE = ROOT / "docs" / "operate"
 UNITS = ROOT / "deploy" / "systemd"
+DEFAULTS = "../../tests/docs/pages/default_members.md"
 # Played one after the other on the same machines, which `install.md` has set up.
 SESSIONS = {
     "backup": (
         *("install.md", "../ctl.md", "../reference/ctl.md"),
         "capacity.md#Find the heavy client",
         "security.md#Enable authentication",
+        "security.md#With curl",
         "backup.md#Back up continuously",
         "backup.md#Restore a cluster",
         "backup.md#Look at the past",
@@ -43,6 +45,22 @@ SESSIONS = {
         "../../tests/docs/pages/plain_cluster.md",
         "security.md#Move a running cluster to TLS",
     ),
+    "defaults": (
+        "install.md#Install the program",
+        "install.md#Certificates",
+        f"{DEFAULTS}#Start",
+        "security.md#A lost root password",
+        f"{DEFAULTS}#Log in",
+        "troubleshooting.md#Connection refused from another machine",
+        "security.md#Move a running cluster to TLS",
+        f"{DEFAULTS}#Check the peer ports",
+    ),
+    "recovery": (
+        "install.md",
+        "recovery.md#Members with different data",
+        "recovery.md#One member has lost its data",
+        "recovery.md#Salvage a member",
+    ),
     "space": (
         "install.md",
         "../../tests/docs/pages/full_database.md",
@@ -50,16 +68,22 @@ SESSIONS = {
         "capacity.md#What fills the database",
         "capacity.md#Writes are refused",
         "capacity.md#Raise the quota",
+        "capacity.md#Quotas per prefix",
+        "capacity.md#A slow network",
     ),
     "migration": (
         "install.md",
         "../../tests/docs/pages/etcd_cluster.md",
-        "../migration.md",
-        "../../tests/docs/pages/rest_of_the_move.md",
+        "../migration.md#Check the cluster first",
+        "../migration.md#Convert the members",
+        "../migration.md#Turn back",
+        "../../tests/docs/pages/rest_of_the_move.md#Move",
+        "../migration.md#Finish the move",
+        "../../tests/docs/pages/rest_of_the_move.md#Check",
     ),
 }
 SECONDS = 600.0  # a minute or two on a machine that has nothing else to do
-NEEDED = ("unshare", "nsenter", "ip", "useradd")
+NEEDED = ("unshare", "nsenter", "ip", "useradd", "curl", "jq")
 
 
 @cache
@@ -73,7 +97,8 @@ def has_machines() -> bool:
 
 def test_every_page_with_commands_is_played():
     played = {page for session in SESSIONS.values() for page in session}
-    elsewhere = ("../compatibility.md", "../migration.md", "../reference/data-directory.md")
+    played.add("proxies.md")  # by test_pages.py, on one machine
+    elsewhere = ("../migration.md", "../reference/data-directory.md")
     for page in (*elsewhere, *(path.name for path in OPERATE.glob("*.md"))):
         for block in blocks(OPERATE / page):
             assert page in played or f"{page}#{block.section}" in played, block.where

@@ -1,8 +1,9 @@
-"""Every block of the README, the tutorial and the library's pages does what the page says."""
+"""Every block of the guides that need only one machine does what the page says."""
 
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from functools import cache
@@ -20,8 +21,9 @@ def pages_in(folder: str) -> tuple[str, ...]:
 
 
 GROUPS = {  # the pages of a group are short, and share a process
-    "readme": ("README.md",),
-    "tutorial": ("docs/tutorial.md",),
+    "start": ("README.md+docs/tutorial.md",),
+    "concepts": ("docs/concepts.md", "docs/compatibility.md"),
+    "proxies": ("docs/operate/proxies.md",),
     "examples": ("examples/worker_pool/README.md",),
     "library": ("docs/testing.md", *pages_in("docs/library")),
     "reference": pages_in("docs/reference/python"),
@@ -29,9 +31,14 @@ GROUPS = {  # the pages of a group are short, and share a process
 OWN_NETWORK = ("unshare", "--net", *(["--map-root-user"] if os.getuid() else []))
 NOT_RUN = [  # blocks that need another machine
     ("README.md", "package index"),
+    ("README.md", "package index"),
     ("docs/tutorial.md", "package index"),
     ("docs/library/other-clients.md", "torch"),
 ]
+
+
+def pages_of(group: str) -> list[str]:
+    return [page for pages in GROUPS[group] for page in pages.split("+")]
 
 
 @cache
@@ -46,19 +53,39 @@ def has_networks() -> bool:
 def test_the_blocks_do_what_the_pages_say(group: str):
     if not has_networks():
         missing("network namespaces")
-    if any("trio_asyncio" in (ROOT / page).read_text() for page in GROUPS[group]):
+    text = "".join((ROOT / page).read_text() for page in pages_of(group))
+    if "trio_asyncio" in text:
         asyncio_in_trio.needed()
+    for program in ("curl", "jq"):
+        if f"{program} -" in text:
+            require_program(program)
     command = [*OWN_NETWORK, sys.executable, "-m", "tests.docs.play", *GROUPS[group]]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
 
 
 def test_all_blocks_are_run_but_those_listed():
-    pages = [page for group in GROUPS.values() for page in group]
+    pages = [page for group in GROUPS for page in pages_of(group)]
     blocks = [(page, one) for page in pages for chapter in chapters(ROOT / page) for one in chapter]
     assert [(page, one.elsewhere) for page, one in blocks if one.elsewhere] == NOT_RUN
     roles = {"", "fails", "waits", "program"}
     assert all(one.role in roles or one.file or one.terminal or one.elsewhere for _, one in blocks)
+
+
+def test_every_use_of_base64_removes_its_line_breaks():
+    """`base64` wraps its output for more than 57 bytes, which makes a JSON string invalid."""
+    for page in [ROOT / "README.md", *ROOT.glob("docs/**/*.md")]:
+        wrapping = re.findall(r".*\| base64\b(?! -d| -w ?0| \| tr -d).*", page.read_text())
+        assert wrapping == [], page
+
+
+def test_the_guides_use_history_only_for_earlier_revisions():
+    """A store has one history.  Commands also use the word for other things, so code is exempt."""
+    guides = [*ROOT.glob("docs/*.md"), *ROOT.glob("docs/library/*.md")]
+    for page in [ROOT / "README.md", *guides, *ROOT.glob("docs/operate/*.md")]:
+        prose = re.sub(r"(?s)```.*?```|`.*?`|\]\(.*?\)|<a .*?>", "", page.read_text())
+        prose = prose.replace("### Two histories", "")  # `doctor` refers to this heading
+        assert re.findall(r"(?i)histories|(?:one|other|new|same) history", prose) == [], page
 
 
 @pytest.mark.parametrize(

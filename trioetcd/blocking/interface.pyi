@@ -662,6 +662,8 @@ class Client:
     ) -> Txn:
         """Atomically run `then` if all conditions in `when` hold, and `otherwise` if they do not.
 
+            from trioetcd import op
+
             done = client.txn(
                 when=[op.key("stock").value == 3],
                 then=[op.put("stock", 2)],
@@ -1178,6 +1180,8 @@ class Queue:
         remember: float | timedelta = 0,
     ) -> Operation:
         """Return an operation that adds an item, for `Client.txn` or `STM.add`.
+
+            from trioetcd import op
 
             send_mail = client.queue("mails").prepare_put("order 17")
             client.txn(then=[op.put("orders/17", "paid"), send_mail])

@@ -298,6 +298,8 @@ class KV:
     ) -> Txn:
         """Atomically run `then` if all conditions in `when` hold, and `otherwise` if they do not.
 
+            from trioetcd import op
+
             done = await client.txn(
                 when=[op.key("stock").value == 3],
                 then=[op.put("stock", 2)],

@@ -81,6 +81,8 @@ class Txn(NamedTuple):
     def get(self, key: Data) -> KeyValue | None:
         """Return a key that the transaction has read, or None if it was missing or not read.
 
+        from trioetcd import op
+
         done = await client.txn(when=[op.key("sold").exists], otherwise=[op.get("stock")])
         stock = done.get("stock")
         """
@@ -246,6 +248,8 @@ def all_of(*conditions: AnyCondition) -> Combination:
 
 def any_of(*conditions: AnyCondition) -> Combination:
     """Return a condition that holds if at least one of these conditions holds.
+
+        from trioetcd import op
 
         free = op.any_of(op.key("owner").is_absent, op.key("owner").value == "me")
         await client.txn(when=[free], then=[op.put("owner", "me")])

@@ -341,6 +341,8 @@ class Queue(_Queue):
     ) -> Operation:
         """Return an operation that adds an item, for `Client.txn` or `STM.add`.
 
+            from trioetcd import op
+
             send_mail = await client.queue("mails").prepare_put("order 17")
             await client.txn(then=[op.put("orders/17", "paid"), send_mail])
 
