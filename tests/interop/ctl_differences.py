@@ -58,6 +58,7 @@ DIFFERENCES = (
         "an argument too many is dropped, with a warning",
         *("get a b c", "put zz b c", r"txn < '\\n(get|put) a b c\\n\\n\\n'"),
     ),
+    _those("a word that is no revision gets a hint", "compaction x"),
     _those("an empty password gets a warning", "user add x --interactive=false.*"),
     _those(
         "a third argument is refused: it is a command without its `--`",

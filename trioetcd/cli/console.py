@@ -163,6 +163,7 @@ class Colours:
 
 
 REDRAW_SECONDS = 0.1
+LOGGED_SECONDS = 5.0  # between lines about the progress, if they do not go to a terminal
 WIDTH = 40  # characters of the bar
 
 
@@ -176,12 +177,16 @@ class ProgressBar:
         *,
         show: Callable[[int], str] = str,
         on_stderr: bool = False,
+        logged_as: str = "",
     ) -> None:
         """`total` is 0 while it is unknown.
 
         With `on_stderr` the bar goes to standard error, and only if standard output is no
-        terminal.
+        terminal.  `logged_as` names the work in lines to a standard error that is no terminal.
         """
+        self._console = console
+        self._logged_as = "" if console.stderr.isatty() else logged_as
+        self._logged_at = trio.current_time()
         self._show = show
         self._stream = console.stderr if on_stderr else console.stdout
         self._is_drawn = self._stream.isatty() and not (on_stderr and console.is_terminal)
@@ -195,8 +200,12 @@ class ProgressBar:
 
     def advance(self) -> None:
         self._done += 1
-        if trio.current_time() - self._drawn_at >= REDRAW_SECONDS:
+        now = trio.current_time()
+        if now - self._drawn_at >= REDRAW_SECONDS:
             self._draw()
+        if self._logged_as and self._total and now - self._logged_at >= LOGGED_SECONDS:
+            self._logged_at = now
+            self._console.complain(f"{self._logged_as}: {100 * self._done // self._total} %")
 
     def reach(self, done: int, total: int) -> None:
         """Set how much is done, and the total."""

@@ -56,6 +56,8 @@ RETRY_FOREVER = Retry(1 << 40, first_pause=0.05, most=0.5, seconds=inf)
 MIN_KEEP_ALIVE = 10.0
 TIMED_OUT = "context deadline exceeded"
 UNCONNECTED = "connection error"  # part of the error of a call that is not repeated
+PEER_PORT = "this looks like a peer port, but --endpoints needs the client port, usually 2379"
+_NO_SERVICE = re.compile(r"unknown service etcdserverpb\.(KV|Watch|Lease|Cluster|Maintenance|Auth)")
 A = TypeVar("A", bound="Message")
 T = TypeVar("T")
 
@@ -166,7 +168,7 @@ class Session:
         return self.network or with_proxy(RealNetwork(), os.environ)
 
     @property
-    def _has_own_limit(self) -> bool:
+    def has_own_limit(self) -> bool:
         """Whether a flag, a variable or a profile has set --command-timeout."""
         name = "command-timeout"
         return name in self.parsed.given or self.parsed.seconds(name) != GLOBAL[name].default
@@ -174,7 +176,7 @@ class Session:
     @property
     def lookup_seconds(self) -> float:
         """How long the command waits for a DNS lookup."""
-        if not self._has_own_limit:
+        if not self.has_own_limit:
             return LOOKUP_SECONDS
         return max(self.parsed.seconds("command-timeout"), self.parsed.seconds("dial-timeout"), 0)
 
@@ -183,7 +185,7 @@ class Session:
 
         If the user has set --command-timeout, that limit includes the lookup instead.
         """
-        if not self._has_own_limit:
+        if not self.has_own_limit:
             await ask_all(
                 endpoints,
                 lambda endpoint: look_up(self.dialing_network, parse_url(access.url(endpoint))),
@@ -256,15 +258,16 @@ class Session:
             raise CommandFailed(error_text(error), Exit.BAD_CONNECTION) from error
 
     @contextmanager
-    def limit(self, seconds: float = 0, endpoint: str = "") -> Iterator[None]:
+    def limit(self, seconds: float = 0, endpoint: str = "") -> Iterator[trio.CancelScope]:
         """Limit the block to `seconds`, or else to --command-timeout.
 
         Raises:
             CommandFailed: the time is over; `endpoint`, or else all of them, count as silent.
         """
+        seconds = seconds or max(self.parsed.seconds("command-timeout"), 0)
         try:
-            with trio.fail_after(seconds or max(self.parsed.seconds("command-timeout"), 0)):
-                yield
+            with trio.fail_after(seconds) as scope:
+                yield scope
         except trio.TooSlowError as error:
             self.silent |= dict.fromkeys([endpoint] if endpoint else self.endpoints)
             raise CommandFailed(TIMED_OUT) from error
@@ -280,9 +283,15 @@ class Session:
             yield item
 
     async def call(
-        self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False
+        self,
+        path: str,
+        request: Message,
+        kind: Kind[A],
+        *,
+        is_write: bool = False,
+        seconds: float = 0,
     ) -> A:
-        """Call a method, and return its answer within the time limit.
+        """Call a method, and return its answer within `seconds`, or else the time limit.
 
         Raises:
             EtcdError: a server refused the call.
@@ -294,14 +303,8 @@ class Session:
             text = f"trying to send message larger than max ({size} vs. {most})"
             raise Refused(Status.RESOURCE_EXHAUSTED, text)
         client = await self.client()
-        with self.limit():
+        with self.limit(seconds):
             return await client.call(path, request, kind, is_write=is_write)
-
-    async def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
-        """Like `call`, for a method that streams its answers."""
-        client = await self.client()
-        with self.limit():
-            return await client.answers(path, request, kind)
 
     @asynccontextmanager
     async def another_client(self) -> AsyncIterator[Client]:
@@ -450,7 +453,8 @@ def error_text(error: EtcdError) -> str:
         return str(error)
     if error.text.startswith("context "):
         return error.text
-    return grpc_error_text(error)
+    is_peer_port = error.status is Status.UNIMPLEMENTED and _NO_SERVICE.fullmatch(error.text)
+    return grpc_error_text(error) + (f"; {PEER_PORT}" if is_peer_port else "")
 
 
 def grpc_error_text(error: EtcdError) -> str:

@@ -11,6 +11,8 @@ LATEST, EARLIER = 877, 788  # compactions; nothing was written after the latest
 class Members:
     """The one named "keeps" has the hash from before its compaction, as etcd does."""
 
+    has_own_limit = True
+
     async def call_at(self, endpoint, path, request, kind):
         is_kept = endpoint == "keeps" and request.revision == LATEST
         compacted = EARLIER if is_kept else LATEST

@@ -15,6 +15,7 @@ import trio
 
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.endpoints import ask_each, chosen_endpoints, reason_of, status_of
+from trioetcd.cli.ctl.long_work import long_call_at
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import Bare, Rows, header
 from trioetcd.cli.ctl.output.go_json import go_json
@@ -220,7 +221,8 @@ async def hash_kv(invocation: Invocation) -> None:
     request = etcdserverpb.HashKVRequest(revision=invocation.parsed.number("rev"))
 
     async def ask(endpoint: str) -> etcdserverpb.HashKVResponse:
-        return await session.call_at(endpoint, "/etcdserverpb.Maintenance/HashKV", request, kind)
+        path = "/etcdserverpb.Maintenance/HashKV"
+        return await long_call_at(session, f"hashing at {endpoint}", endpoint, path, request, kind)
 
     found, failure = await ask_each(invocation, "hash", ask)
     _show(session, "HashKV", found, _hash_cells, _hash_fields, kind())

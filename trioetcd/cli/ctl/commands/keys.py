@@ -6,12 +6,15 @@ Source: etcd etcdctl/ctlv3/command/{put,get,del,compaction}_command.go.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
+from math import inf
 
 from trio import sleep
 
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.arguments import BadNumber, parse_hex, parse_signed
 from trioetcd.cli.ctl.command import Command, Invocation
+from trioetcd.cli.ctl.long_work import elapsed_time, long_call, long_work
 from trioetcd.cli.ctl.output import simple
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import delete_rows, put_rows, range_rows
@@ -28,6 +31,10 @@ RANGE_DELAY = 2  # seconds to interrupt `del a b`, which may have been meant as 
 ORDERS = {"": 0, "ASCEND": 1, "DESCEND": 2}
 TARGETS = {"": 0, "KEY": 0, "VERSION": 1, "CREATE": 2, "MODIFY": 3, "VALUE": 4}
 _ONE_OF_TWO = "`--prefix` and `--from-key` cannot be set at the same time, choose one"
+NEEDS_REVISION = (
+    "compaction takes the number of a revision; `get KEY -w fields` shows the current one as "
+    '"Revision", and `trioetcd ctl reclaim` compacts if that frees space'
+)
 _TOO_MANY = "too many arguments, only accept one argument when `--prefix` or `--from-key` is set"
 
 
@@ -174,7 +181,8 @@ async def get(invocation: Invocation) -> None:
     if parsed.is_on("stream"):
         answer = await _streamed(session, request)
     else:
-        answer = await session.call(f"{_KV}/Range", request, etcdserverpb.RangeResponse)
+        call = partial(long_call, session, "reading") if request.range_end else session.call
+        answer = await call(f"{_KV}/Range", request, etcdserverpb.RangeResponse)
     session.show(range_answer(answer, as_hex=session.style.hex, value_only=value_only))
 
 
@@ -182,7 +190,9 @@ async def _streamed(session: Session, request: _Range) -> etcdserverpb.RangeResp
     """Join the answers of a stream; count and header are in the last one."""
     whole = etcdserverpb.RangeResponse()
     kind = etcdserverpb.RangeStreamResponse
-    for answer in await session.answers(f"{_KV}/RangeStream", request, kind):
+    async with long_work(session, "reading", is_read=True):
+        answers = await (await session.client()).answers(f"{_KV}/RangeStream", request, kind)
+    for answer in answers:
         whole.MergeFrom(answer.range_response)
     return whole
 
@@ -222,7 +232,8 @@ async def delete(invocation: Invocation) -> None:
             "to avoid the delay."
         )
         await sleep(RANGE_DELAY)
-    answer = await session.call(
+    call = partial(long_call, session, "deleting") if request.range_end else session.call
+    answer = await call(
         f"{_KV}/DeleteRange", request, etcdserverpb.DeleteRangeResponse, is_write=True
     )
     session.show(
@@ -238,23 +249,25 @@ async def delete(invocation: Invocation) -> None:
 
 
 async def compaction(invocation: Invocation) -> None:
+    session, word = (
+        invocation.session,
+        invocation.only_argument("compaction command needs 1 argument"),
+    )
     try:
-        revision = parse_signed(invocation.only_argument("compaction command needs 1 argument"))
+        revision = parse_signed(word)
     except BadNumber as error:
-        raise CommandFailed(str(error)) from error
+        raise CommandFailed(f"{error}\n{NEEDS_REVISION}") from error
     request = etcdserverpb.CompactionRequest(
         revision=revision, physical=invocation.parsed.is_on("physical")
     )
-    client = await invocation.session.client()
+    path, kind = f"{_KV}/Compact", etcdserverpb.CompactionResponse
     if request.physical and "command-timeout" not in invocation.parsed.given:
-        await client.call(  # without a time limit
-            f"{_KV}/Compact", request, etcdserverpb.CompactionResponse, is_write=True
-        )
+        await session.client()
+        async with elapsed_time(session, "compacting"):
+            await session.call(path, request, kind, is_write=True, seconds=inf)
     else:
-        await invocation.session.call(
-            f"{_KV}/Compact", request, etcdserverpb.CompactionResponse, is_write=True
-        )
-    invocation.session.console.print(f"compacted revision {revision}\n")
+        await long_call(session, "compacting", path, request, kind, is_write=True)
+    session.console.print(f"compacted revision {revision}\n")
 
 
 PUT_FLAGS = {

@@ -13,6 +13,7 @@ import trio
 from trioetcd.cli.ctl.arguments import BadNumber, lease_id, parse_signed
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.endpoints import reason_of
+from trioetcd.cli.ctl.long_work import long_call
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import header, lease
 from trioetcd.cli.ctl.output.go_json import flat_header
@@ -63,8 +64,13 @@ async def revoke(invocation: Invocation) -> None:
     number = lease_id(invocation.only_argument("lease revoke command needs 1 argument"))
     request = etcdserverpb.LeaseRevokeRequest(ID=number)
     try:
-        answer = await invocation.session.call(
-            f"{_LEASE}/LeaseRevoke", request, etcdserverpb.LeaseRevokeResponse, is_write=True
+        answer = await long_call(
+            invocation.session,
+            "revoking",
+            f"{_LEASE}/LeaseRevoke",
+            request,
+            etcdserverpb.LeaseRevokeResponse,
+            is_write=True,
         )
     except (EtcdError, CommandFailed) as error:
         raise CommandFailed(f"failed to revoke lease ({reason_of(error)})") from error

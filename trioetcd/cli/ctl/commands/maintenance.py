@@ -16,6 +16,7 @@ from trioetcd.cli.ctl.arguments import BY_NAME, BadNumber, find_member, parse_li
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.endpoints import chosen_endpoints, reason_of, status_of
+from trioetcd.cli.ctl.long_work import long_call_at, long_work
 from trioetcd.cli.ctl.output.answer import Answer, own_answer
 from trioetcd.cli.ctl.output.fields import Bare, Id, Rows, header
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
@@ -107,7 +108,7 @@ async def remove_quota(invocation: Invocation) -> None:
 async def _quota_calls(invocation: Invocation) -> AsyncIterator[Maintenance]:
     client = await invocation.session.client()
     try:
-        with invocation.session.limit():
+        async with long_work(invocation.session, "counting the keys"):
             yield client.maintenance
     except EtcdError as error:
         if error.status is Status.UNIMPLEMENTED:
@@ -150,7 +151,9 @@ async def defrag(invocation: Invocation) -> None:
     for endpoint in await chosen_endpoints(invocation):
         began, failure = trio.current_time(), ""
         try:
-            await invocation.session.call_at(
+            await long_call_at(
+                invocation.session,
+                f"defragmenting {endpoint}",
                 endpoint,
                 f"{_MAINTENANCE}/Defragment",
                 etcdserverpb.DefragmentRequest(),

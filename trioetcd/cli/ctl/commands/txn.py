@@ -22,6 +22,7 @@ from trioetcd.cli.ctl.commands.keys import (
     put_request,
     range_request,
 )
+from trioetcd.cli.ctl.long_work import long_call
 from trioetcd.cli.ctl.output import simple
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import txn_rows
@@ -188,8 +189,13 @@ async def txn(invocation: Invocation) -> None:
     )
     if not console.stdin.isatty() and console.text.has_waiting_text():
         console.complain("warning: the lines after the third empty line are not used")
-    answer = await session.call(
-        "/etcdserverpb.KV/Txn", request, etcdserverpb.TxnResponse, is_write=True
+    answer = await long_call(
+        session,
+        "waiting for the transaction",
+        "/etcdserverpb.KV/Txn",
+        request,
+        etcdserverpb.TxnResponse,
+        is_write=True,
     )
     session.show(
         Answer(

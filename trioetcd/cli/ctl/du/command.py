@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import os
 
-import trio
-
-from trioetcd.cli.console import REDRAW_SECONDS, REST_OF_LINE, Console
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.du.measure import measure
 from trioetcd.cli.ctl.output.answer import own_answer
@@ -22,11 +19,9 @@ from trioetcd.cli.du.report import (
     tally_for,
 )
 from trioetcd.cli.errors import CommandFailed, Misused
+from trioetcd.cli.progress import QUIET_SECONDS, Progress
 from trioetcd.wire.errors import PermissionDenied
 from trioetcd.wire.go import go_quote
-
-QUIET_SECONDS = 0.5  # before any progress is shown
-LOGGED_SECONDS = 5.0  # between lines about the progress, if they do not go to a terminal
 
 
 async def du(invocation: Invocation) -> None:
@@ -53,42 +48,13 @@ async def du(invocation: Invocation) -> None:
 
 async def _measure(invocation: Invocation, prefix: str) -> Measurement:
     tally = tally_for(prefix, invocation.parsed)
-    progress = _Progress(invocation.session.console)
-    try:
-        return await measure(invocation.session, tally, progress.reach)
-    finally:
-        progress.clear()
 
-
-class _Progress:
-    """Shows progress on standard error: in one line of a terminal, or else in a line at times."""
-
-    def __init__(self, console: Console) -> None:
-        self._console = console
-        self._is_terminal = console.stderr.isatty()
-        self._due = trio.current_time() + (QUIET_SECONDS if self._is_terminal else LOGGED_SECONDS)
-        self._is_drawn = False
-
-    def reach(self, unit: str, done: int, total: int) -> None:
-        now = trio.current_time()
-        if now < self._due or not total:
-            return
-        self._due = now + (REDRAW_SECONDS if self._is_terminal else LOGGED_SECONDS)
+    def reach(unit: str, done: int, total: int) -> None:
         what = f"{total} keys" if unit == "keys" else "a snapshot"
-        text = f"reading {what}: {100 * done // total} %"
-        if self._is_terminal:
-            self._draw(text)
-        else:
-            self._console.complain(text)
+        progress.reach(f"reading {what}", done, total)
 
-    def clear(self) -> None:
-        if self._is_drawn:
-            self._draw("")
-
-    def _draw(self, text: str) -> None:
-        self._is_drawn = True
-        self._console.stderr.write(f"\r{REST_OF_LINE}{text}".encode())
-        self._console.stderr.flush()
+    with Progress(invocation.session.console, QUIET_SECONDS) as progress:
+        return await measure(invocation.session, tally, reach)
 
 
 COMMANDS = [

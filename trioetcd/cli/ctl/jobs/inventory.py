@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
 from typing import TypeAlias
 
 from trioetcd.cli.ctl.batches import run_parallel
 from trioetcd.cli.ctl.command import Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
+from trioetcd.cli.ctl.long_work import long_work
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import Flag
@@ -36,7 +37,7 @@ class ListingDenied(CommandFailed):
 
 
 class Inventory:
-    """The queues and schedules of one namespace.  Each call has the session's time limit."""
+    """The queues and schedules of one namespace."""
 
     def __init__(self, session: Session, client: Client, namespace: bytes) -> None:
         self.namespace = namespace
@@ -45,7 +46,7 @@ class Inventory:
 
     async def queues(self) -> list[QueueStatus]:
         """The queues that are in use, except those that the user may not read."""
-        with self._listing("queues", b"__"):
+        async with self._listing("queues", b"__"):
             names = await self._client.queues()
         found: dict[str, QueueStatus] = {}
 
@@ -57,7 +58,9 @@ class Inventory:
         return [found[name] for name in names if name in found]
 
     async def queue_status(self, name: bytes) -> QueueStatus:
-        with self._session.limit():
+        async with long_work(
+            self._session, f"counting the items of {go_quote(name)}", is_read=True
+        ):
             return await self._client.queue(name).status()
 
     async def queue(self, name: bytes) -> Queue | PriorityQueue:
@@ -80,7 +83,7 @@ class Inventory:
             count, after = count - len(page), page[-1].id
 
     async def schedules(self) -> list[ScheduleStatus]:
-        with self._listing("schedules", b"__directory/schedules/"):
+        async with self._listing("schedules", b"__directory/schedules/"):
             return await self._client.schedules()
 
     async def schedule_status(self, name: bytes) -> ScheduleStatus:
@@ -99,10 +102,10 @@ class Inventory:
         except LookupError as error:
             raise _no_schedule(name) from error
 
-    @contextmanager
-    def _listing(self, what: str, prefix: bytes) -> Iterator[None]:
+    @asynccontextmanager
+    async def _listing(self, what: str, prefix: bytes) -> AsyncIterator[None]:
         try:
-            with self._session.limit():
+            async with long_work(self._session, f"listing the {what}", is_read=True):
                 yield
         except PermissionDenied as error:
             raise ListingDenied(

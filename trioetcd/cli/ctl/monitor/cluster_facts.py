@@ -11,6 +11,7 @@ import trio
 
 from trioetcd.actors.cluster.member import Member
 from trioetcd.cli.ctl.endpoints import members, reason_of, status_of
+from trioetcd.cli.ctl.long_work import long_call_at
 from trioetcd.cli.ctl.member_http import fetch_page, unreachable_reason
 from trioetcd.cli.ctl.monitor.client_stats import ClientStats, clients_of
 from trioetcd.cli.ctl.monitor.prometheus import Samples, parse
@@ -33,6 +34,7 @@ PROBE_KEY = b"\0trioetcd ctl: nobody's key"
 GO = "etcd_server_go_version"  # a metric that only etcd has
 HIDDEN_BY_PROXY = "a gRPC proxy lists itself instead of the members"
 NO_LOGIN = "it has no leader, and a login needs one"
+HASH_SECONDS = 120.0  # for a member that is responsive otherwise; the other findings wait for it
 ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 _TIMEOUTS = DeadlineExceeded.text, RequestTimeout.text, NoLeader.text
 
@@ -88,6 +90,7 @@ class ClusterFacts:
     # See `doctor/contents.py`: the part of the database that old revisions take; None: unknown.
     history_share: float | None = None
     largest_prefixes: list[str] = field(default_factory=list)
+    is_kubernetes: bool = False  # whether its objects take the space
     # Apart from the members, since the cluster depends on none.  One may have no `endpoint`.
     replicas: list[MemberFacts] = field(default_factory=list)
     # Endpoints of the flags that are no member's, and whether each answers.
@@ -371,11 +374,14 @@ async def _ask_hash(session: Session, revision: int, one: MemberFacts) -> None:
 
 async def _hash_at(session: Session, endpoint: str, revision: int) -> tuple[int, int, int]:
     """See `MemberFacts.hash`.  Raises EtcdError or CommandFailed."""
-    answer = await session.call_at(
+    answer = await long_call_at(
+        session,
+        f"hashing at {endpoint}",
         endpoint,
         "/etcdserverpb.Maintenance/HashKV",
         etcdserverpb.HashKVRequest(revision=revision),
         etcdserverpb.HashKVResponse,
+        HASH_SECONDS,
     )
     at = revision or answer.hash_revision or answer.header.revision
     return answer.hash, at, answer.compact_revision

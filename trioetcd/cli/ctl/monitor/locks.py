@@ -20,6 +20,7 @@ from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.formatting import printable
+from trioetcd.cli.progress import Progress
 from trioetcd.client import Client, KeyValue, Listing, TimeToLive
 from trioetcd.client.errors import shown
 from trioetcd.client.recipes.line import LOCK, Role, holding, role_in_line, role_of
@@ -50,10 +51,12 @@ async def read_leases(
     async def ask(lease_id: int) -> None:
         with session.limit():
             left = await client.time_to_live(lease_id, keys=True)
+        progress.show(f"read {len(found)} leases")
         if left.remaining >= 0:
             found[lease_id] = left
 
-    await run_parallel(LANES, ids, ask)
+    with Progress(session.console) as progress:
+        await run_parallel(LANES, ids, ask)
     return found
 
 

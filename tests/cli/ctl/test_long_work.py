@@ -1,0 +1,103 @@
+"""Long work shows progress instead of running into the default timeout."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from tests.cli.ctl.terminal import Terminal, open_terminal
+from trioetcd import Client
+from trioetcd.cli.ctl.long_work import MAX_SECONDS
+from trioetcd.cli.ctl.session import TIMED_OUT
+from trioetcd.client import Queue
+from trioetcd.wire.net.memory_network import MemoryNetwork
+
+pytestmark = pytest.mark.slow
+LONG = {
+    "get a --prefix": "Range",
+    "del a --prefix": "DeleteRange",
+    "txn": "Txn",
+    "compaction 2": "Compact",
+    "lease revoke 1": "LeaseRevoke",
+    "defrag": "Defragment",
+    "endpoint hashkv": "HashKV",
+}
+
+
+def delay(monkeypatch, method: str, seconds: float, *, has_leader: bool = True) -> None:
+    async def call(self, path, *arguments, **how):
+        if path.endswith(f"/{method}"):
+            await trio.sleep(seconds)
+        response = await real(self, path, *arguments, **how)
+        if path.endswith("/Status") and not has_leader:
+            response.leader = 0
+        return response
+
+    real = Client.call
+    monkeypatch.setattr(Client, "call", call)
+
+
+@pytest.mark.parametrize("line", LONG)
+async def test_only_a_limit_that_the_user_has_set_ends_it(line, monkeypatch, autojump_clock):
+    async with open_terminal() as terminal, terminal.client() as client:
+        await client.put("a", "1")
+        await client.grant_lease(600, 1)
+        delay(monkeypatch, LONG[line], 20)
+        limited = await terminal.run(*line.split(), "--command-timeout=5s", stdin=b"\n\n\n")
+        done = await terminal.run(*line.split(), stdin=b"\n\n\n")
+    assert TIMED_OUT in limited.err
+    assert done.status == 0, done
+    assert done.err.splitlines()[0].endswith(": 6 s")
+
+
+@pytest.mark.parametrize("line", LONG)
+async def test_a_dead_cluster_is_reported_as_soon_as_ever(line, autojump_clock):
+    began = trio.current_time()
+    done = await Terminal(MemoryNetwork()).run(*line.split(), stdin=b"\n\n\n")
+    assert TIMED_OUT in done.err.splitlines()[0]
+    assert trio.current_time() - began < 6
+
+
+@pytest.mark.parametrize(
+    ("line", "method", "has_leader"),
+    [("get a", "Range", True), ("del a --prefix", "DeleteRange", False)],
+)
+async def test_the_default_holds_for_one_key_and_without_a_leader(
+    line, method, has_leader, monkeypatch, autojump_clock
+):
+    async with open_terminal() as terminal:
+        delay(monkeypatch, method, MAX_SECONDS / 2, has_leader=has_leader)
+        assert (await terminal.run(*line.split())).err == f"Error: {TIMED_OUT}\n"
+
+
+async def test_the_default_holds_if_small_reads_hang_too(monkeypatch, autojump_clock):
+    async def hang(*_, **__):
+        await trio.sleep_forever()
+
+    async with open_terminal() as terminal:
+        delay(monkeypatch, "Range", MAX_SECONDS / 2)
+        monkeypatch.setattr(Client, "range", hang)
+        assert (await terminal.run("get", "a", "--prefix")).err == f"Error: {TIMED_OUT}\n"
+
+
+async def test_a_long_queue_is_counted(monkeypatch, autojump_clock):
+    async def status(queue):
+        await trio.sleep(20)
+        return await real(queue)
+
+    real = Queue.status
+    monkeypatch.setattr(Queue, "status", status)
+    async with open_terminal() as terminal:
+        done = await terminal.run("queue", "list", "mails")
+    assert (done.status, done.err.splitlines()[0]) == (0, 'counting the items of "mails": 6 s')
+
+
+async def test_work_in_many_calls_logs_its_share(monkeypatch, autojump_clock):
+    async with open_terminal() as terminal:
+        await terminal.run("put", "a", "1")
+        exported = await terminal.run("export")
+        await terminal.run("del", "a")
+        delay(monkeypatch, "Txn", 3)
+        done = await terminal.run("import", "-", stdin=exported.out.encode())
+    assert "%" not in exported.err
+    assert done.err == "importing: 100 %\n"

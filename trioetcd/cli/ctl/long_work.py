@@ -1,0 +1,127 @@
+"""Calls whose duration grows with the store, such as a large read or a defragmentation.
+
+The default of --command-timeout is there to notice a cluster that does not serve.  So for these
+calls it applies to a small probe instead, and the user sees the time that has passed.  A limit that
+the user has set applies to the call itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from math import inf
+from typing import TYPE_CHECKING
+
+import trio
+
+from trioetcd.cli.ctl.session import A, Session
+from trioetcd.cli.progress import Progress
+from trioetcd.client.transport.endpoints import Kind
+from trioetcd.client.values import ALL
+from trioetcd.wire.errors import EtcdError, PermissionDenied
+from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.tasks import background_tasks
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
+PROBE_SECONDS = 1.0  # between two probes, and before the first
+TICK_SECONDS = 2.0  # the default limit is no multiple, so a dead cluster's error comes alone
+MAX_SECONDS = 3600.0  # for a call to a server that responds to all probes
+_STATUS = "/etcdserverpb.Maintenance/Status"
+
+
+async def long_call(
+    session: Session,
+    what: str,
+    path: str,
+    request: Message,
+    kind: Kind[A],
+    *,
+    is_write: bool = False,
+) -> A:
+    """Like `Session.call`; `what` names the work for the user."""
+    async with long_work(session, what, is_read=not is_write):
+        return await session.call(path, request, kind, is_write=is_write, seconds=inf)
+
+
+async def long_call_at(
+    session: Session,
+    what: str,
+    endpoint: str,
+    path: str,
+    request: Message,
+    kind: Kind[A],
+    max_seconds: float = MAX_SECONDS,
+) -> A:
+    """Like `Session.call_at`, for work during which a member may respond to HTTP only."""
+    if session.has_own_limit:
+        return await session.call_at(endpoint, path, request, kind)
+    with suppress(EtcdError):  # HTTP would not show that a login waits for a leader
+        status = etcdserverpb.StatusRequest()
+        await session.call_at(endpoint, _STATUS, status, etcdserverpb.StatusResponse)
+    async with long_work(session, what, endpoint, max_seconds):
+        return await session.call_at(endpoint, path, request, kind, inf)
+
+
+@asynccontextmanager
+async def long_work(
+    session: Session,
+    what: str,
+    endpoint: str = "",
+    max_seconds: float = MAX_SECONDS,
+    *,
+    is_read: bool = False,
+) -> AsyncIterator[None]:
+    """Like `Session.limit`, but each response of the cluster or `endpoint` restarts the default."""
+    if not endpoint:
+        await session.client()  # it has to be opened outside of any cancel scope
+    began, seconds = trio.current_time(), session.parsed.seconds("command-timeout")
+
+    async def probe() -> None:
+        while not session.has_own_limit:
+            await trio.sleep(PROBE_SECONDS)
+            if await _responds(session, endpoint, is_read=is_read):
+                limit.deadline = min(trio.current_time() + seconds, began + max_seconds)
+
+    with session.limit(endpoint=endpoint) as limit:
+        async with elapsed_time(session, what), background_tasks(probe):
+            yield
+
+
+@asynccontextmanager
+async def elapsed_time(session: Session, what: str) -> AsyncIterator[None]:
+    """Show for how long the block has been running, for work that cannot tell how far it is."""
+
+    async def count() -> None:
+        began = trio.current_time()
+        while True:
+            await trio.sleep(TICK_SECONDS)
+            progress.show(f"{what}: {trio.current_time() - began:.0f} s")
+
+    with Progress(session.console) as progress:
+        async with background_tasks(count):
+            yield
+
+
+async def _responds(session: Session, endpoint: str, *, is_read: bool) -> bool:
+    """Whether the endpoint runs; without one, whether the cluster serves.
+
+    A small read shows that best, but it would wait for a long write, or for etcd's scan of its
+    history.  For those, a voter has to know a leader.
+    """
+    if endpoint:
+        from trioetcd.cli.ctl.member_http import unreachable_reason  # slow to import
+
+        return not await unreachable_reason(session, endpoint)
+    client = await session.client()
+    try:
+        if not is_read:
+            with suppress(PermissionDenied):
+                request, kind = etcdserverpb.StatusRequest(), etcdserverpb.StatusResponse
+                status = await client.call(_STATUS, request, kind)
+                return bool(status.leader) and not status.isLearner
+        await client.range(ALL, b"", keys_only=True)
+    except EtcdError as error:
+        return isinstance(error, PermissionDenied)
+    return True
