@@ -147,6 +147,15 @@ def _row(cells: Sequence[str], widths: Sequence[int], bar: str) -> str:
     return bar + "".join(padded)
 
 
+def binary_size(size: int) -> str:
+    """A number of bytes as the web page shows it: 9 B, 1.5 KiB, 24 MiB."""
+    value, unit = float(size), "B"
+    for larger in ("KiB", "MiB", "GiB", "TiB"):
+        if value >= 1024:
+            value, unit = value / 1024, larger
+    return f"{value:.1f} {unit}" if value < 10 and unit != "B" else f"{value:.0f} {unit}"
+
+
 def shortened(value: bytes) -> str:
     """The beginning of a value as printable text, with its size if it is longer."""
     text = printable(value[: 4 * SHOWN_VALUE + 4])  # a character has up to four bytes

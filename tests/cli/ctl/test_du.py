@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import json
 import random
+import re
 import socket
+import subprocess
+import sys
 from collections import defaultdict
 from contextlib import suppress
 from functools import partial
@@ -213,3 +216,38 @@ async def test_files_give_the_figures_of_the_running_member(kind, tmp_path, caps
     ):
         status, said = await run(path)
         assert (status, words in said.err) == (1, True), said
+
+
+async def test_sizes_have_the_units_of_doctor_and_the_page():
+    async with open_terminal() as terminal, terminal.client() as client:
+        await client.put("a/1", "x" * (5 << 18))
+        await client.put("b/1", "x" * 20_480)
+        for command_line in (["du"], ["top", "--once"]):
+            assert not re.search(r"\d [kMG]B", await say(terminal, *command_line))
+        assert re.search(r"1\.3 MiB .* a/\n.* 20 KiB .* b/\n", await say(terminal, "du"))
+
+
+def test_no_command_imports_sqlite_before_it_needs_it():
+    program = (
+        "import sys; sys.modules['_sqlite3'] = None; from trioetcd.cli.main import main; "
+        "sys.exit(main(['ctl', '--help'], 'trioetcd') or main(['util', '--help'], 'trioetcd'))"
+    )
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
+    assert (done.returncode, done.stderr) == (0, "")
+    assert "doctor" in done.stdout
+
+
+async def test_without_sqlite_the_live_keys_of_etcd_are_measured(monkeypatch, tmp_path, capsys):
+    async def unsupported(*_):
+        return None
+
+    monkeypatch.setattr(measure._Meter, "from_index", unsupported)
+    monkeypatch.setitem(sys.modules, "sqlite3", None)
+    async with open_terminal() as terminal, terminal.client() as client:
+        await client.put("a/1", "x")
+        found = json.loads(await say(terminal, "du", "-w", "json"))
+        await client.maintenance.save_snapshot(tmp_path / "db")
+    assert found["total"]["keys"] == 1
+    assert "without the module sqlite3" in found["history_unknown"]
+    assert await trio.to_thread.run_sync(util, ["du", str(tmp_path / "db")]) == 1
+    assert "without the module sqlite3" in capsys.readouterr().err

@@ -7,10 +7,10 @@ few megabytes.  It has the names of the keys, but no values.
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from itertools import islice
+from typing import TYPE_CHECKING
 
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import Row
@@ -20,10 +20,17 @@ from trioetcd.actors.mvcc.rows import is_tombstone, parse_row
 from trioetcd.actors.mvcc.usage import KeyUsage, Tally
 from trioetcd.cli.errors import CommandFailed
 
+if TYPE_CHECKING:
+    import sqlite3
+
 SLICE_KEYS = 2000  # tallied between two yields: a few milliseconds
 
 # With max(), SQLite takes the other plain columns from the row that has the maximum.
 _BY_KEY = "SELECT key, count(*), sum(size), size * is_put, max(rowid) FROM rows GROUP BY key"
+
+
+class NoLedger(CommandFailed):
+    """Python lacks SQLite, or the temporary database cannot be written."""
 
 
 class Ledger:
@@ -69,12 +76,19 @@ class Ledger:
 
 @contextmanager
 def open_ledger(tally: Tally) -> Iterator[Ledger]:
-    """Raises CommandFailed if the temporary database cannot be written."""
+    """Raises NoLedger."""
+    try:
+        import sqlite3  # an optional part of Python
+    except ImportError as error:
+        raise NoLedger(
+            "this Python was built without the module sqlite3, which is needed to sort the keys: "
+            "use a Python that has it"
+        ) from error
     try:
         with closing(sqlite3.connect("")) as database:
             yield Ledger(database, tally)
     except sqlite3.OperationalError as error:
-        raise CommandFailed(
+        raise NoLedger(
             f"cannot sort the keys in a temporary file ({error}): set TMPDIR to a writable "
             "directory with free space"
         ) from error

@@ -16,9 +16,8 @@ from trioetcd.actors.mvcc.usage import (
     freed_by_compaction,
 )
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
-from trioetcd.cli.formatting import Table, one_line
+from trioetcd.cli.formatting import Table, binary_size, one_line
 from trioetcd.cli.pflag import Flag, Parsed
-from trioetcd.wire.go import show_size
 
 FLAGS = {
     "depth": Flag(1, "levels of prefixes to show below the given prefix"),
@@ -64,7 +63,7 @@ def report_text(found: Measurement) -> str:
     """Names come last in their lines, so that a long one does not shift the figures."""
     tally = found.tally
     sections = [_aligned(prefix_table(found))]
-    if largest := [(show_size(one.live_bytes), one_line(one.key)) for one in tally.largest]:
+    if largest := [(binary_size(one.live_bytes), one_line(one.key)) for one in tally.largest]:
         sections.append(_aligned(Table(("live", "largest keys"), largest)))
     if rewritten := [(*_history(one), one_line(one.key)) for one in tally.most_rewritten]:
         columns = ("old revisions", "history", "most rewritten keys")
@@ -76,14 +75,14 @@ def report_text(found: Measurement) -> str:
 def prefix_table(found: Measurement) -> Table:
     def row(name: str, usage: Usage) -> tuple[str, ...]:
         history = (UNKNOWN, UNKNOWN) if found.why_no_history else _history(usage)
-        return (str(usage.keys), show_size(usage.live_bytes), *history, name)
+        return (str(usage.keys), binary_size(usage.live_bytes), *history, name)
 
     rows = [row(group_name(group), usage) for group, usage in found.tally.groups]
     return Table(_COLUMNS, [*rows, row("(total)", found.tally.total)])
 
 
 def _history(usage: Usage | KeyUsage) -> tuple[str, str]:
-    return str(usage.history_revisions), show_size(usage.history_bytes)
+    return str(usage.history_revisions), binary_size(usage.history_bytes)
 
 
 def group_name(group: Group) -> str:
@@ -105,22 +104,22 @@ def summary(found: Measurement) -> list[str]:
     if database is None:
         lines.append("The size of the database is unknown, because this user may not ask for it.")
     else:
-        size, in_use = show_size(database.size), show_size(database.in_use)
+        size, in_use = binary_size(database.size), binary_size(database.in_use)
         lines.append(f"The database has {size}, of which {in_use} are in use.")
     if compaction is None:
         lines.append(f"The history is unknown: {one_line(found.why_no_history)}.")
     elif not compaction:
         lines.append(f"A compaction would free nothing{where}.")
     else:
-        lines.append(f"A compaction would free about {show_size(compaction)}{where}.")
+        lines.append(f"A compaction would free about {binary_size(compaction)}{where}.")
     if database is not None:
         after = (
-            f", and about {show_size(database.free + compaction)} after that compaction"
+            f", and about {binary_size(database.free + compaction)} after that compaction"
             if compaction
             else ""
         )
         lines.append(
-            f"A defragmentation would shrink the file by {show_size(database.free)} now{after}."
+            f"A defragmentation would shrink the file by {binary_size(database.free)} now{after}."
         )
     return lines
 

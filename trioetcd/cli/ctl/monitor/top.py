@@ -14,9 +14,8 @@ from trioetcd.cli.ctl.monitor.member_stats import MemberStats, heaviest_clients,
 from trioetcd.cli.ctl.monitor.prometheus import Samples
 from trioetcd.cli.ctl.output.answer import safe_json_line
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
-from trioetcd.cli.formatting import Table, one_line
+from trioetcd.cli.formatting import Table, binary_size, one_line
 from trioetcd.cli.pflag import Flag
-from trioetcd.wire.go import show_size
 
 ROWS = ("fsync", "commit", "rtt")
 COLUMNS = (
@@ -95,7 +94,7 @@ def _clients_screen(facts: ClusterFacts) -> str:
     rows = [
         [
             *(one_line(one[name]) or "-" for name in ("member", "user", "address")),
-            *(str(one["calls"]), show_size(one["bytes"])),
+            *(str(one["calls"]), binary_size(one["bytes"])),
             *(f"{one['used_seconds']:.3f} s", f"{one['waited_seconds']:.3f} s"),
             str(one["refused"]),
         ]
@@ -126,7 +125,7 @@ def _cells(row: MemberStats) -> tuple[str, ...]:
     p99 = row.p99 or {}
     return (
         *(row.name, row.role, str(row.term), str(row.index), str(row.behind)),
-        *(show_size(row.db_bytes), show_size(row.used_bytes)),
+        *(binary_size(row.db_bytes), binary_size(row.used_bytes)),
         *(_rate(row.puts), _rate(row.reads)),
         *(_ms(p99.get(key)) for key in ROWS),
         *(_ms(row.probe), f"{row.watchers:.0f}", f"{row.leases:.0f}", row.version),

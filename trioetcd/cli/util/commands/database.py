@@ -19,14 +19,13 @@ from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.actors.mvcc.hash import KVHash
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.cli.errors import CommandFailed, Exit
-from trioetcd.cli.formatting import Table
+from trioetcd.cli.formatting import Table, binary_size
 from trioetcd.cli.log_output import LineLog
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.data_dir import as_snapshot, opened
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
 
 MIN_TTL = 1  # a store that is only read grants no leases
@@ -50,7 +49,7 @@ def defrag(invocation: Invocation) -> None:
         after = found.engine.size()
     invocation.print(
         f"Finished defragmenting etcd data[{invocation.parsed.text('data-dir')}]: "
-        f"{show_size(sizes[0])} before, {show_size(after)} now\n"
+        f"{binary_size(sizes[0])} before, {binary_size(after)} now\n"
     )
 
 
