@@ -1,8 +1,9 @@
-"""`ctl history --who` and `--from`: when and by whom a key was changed."""
+"""`ctl history`: what it transfers, and when and by whom a key was changed."""
 
 from __future__ import annotations
 
 import json
+import random
 import time
 from contextlib import AsyncExitStack
 from datetime import datetime
@@ -12,17 +13,23 @@ import trio
 
 from tests.cli.ctl.terminal import URL, Terminal, open_terminal, say
 from tests.cli.ctl.users import ROOT, enable_users
+from tests.cli.used_store.meter import Meter
 from tests.client.conftest import SERVERS, open_server
+from tests.wire.ca_files import Authority
 from trioetcd import NodeSettings, open_client, open_node
 from trioetcd.cli.console import Console
+from trioetcd.cli.ctl import key_history, replay
 from trioetcd.cli.ctl.attribution import EXPIRED, EXPIRED_OR_HIDDEN, HIDDEN, NO_AUTH
 from trioetcd.cli.ctl.flags import GLOBAL
 from trioetcd.cli.ctl.member_http import UserPages
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.pflag import parse_flags
 from trioetcd.client import key, put
+from trioetcd.client.watch import Watch
 from trioetcd.server.api.pages.endpoints import Pages
 from trioetcd.wire.errors import PermissionDenied
+from trioetcd.wire.net.network import RealNetwork
+from trioetcd.wire.tls.factory import TLSSettings
 
 pytestmark = pytest.mark.slow
 ALICE, ODD = "--user=alice:secret", "b ob\x1b[2J\n"
@@ -152,3 +159,119 @@ async def test_the_archive_knows_what_a_restart_and_a_compaction_have_lost(tmp_p
             await who(terminal, there, ROOT, "--from", archive, "--to-rev=3", "--limit=1")
             == before[1:2]
         )
+
+
+async def test_the_user_of_the_flag_counts_and_not_that_of_the_certificate(tmp_path):
+    authority = Authority(tmp_path)
+    pair = authority.issue("server")
+    tls = TLSSettings(
+        cert_file=pair.cert_file,
+        key_file=pair.key_file,
+        trusted_ca_file=authority.ca_file,
+        client_cert_auth=True,
+    )
+    settings, terminal = NodeSettings(bcrypt_cost=4, client_cert_auth=True), Terminal(None)
+    async with open_node(settings, listen=["https://127.0.0.1:0"], tls=tls) as node:
+
+        async def names(certified: str, *flags: str) -> list[str]:
+            own = authority.issue(certified, common_name=certified)
+            flags += (f"--cacert={authority.ca_file}", f"--endpoints={node.client_urls[0]}")
+            found = await who(terminal, f"--cert={own.cert_file}", f"--key={own.key_file}", *flags)
+            return [name for name, _ in authors(found)]
+
+        async with node.client() as client:
+            await client.put("app/k", "0")
+            assert await names("alice", ROOT) == [NO_AUTH]
+            await enable_users(client, {"alice": ["app/"], "bob": ["app/"]})
+        async with node.client(user="bob", password="secret") as bob:
+            await bob.put("app/k", "1")
+        assert await names("alice", ROOT) == await names("root") == [NO_AUTH, "bob"]
+        assert await names("root", ALICE) == await names("alice") == [NO_AUTH, HIDDEN]
+
+
+@pytest.mark.parametrize("kind", SERVERS)
+async def test_only_the_requested_versions_are_transferred(kind, tmp_path):
+    async with open_server(kind, tmp_path) as url, open_client(url) as client:
+        for number in range(60):
+            await client.txn(then=[put(name, "v" * 5000) for name in ("hot", "was-hot")])
+            if number == 0:
+                await client.put("gone", "1")
+                await client.delete("gone")
+        await client.delete("was-hot")
+        for _ in range(200):
+            await client.put("other", "v" * 1000)
+        meter = Meter(RealNetwork(), url)
+        for line, versions in {
+            "history gone": ["version 1", "deleted"],
+            "history mistyped": [],
+            "history hot --limit 1": ["version 60"],
+            "history was-hot --limit 2": ["version 60", "deleted"],
+        }.items():
+            lines = (await say(Terminal(meter), *line.split())).splitlines()
+            assert [one.split("  ")[-2 if "version" in one else -1] for one in lines] == versions
+            assert (await meter.read()).bytes < 15_000, line
+        assert '"gone"' in await say(Terminal(meter), "export", "gone", "--since=1")
+        assert (await meter.read()).bytes < 15_000
+        assert await say(Terminal(meter), "diff", "", "100", "now") == "~ other\n  written again\n"
+        assert (await meter.read()).bytes < 5000
+
+
+@pytest.mark.parametrize("reports", replay._Reports)
+@pytest.mark.parametrize("seed", range(3))
+async def test_a_limit_gives_the_newest_versions(seed, reports, monkeypatch, autojump_clock):
+    async def reports_of(_):
+        return reports
+
+    monkeypatch.setattr(replay, "_reports_of", reports_of)
+    monkeypatch.setattr(key_history, "SINGLE_READS", 2)
+    rng, revisions = random.Random(seed), []
+    async with open_terminal() as terminal, terminal.client() as client:
+        for _ in range(4):
+            for _ in range(rng.randrange(1, 6)):
+                revisions.append((await client.put("k", "v")).revision)
+            await client.delete("k")
+            revisions.append(revisions[-1] + 1)
+            for _ in range(rng.choice([0, 1, 30])):
+                await client.put("other", "v")
+        revisions += [(await client.put("k", "v")).revision for _ in range(seed * 2)]
+
+        async def shown(*flags: str) -> list[int]:
+            found = json.loads(await say(terminal, "history", "k", "-w", "json", *flags))
+            return [one["revision"] for one in found]
+
+        for compacted in (0, revisions[-1] // 3, revisions[-2]):
+            if compacted:
+                await client.compact(compacted, physical=True)
+                kept = await client.get("k", revision=compacted)
+                later = [one for one in revisions if one > compacted]
+                revisions = [kept.mod_revision, *later] if kept else later
+            assert await shown() == revisions
+            for limit in (1, 2, 3, 5, 9, 100):
+                assert await shown(f"--limit={limit}") == revisions[-limit:]
+                first, last = sorted(rng.choices(revisions, k=2))
+                within = await shown(f"--limit={limit}", f"--from-rev={first}", f"--to-rev={last}")
+                assert within == [one for one in revisions if first <= one <= last][-limit:]
+
+
+@pytest.mark.parametrize("line", ["history k --from-rev=3", "export k --since=2"])
+async def test_a_quiet_watch_that_lacks_changes_is_not_taken_for_complete(
+    line, monkeypatch, autojump_clock
+):
+    async def reports_of(_):
+        return replay._Reports.NEVER
+
+    async def late(watch):
+        await trio.sleep_until(due)
+        return await next_batch(watch)
+
+    async with open_terminal() as terminal, terminal.client() as client:
+        await client.put("k", "1")
+        await client.delete("k")
+        await client.put("other", "1")
+        expected = await say(terminal, *line.split())
+        next_batch, due = Watch.__anext__, trio.current_time() + 20
+        monkeypatch.setattr(replay, "_reports_of", reports_of)
+        monkeypatch.setattr(Watch, "__anext__", late)
+        done = await terminal.run(*line.split())
+    assert done.out == expected
+    assert "reading the history: " in done.err

@@ -10,7 +10,7 @@ import trio
 from tests.cli.ctl.terminal import Terminal, open_terminal
 from trioetcd.cli.ctl.commands import export_import
 from trioetcd.cli.ctl.commands.export_format import FileHeader, Item, tail
-from trioetcd.cli.ctl.commands.export_import import IMPORTED, RECORD
+from trioetcd.cli.ctl.commands.import_notes import IMPORTED, OLD_IMPORTED, OLD_RECORD, RECORD
 
 
 @pytest.fixture
@@ -256,3 +256,54 @@ async def test_the_record_does_not_grow_with_the_number_of_imports(terminal, exp
         assert "1 new" in await imported(terminal, export(f"k{number}=1", number))
     record = await terminal.run("get", RECORD.decode(), "--print-value-only")
     assert 0 < len(record.out.split()) <= 2
+
+
+async def import_as_0_7(terminal: Terminal, revision: int, *, is_full: bool = True, **values: str):
+    """Write what release 0.7.0 writes.  tests/promises runs the release itself."""
+    async with terminal.client() as client:
+        if is_full:
+            await client.put(OLD_IMPORTED, "0")
+        for key, value in values.items():
+            await client.put(key, value)
+        return (await client.put(OLD_IMPORTED, str(revision))).revision
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_0_8_imported", [False, True])
+@pytest.mark.parametrize("imports", ["full", "full full", "full changes", "full compaction"])
+async def test_own_keys_before_and_between_old_imports_need_force(
+    terminal, export, imports, has_0_8_imported
+):
+    await terminal.run("put", "b", "mine")
+    last = await import_as_0_7(terminal, 5, a="1")
+    await terminal.run("put", "c", "mine")
+    if imports.endswith("compaction"):
+        await terminal.run("compaction", str(last + 1), "--physical")
+    elif imports != "full":
+        last = await import_as_0_7(terminal, 10, is_full=imports == "full full", d="1")
+    if has_0_8_imported:  # a file without changes
+        await terminal.run("put", OLD_RECORD.decode(), f"1-{last}")
+    for revision in (20, 30):
+        assert "1 changed" in await imported(terminal, export(f"a={revision}", revision, since=5))
+        for own in "bc":
+            assert REFUSED in await imported(terminal, export(f"{own}=2", revision + 1, since=5))
+    assert (await keys(terminal)).startswith("a=30 b=mine c=mine")
+    assert (await terminal.run("get", OLD_IMPORTED.decode(), "--print-value-only")).out == "30\n"
+
+
+@pytest.mark.slow
+async def test_repeating_a_file_of_an_old_import_adopts_its_keys(terminal, export):
+    await import_as_0_7(terminal, 5, a="1")
+    await import_as_0_7(terminal, 10, is_full=False, a="2")
+    assert REFUSED in await imported(terminal, export("a=3", 20, since=10))
+    assert "nothing is new" in await imported(terminal, export("a=2", 10))
+    assert "1 changed" in await imported(terminal, export("a=3", 20, since=10))
+
+
+@pytest.mark.slow
+async def test_the_notes_are_text_and_are_neither_exported_nor_imported(terminal, export):
+    await imported(terminal, export(f"a=1 {IMPORTED.decode()}b/=99", 10))
+    everything = (await terminal.run("get", "", "--prefix")).out
+    assert everything.replace("\n", "").isprintable()
+    assert "99" not in everything
+    assert "trioetcd/import" not in (await terminal.run("export")).out

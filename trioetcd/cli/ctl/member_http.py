@@ -11,9 +11,9 @@ from functools import partial
 import h11
 import trio
 
-from trioetcd.cli.ctl.session import TIMED_OUT, Access, Session
+from trioetcd.cli.ctl.session import PEER_PORT, TIMED_OUT, Access, Session
 from trioetcd.cli.errors import CommandFailed
-from trioetcd.wire.errors import BadURL
+from trioetcd.wire.errors import AuthNotEnabled, BadURL
 from trioetcd.wire.http1.client import Headers, Response, open_exchange
 from trioetcd.wire.http1.proxy import with_proxy_note
 from trioetcd.wire.net.network import Address, Network, look_up, parse_url, reason
@@ -24,6 +24,7 @@ from trioetcd.wire.tls.errors import handshake_words
 from trioetcd.wire.tls.factory import ClientTLS, TLSError
 
 NEEDS_ROOT = 403
+USUAL_PEER_PORT = ":2380"
 STARTING = "it does not serve yet: "  # begins the result of `unreachable_reason` for such a member
 MAX_BYTES = 64 << 20  # of a response body
 
@@ -92,13 +93,20 @@ class UserPages:
         """Raises what `fetch_as_root` raises."""
         session, access = self._session, self._session.access
         fetch = partial(fetch_page, session, self.endpoint, target, seconds=seconds)
+        if access.user and access.tls.client_cert_file and not self._token:
+            with suppress(AuthNotEnabled):  # without a token, the certificate would name the user
+                await self._log_in()
         page = await fetch(token=self._token)
         if page.status == NEEDS_ROOT and access.user:
-            request = etcdserverpb.AuthenticateRequest(name=access.user, password=access.password)
-            path, kind = "/etcdserverpb.Auth/Authenticate", etcdserverpb.AuthenticateResponse
-            self._token = (await session.call_at(self.endpoint, path, request, kind)).token
+            await self._log_in()
             page = await fetch(token=self._token)
         return page
+
+    async def _log_in(self) -> None:
+        access = self._session.access
+        request = etcdserverpb.AuthenticateRequest(name=access.user, password=access.password)
+        path, kind = "/etcdserverpb.Auth/Authenticate", etcdserverpb.AuthenticateResponse
+        self._token = (await self._session.call_at(self.endpoint, path, request, kind)).token
 
 
 async def unreachable_reason(session: Session, endpoint: str, access: Access | None = None) -> str:
@@ -143,6 +151,8 @@ async def explain_unreachable(session: Session, said: str) -> None:
 async def _explanation(session: Session, endpoint: str) -> str:
     """The result of `unreachable_reason`, with a hint at the likely mistake."""
     why = await unreachable_reason(session, endpoint)
+    if why and endpoint.rstrip("/").endswith(USUAL_PEER_PORT):  # its TLS may admit only members
+        return f"{why.replace(TIMED_OUT, 'no answer')}; {PEER_PORT}"
     if why.startswith(TIMED_OUT):
         return why.replace(TIMED_OUT, "no answer")
     if why == "EOF" or "first record" in why:

@@ -1,4 +1,4 @@
-"""Looks into history: the revision at a time, the keys at a revision, the versions of a key.
+"""Looks into history: the revision at a time, and the keys at a revision or between two.
 
 Only members of trioetcd know times, since their last start.
 """
@@ -6,16 +6,12 @@ Only members of trioetcd know times, since their last start.
 from __future__ import annotations
 
 import json
-import math
 import time
 from collections.abc import AsyncIterator
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
 from typing import Any, NamedTuple
-
-import trio
 
 from trioetcd.actors.mvcc.revision_times import (
     AGREE_SECONDS,
@@ -29,14 +25,16 @@ from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.moments import Ago, At, ambiguous, format_time, in_the_future, parse_time
-from trioetcd.client import Client, Event, KeyValue
-from trioetcd.client.values import ALL
-from trioetcd.wire.errors import Compacted, PermissionDenied
+from trioetcd.cli.progress import Progress
+from trioetcd.client import KeyValue
 from trioetcd.wire.support.fan_out import ask_all
 
-QUIET_SECONDS = 1.0  # etcd sends past events every 0.1 s
-FIRST_PAGE_KEYS, PAGE_KEYS = 16, 500
+FIRST_PAGE_KEYS, PAGE_KEYS, PAGE_NAMES = 16, 500, 2000  # the last one for pages without values
 PAGE_BYTES = 8 << 20  # that a page has if its values are as large as the largest of the one before
+GAP_KEYS = 50  # unchanged keys whose values are read rather than skipped by another call
+STRETCH_KEYS = 10_000  # after which the changes that were found so far are read
+
+Pair = tuple[KeyValue | None, KeyValue | None]
 
 
 class TimeNotRecorded(CommandFailed):
@@ -211,26 +209,28 @@ async def _listed_at(session: Session, target: str, endpoint: str) -> list[str]:
 
 
 async def keys_at(
-    session: Session, start: bytes, end: bytes, revision: int
+    session: Session, start: bytes, end: bytes, revision: int, *, keys_only: bool = False
 ) -> AsyncIterator[KeyValue]:
     """The keys of a range in order, all at one revision; 0: the present one."""
     client = await session.client()
     limit = FIRST_PAGE_KEYS
     while True:
         with session.limit():
-            page = await client.range(start, end, limit=limit, revision=revision)
+            page = await client.range(
+                start, end, limit=limit, revision=revision, keys_only=keys_only
+            )
         for kv in page.items:
             yield kv
         if not page.more:
             return
         revision, start = revision or page.revision, page.items[-1].key + b"\0"
         largest = max(len(kv.key) + len(kv.value) for kv in page.items)
-        limit = min(4 * limit, PAGE_KEYS, PAGE_BYTES // largest + 1)
+        limit = min(4 * limit, PAGE_NAMES if keys_only else PAGE_KEYS, PAGE_BYTES // largest + 1)
 
 
 async def paired(
     lefts: AsyncIterator[KeyValue], rights: AsyncIterator[KeyValue]
-) -> AsyncIterator[tuple[KeyValue | None, KeyValue | None]]:
+) -> AsyncIterator[Pair]:
     """Each key of two ordered listings, as the one has it and as the other has it."""
     left, right = await anext(lefts, None), await anext(rights, None)
     while left is not None or right is not None:
@@ -245,98 +245,49 @@ async def paired(
             left, right = await anext(lefts, None), await anext(rights, None)
 
 
-# Versions of a key
+async def differing(
+    session: Session, start: bytes, end: bytes, revisions: tuple[int, int], progress: Progress
+) -> AsyncIterator[Pair]:
+    """The keys of a range that were written between two revisions, as they are at each of them.
 
-
-@dataclass(frozen=True)
-class Version:
-    """One change of a key."""
-
-    revision: int
-    kv: KeyValue
-    is_delete: bool
-
-
-async def versions(client: Client, key: bytes, first: int, last: int) -> AsyncIterator[Version]:
-    """Changes of a key from revision `first` to `last`, as far as they are not compacted.
-
-    0 means the first revision for `first`, and the current one for `last`.
+    The names are compared first, and values are read only for stretches of keys with changes.
     """
-    present = (await client.range(key, b"", limit=1)).revision
-    end = min(last or present, present)
-    start = first or 1
-    readable = await first_readable(client, key, start, present)
-    if readable > start:  # a compaction keeps the key's version at that revision
-        kv = await client.get(key, revision=readable)
-        if kv is not None and kv.mod_revision <= end:
-            yield Version(kv.mod_revision, kv, False)
-        start = readable + 1
-    if start > end:
-        return
-    at_end = await client.get(key, revision=end)
-    if at_end is None and not await _may_read_all(client):
-        async for event in past_events(client, key, b"", start, end):
-            yield Version(event.revision, event.kv, event.is_delete)
-        return
-    if at_end is None:  # the key has no last version: watch all keys to see when `end` is reached
-        watch, until = client.watch(prefix="", start_revision=start), end
-    else:
-        watch, until = client.watch(key, start_revision=start), at_end.mod_revision
-    if until < start:
-        return
-    async with watch as batches:
-        async for batch in batches:
-            for event in batch.events:
-                if event.key == key and event.revision <= end:
-                    yield Version(event.revision, event.kv, event.is_delete)
-            if batch.revision >= until:
-                return
+    client = await session.client()
+    with session.limit():
+        present = await client.range(start, end, limit=1, keys_only=True)
+    before, after = (revision or present.revision for revision in revisions)
+
+    def pairs(start: bytes, end: bytes, *, keys_only: bool = False) -> AsyncIterator[Pair]:
+        read = partial(keys_at, session, start, end, keys_only=keys_only)
+        return paired(read(before), read(after))
+
+    async for first, last in _stretches(pairs(start, end, keys_only=True), progress):
+        async for pair in pairs(first, last + b"\0" if end else b""):
+            if _differs(*pair):
+                progress.clear()
+                yield pair
 
 
-async def _may_read_all(client: Client) -> bool:
-    try:
-        await client.range(ALL, ALL, limit=1, revision=1, keys_only=True)  # no key is that old
-    except PermissionDenied:
-        return False
-    except Compacted:
-        pass
-    return True
+async def _stretches(
+    pairs: AsyncIterator[Pair], progress: Progress
+) -> AsyncIterator[tuple[bytes, bytes]]:
+    """The first and the last key of each stretch in which changed keys are close together."""
+    first = last = b""
+    count = began = ended = 0
+    async for old, new in pairs:
+        count += 1
+        if count % PAGE_KEYS == 0:
+            progress.show(f"compared {count} keys")
+        if (kv := old or new) and _differs(old, new):
+            if not first:
+                first, began = kv.key, count
+            last, ended = kv.key, count
+        if first and (count - ended > GAP_KEYS or count - began >= STRETCH_KEYS):
+            yield first, last
+            first = b""
+    if first:
+        yield first, last
 
 
-async def past_events(
-    client: Client, key: bytes, end: bytes, first: int, last: int
-) -> AsyncIterator[Event]:
-    """The changes of a range from revision `first` to `last`, for a user who may read only that.
-
-    A watch has caught up when it answers a progress request.  etcd before 3.4.31 and 3.5.13 answers
-    ahead of the events, so the watch also has to stay quiet for a while.
-
-    Raises:
-        WatchCompacted: `first` has been compacted.
-    """
-    async with client.watch(key, end=end, start_revision=first) as batches:
-        batches.ask_progress()
-        patience = math.inf
-        while True:
-            with trio.move_on_after(patience) as waiting:
-                batch = await anext(batches)
-            if waiting.cancelled_caught or (batch.events and batch.revision > last):
-                return
-            for event in batch.events:
-                yield event
-            if not batch.events:
-                patience = QUIET_SECONDS
-            elif batch.revision == last:
-                return
-
-
-async def first_readable(client: Client, key: bytes, low: int, high: int) -> int:
-    """The first revision from `low` on that is not compacted, by bisection; `high` is readable."""
-    while low < high:
-        middle = (low + high) // 2
-        try:
-            await client.range(key, b"", revision=middle, keys_only=True)
-            high = middle
-        except Compacted:
-            low = middle + 1
-    return low
+def _differs(old: KeyValue | None, new: KeyValue | None) -> bool:
+    return old is None or new is None or old.mod_revision != new.mod_revision

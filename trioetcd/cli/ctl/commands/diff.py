@@ -11,10 +11,11 @@ from trioetcd.cli.ctl.output.answer import safe_json_line
 from trioetcd.cli.ctl.output.go_json import kv_json
 from trioetcd.cli.ctl.output.kubernetes import Undecodable, is_kubernetes, to_yaml
 from trioetcd.cli.ctl.output.value_views import READABLE_BYTES
-from trioetcd.cli.ctl.revisions import keys_at, paired, revision_at
+from trioetcd.cli.ctl.revisions import differing, revision_at
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import one_line, printable, shortened
 from trioetcd.cli.pflag import Flag
+from trioetcd.cli.progress import Progress
 from trioetcd.client import KeyValue
 from trioetcd.client.values import prefix_range
 
@@ -34,8 +35,8 @@ async def diff(invocation: Invocation) -> None:
     ]
     differs = False
     session = invocation.session
-    async for old, new in paired(keys_at(session, *span, before), keys_at(session, *span, after)):
-        if old is None or new is None or old.mod_revision != new.mod_revision:
+    with Progress(session.console) as progress:
+        async for old, new in differing(session, *span, (before, after), progress):
             differs = True
             session.console.print(_pair_json(old, new) if is_json else _decoded_text(old, new))
     if differs and invocation.parsed.is_on("exit-code"):

@@ -1,6 +1,6 @@
 """export, import: write keys to a file of JSON lines, and read them back.
 
-The revision of an imported file is noted at the target, under `IMPORTED`.  So files are imported in
+The revision of an imported file is noted at the target (`ImportNotes`).  So files are imported in
 order, an older file does not undo a newer one, and an interrupted import can be repeated from the
 beginning.  Keys that no import wrote belong to other programs: they are overwritten or deleted only
 if a flag says so.  `ImportRecord` tells them apart.
@@ -9,9 +9,18 @@ if a flag says so.  `ImportRecord` tells them apart.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from functools import partial
 from tempfile import SpooledTemporaryFile
 from typing import IO
@@ -20,13 +29,25 @@ from trioetcd.cli.console import Console, ProgressBar
 from trioetcd.cli.ctl.batches import batches, describe_key, exceeds_limit, run_parallel, send_batch
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.export_format import FileHeader, InvalidLine, Item, read, tail
+from trioetcd.cli.ctl.commands.import_notes import (
+    IMPORTED,
+    NOTES,
+    OLD_NOTES,
+    UNFINISHED,
+    ImportNotes,
+    is_note,
+    read_notes,
+)
 from trioetcd.cli.ctl.commands.import_record import ImportRecord
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.output.answer import own_answer
+from trioetcd.cli.ctl.replay import Replay
 from trioetcd.cli.ctl.revisions import keys_at
 from trioetcd.cli.ctl.session import Session, error_text
+from trioetcd.cli.ctl.trial_writes import try_writes
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag
+from trioetcd.cli.progress import Progress
 from trioetcd.cli.text_lines import TextLines
 from trioetcd.client import Client, KeyValue, WatchCompacted
 from trioetcd.client.values import prefix_range
@@ -53,7 +74,9 @@ async def export(invocation: Invocation) -> None:
     client = await session.client()
     # A refusal comes before any output.  Users may have permission for this prefix only.
     with session.limit():
-        found = await client.range(*prefix_range(prefix), limit=1, revision=revision)
+        found = await client.range(
+            *prefix_range(prefix), limit=1, revision=revision, keys_only=True
+        )
     revision = revision or found.revision
     if since > revision:
         raise CommandFailed(f"--since {since} is later than revision {revision}")
@@ -61,11 +84,10 @@ async def export(invocation: Invocation) -> None:
         items = _changes(session, prefix, since, revision)
     else:
         items = _keys(session, prefix, revision)
-    with session.limit():
-        total = 0 if since else await client.count(prefix)
+    total = 0 if since else found.count
     console.print(FileHeader(prefix, revision, since).line())
     count = 0
-    with ProgressBar(console, total, on_stderr=True) as bar:
+    with ProgressBar(console, total, on_stderr=True, logged_as="exporting") as bar:
         async for item in items:
             console.print(item.line())
             count += 1
@@ -81,43 +103,27 @@ async def _keys(session: Session, prefix: bytes, revision: int) -> AsyncIterator
     left = _TTLs(session, client)
     async for page in session.each(client.pages(prefix, revision=revision)):
         for kv in page.items:
-            if not kv.key.startswith(IMPORTED):
+            if not is_note(kv.key):
                 yield await _exported(kv, left)
 
 
 async def _changes(
     session: Session, prefix: bytes, since: int, revision: int
 ) -> AsyncIterator[Item]:
-    """The last change of each key after `since`, in the order of the changes.
-
-    All keys are watched: every revision changes some key, so the watch shows when the
-    end is reached.
-    """
-    client = await session.client()
+    """The last change of each key after `since`, in the order of the changes."""
     last: dict[bytes, Item] = {}
-    left = _TTLs(session, client)
+    left = _TTLs(session, await session.client())
     if since < revision:
+        replay = Replay(session, *prefix_range(prefix), since + 1, revision)
         try:
-            async with AsyncExitStack() as stack:
-                watch = client.watch(prefix="", start_revision=since + 1)
-                with session.limit():
-                    batches = await stack.enter_async_context(watch)
-                seen = since
-                while seen < revision:
-                    with session.limit():
-                        batch = await anext(batches)
-                    seen = batch.revision
-                    for event in batch.events:
-                        if not event.key.startswith(prefix) or event.key.startswith(IMPORTED):
-                            continue
-                        if event.revision > revision:
-                            break
-                        last.pop(event.key, None)
-                        last[event.key] = (
-                            Item(event.key, None, event.revision)
-                            if event.is_delete
-                            else await _exported(event.kv, left)
-                        )
+            async for event in replay.events():
+                if not is_note(event.key):
+                    last.pop(event.key, None)
+                    last[event.key] = (
+                        Item(event.key, None, event.revision)
+                        if event.is_delete
+                        else await _exported(event.kv, left)
+                    )
         except WatchCompacted as error:
             raise CommandFailed(
                 f"cannot export the changes after revision {since}, because the history is "
@@ -165,9 +171,6 @@ _EXPORT = [
 
 # import
 
-IMPORTED = b"\0trioetcd/import/"  # followed by the prefix; the value is the revision, in decimal
-RECORD = IMPORTED + b"\0written/"  # followed by the prefix; the value is an `ImportRecord`
-UNFINISHED = 0  # noted while a file is imported, in place of its revision
 PARALLEL_TRANSACTIONS = 8  # a file has each key once, so their order is free
 ALWAYS_FITS_BYTES = 1024  # no server's limit is lower, so files of smaller keys need no trial
 SPOOL_BYTES = 16 << 20  # of standard input stay in memory; more goes to a temporary file
@@ -189,41 +192,42 @@ async def _import(invocation: Invocation, path: str, lines: _Lines) -> None:
     if head.since and invocation.parsed.is_on("prune"):
         raise Misused("--prune needs a full export, but this file was exported with --since")
     session = invocation.session
-    client = await session.client()
-    with session.limit():
-        here = await _revision_here(client, head.prefix)
-        record = await _read_record(client, head.prefix)
+    notes = await read_notes(session, head.prefix)
     is_forced, is_dry = invocation.parsed.is_on("force"), invocation.parsed.is_on("dry-run")
     if not is_forced:
-        _check_order(path, head, here)
+        _check_order(path, head, notes.revision)
     if largest is not None:
         await _check_size(session, largest)
+    existing = 0
+    with suppress(*([PermissionDenied] if is_forced else [])):  # then only the summary needs it
+        existing = await _count(session, head.prefix)
 
-    async def write_all(*, is_dry: bool) -> _Writer:
-        writer = _Writer(session, record, is_dry=is_dry, is_forced=is_forced)
-        with ProgressBar(session.console, count) as bar:
+    async def write_all(mode: _Mode) -> _Writer:
+        writer = _Writer(session, notes.record, mode, is_forced=is_forced)
+        what = "importing" if mode is _Mode.WRITE else "comparing"
+        with ProgressBar(session.console, count, logged_as=what) as bar:
             await writer.write_all(_items(lines), bar)
         return writer
 
     if is_dry:
-        writer = await write_all(is_dry=True)
+        writer = await write_all(_Mode.TRY)
         if not is_forced and (conflict := writer.conflict(count)):
             session.console.complain(f"warning: the import would be refused: {conflict}")
-        tally = writer.tally
     else:
-        needs_check = not is_forced and await _count(session, head.prefix)
-        if needs_check and (conflict := (await write_all(is_dry=True)).conflict(count)):
+        needs_check = existing and not is_forced
+        if needs_check and (conflict := (await write_all(_Mode.COMPARE)).conflict(count)):
             raise CommandFailed(conflict)
-        async with _recording(session, record):
+        async with _recording(notes):
             if not head.since:
-                await _note(session, head.prefix, UNFINISHED)
-            tally = (await write_all(is_dry=False)).tally
-        if invocation.parsed.is_on("prune"):
-            tally["deleted"] = await _prune(session, head.prefix, lines)
-        await _note(session, head.prefix, head.revision)
-    if not head.since:
-        known = tally["same"] + tally["changed"] + (0 if is_dry else tally["new"])
-        tally["others"] = max(await _count(session, head.prefix) - known, 0)
+                await notes.save_revision(UNFINISHED)
+            writer = await write_all(_Mode.WRITE)
+    tally = writer.tally
+    if invocation.parsed.is_on("prune"):
+        tally["deleted"] += await _prune(session, head.prefix, lines, _try if is_dry else _write)
+    elif not head.since:
+        tally["others"] = max(existing - tally["existing"], 0)
+    if not is_dry:
+        await notes.save_revision(head.revision)
     _show(invocation, path, head, count, tally)
 
 
@@ -236,7 +240,7 @@ def _validate(path: str, lines: _Lines) -> tuple[FileHeader, int, Item | None]:
         assert isinstance(head, FileHeader)
         for item in found:
             assert isinstance(item, Item)
-            count += 1
+            count += not is_note(item.key)
             if largest is None or _size(item) > _size(largest):
                 largest = item
     except InvalidLine as error:
@@ -275,26 +279,6 @@ async def _check_size(session: Session, item: Item) -> None:
         ) from error
 
 
-async def _revision_here(client: Client, prefix: bytes) -> int | None:
-    """The revision of the last import; None if there was none, or reading it is forbidden."""
-    imported = None
-    with suppress(PermissionDenied):
-        imported = await client.get(IMPORTED + prefix)
-    if imported is None:
-        return None
-    return int(imported.value) if imported.value.isdigit() else UNFINISHED
-
-
-async def _note(session: Session, prefix: bytes, revision: int) -> None:
-    """Note a revision.
-
-    A user who may write the prefix only can import files of all keys, but no later changes.
-    """
-    client = await session.client()
-    with suppress(PermissionDenied), session.limit():
-        await client.put(IMPORTED + prefix, str(revision))
-
-
 def _check_order(path: str, head: FileHeader, here: int | None) -> None:
     """Raises CommandFailed if an earlier file is missing, or a later one was imported."""
     if head.since and (here or UNFINISHED) < head.since:
@@ -312,51 +296,37 @@ def _check_order(path: str, head: FileHeader, here: int | None) -> None:
 # Which keys were imported
 
 
-async def _read_record(client: Client, prefix: bytes) -> ImportRecord:
-    """The record of a prefix; it is empty if there is none, or reading it is forbidden."""
-    with suppress(PermissionDenied):
-        if found := await client.get(RECORD + prefix):
-            return ImportRecord.decode(prefix, found.value)
-        if imported := await client.get(
-            IMPORTED + prefix
-        ):  # releases before 0.8 have written only this
-            return ImportRecord(prefix, [(1, imported.mod_revision)])
-    return ImportRecord(prefix)
-
-
 @asynccontextmanager
-async def _recording(session: Session, record: ImportRecord) -> AsyncIterator[None]:
+async def _recording(notes: ImportNotes) -> AsyncIterator[None]:
     """Save the record before and after the writes, and also if they fail halfway."""
-    client = await session.client()
-
-    async def save() -> bool:
-        with suppress(PermissionDenied), session.limit():
-            await client.put(RECORD + record.prefix, record.encode())
-            return True
-        return False
-
-    may_save = await save()  # without a record, IMPORTED would look like an earlier release's
+    may_save = await notes.save_record()  # or else the notes would look like an earlier release's
     try:
         yield
-        if may_save and record.needs_review:
-            record.review(await _unrecorded(session, record))
+        if may_save and notes.record.needs_review:
+            notes.record.review(await _unrecorded(notes.session, notes.record))
     except (CommandFailed, EtcdError):
         with suppress(CommandFailed, EtcdError):  # the first error is the one to report
-            await save()
+            await notes.save_record()
         raise
-    await save()
+    await notes.save_record()
 
 
 async def _unrecorded(session: Session, record: ImportRecord) -> Counter[int]:
     """The numbers of keys under the prefix that the record lacks, by their last revision."""
     found = Counter[int]()
-    async for kv in keys_at(session, *prefix_range(record.prefix), 0):
-        if not (kv.key.startswith(IMPORTED) or record.has(kv.key, kv.mod_revision)):
+    async for kv in keys_at(session, *prefix_range(record.prefix), 0, keys_only=True):
+        if not (is_note(kv.key) or record.has(kv.key, kv.mod_revision)):
             found[kv.mod_revision] += 1
     return found
 
 
 # Writing
+
+
+class _Mode(Enum):
+    COMPARE = auto()
+    TRY = auto()  # also ask the server whether it would accept the writes
+    WRITE = auto()
 
 
 @dataclass
@@ -365,7 +335,7 @@ class _Writer:
 
     session: Session
     record: ImportRecord
-    is_dry: bool
+    mode: _Mode
     is_forced: bool
     tally: Tally = field(default_factory=Tally)
     first_foreign: Item | None = None
@@ -384,8 +354,10 @@ class _Writer:
         async def write_batch(batch: list[Item]) -> None:
             due: dict[Item, int] = {}
             await send_batch(batch, partial(self._compare, due), _describe, _ABOUT_ONE_KEY)
-            if due and not self.is_dry:
-                await send_batch(list(due), partial(self._write, due), _describe, _ABOUT_ONE_KEY)
+            if due and self.mode is not _Mode.COMPARE:
+                is_real = self.mode is _Mode.WRITE
+                send = partial(self._write, due) if is_real else partial(_try, self.session)
+                await send_batch(list(due), send, _describe, _ABOUT_ONE_KEY)
             for _ in batch:
                 bar.advance()
 
@@ -393,7 +365,7 @@ class _Writer:
 
     async def _compare(self, due: dict[Item, int], items: Sequence[Item]) -> None:
         """Add the items that differ to `due`, with the revision of the key's present value."""
-        request = etcdserverpb.TxnRequest()
+        request, is_real = etcdserverpb.TxnRequest(), self.mode is _Mode.WRITE
         for item in items:
             request.success.add().request_range.key = item.key
         present = await self.session.call(f"{_KV}/Txn", request, etcdserverpb.TxnResponse)
@@ -401,15 +373,17 @@ class _Writer:
             kv = next(iter(found.response_range.kvs), None)
             what, revision = _change(item, kv), kv.mod_revision if kv else 0
             is_foreign = kv is not None and not self.record.has(item.key, revision)
+            is_inside = item.key.startswith(self.record.prefix)
             self.tally[what] += 1
+            self.tally["existing"] += is_inside and kv is not None
             if what != "same":
                 due[item] = revision
                 if is_foreign:
                     self.tally["foreign"] += 1
                     self.first_foreign = self.first_foreign or item
-                if is_foreign and not (self.is_dry or self.is_forced):
+                if is_foreign and is_real and not self.is_forced:
                     raise _written_by_another([item])
-            elif is_foreign and not self.is_dry and item.key.startswith(self.record.prefix):
+            elif is_foreign and is_real and is_inside:
                 self.record.note_equal(revision)
 
     async def _write(self, seen: dict[Item, int], items: Sequence[Item]) -> None:
@@ -474,6 +448,10 @@ async def _write(
     return done.header.revision
 
 
+async def _try(session: Session, items: Sequence[Item]) -> None:
+    await try_writes(session, [(item.key, item.value is None) for item in items])
+
+
 def _request(items: Sequence[Item]) -> etcdserverpb.PutRequest | etcdserverpb.TxnRequest:
     """One request for the items.  A lone put stays a put, so any exported value fits again."""
     operations = [_operation(item) for item in items]
@@ -493,27 +471,35 @@ def _operation(item: Item) -> etcdserverpb.RequestOp:
 # Keys that are not in the file
 
 
-async def _prune(session: Session, prefix: bytes, lines: _Lines) -> int:
-    """Delete keys that are not in the file, and return their number."""
+async def _prune(
+    session: Session,
+    prefix: bytes,
+    lines: _Lines,
+    send: Callable[[Session, Sequence[Item]], Awaitable[object]],
+) -> int:
+    """Send the deletions of the keys that are not in the file, and return their number."""
     kept = {item.key for item in _items(lines)}
-    client = await session.client()
-    count = 0
-    async for page in session.each(client.pages(prefix)):
-        keys = [
-            kv.key for kv in page.items if kv.key not in kept and not kv.key.startswith(IMPORTED)
-        ]
-        for batch in batches((Item(key, None, 0) for key in keys), _size):
-            await send_batch(batch, partial(_write, session), _describe, _ABOUT_ONE_KEY)
-        count += len(keys)
-    return count
+    deletions: list[Item] = []
+
+    async def send_deletions(batch: list[Item]) -> None:
+        progress.show(f"pruning {len(deletions)} keys: at {_describe(batch[0])}")
+        await send_batch(batch, partial(send, session), _describe, _ABOUT_ONE_KEY)
+
+    with Progress(session.console) as progress:
+        async for kv in keys_at(session, *prefix_range(prefix), 0, keys_only=True):
+            if kv.key not in kept and not is_note(kv.key):
+                deletions.append(Item(kv.key, None, 0))
+                progress.show(f"found {len(deletions)} keys to prune")
+        await run_parallel(PARALLEL_TRANSACTIONS, batches(deletions, _size), send_deletions)
+    return len(deletions)
 
 
 async def _count(session: Session, prefix: bytes) -> int:
     """The number of keys, without the notes of imports."""
     client = await session.client()
     with session.limit():
-        own_keys = await client.count(IMPORTED) if IMPORTED.startswith(prefix) else 0
-        return await client.count(prefix) - own_keys
+        notes = [await client.count(one) for one in (NOTES, OLD_NOTES) if one.startswith(prefix)]
+        return await client.count(prefix) - sum(notes)
 
 
 # The summary
@@ -572,7 +558,8 @@ class _Lines:
 
 
 def _items(lines: _Lines) -> Iterator[Item]:
-    return (one for one in read(iter(lines)) if isinstance(one, Item))
+    """Earlier releases export the notes of imports, which hold only in their own cluster."""
+    return (one for one in read(iter(lines)) if isinstance(one, Item) and not is_note(one.key))
 
 
 COMMANDS = [

@@ -10,10 +10,11 @@ from typing import Any
 from trioetcd.cli.ctl.attribution import Attribution, attributions
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
+from trioetcd.cli.ctl.key_history import KeyHistory, Version
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.ctl.output.go_json import kv_json
 from trioetcd.cli.ctl.own_access import is_root, user_name
-from trioetcd.cli.ctl.revisions import Version, own_histories, versions
+from trioetcd.cli.ctl.revisions import own_histories
 from trioetcd.cli.errors import Misused
 from trioetcd.cli.formatting import one_line, shortened
 from trioetcd.cli.moments import format_time
@@ -38,17 +39,19 @@ async def history(invocation: Invocation) -> None:
     if not parsed.text("from") and parsed.given & {"backup-key-file", "history"}:
         raise Misused("--backup-key-file and --history need --from")
     first, last, limit = (parsed.number(name) for name in ("from-rev", "to-rev", "limit"))
-    client = await session.client()
-    with session.limit():
-        found = [version async for version in versions(client, key, first, last)][-limit:]
+    found: list[Version] = []
+    if not parsed.text("history"):  # that may be another cluster's, with other revisions
+        in_store = KeyHistory(session, key)
+        if limit:
+            found = await in_store.newest(limit, first, last)
+        else:
+            found = [version async for version in in_store.versions(first, last)]
     if not (parsed.is_on("who") or parsed.text("from")):
         text = "".join(f"{one.revision:>10}  {_what(one)}\n" for one in found)
         session.show(own_answer(text, lambda: [_version_json(one) for one in found]))
         if not found:
             _explain_no_versions(invocation, key)
         return
-    if parsed.text("history"):  # it may be another cluster's, whose revisions mean other changes
-        found = []
     told = await attributions(session, key, [one.revision for one in found])
     by_revision = {one.revision: (one, told[one.revision]) for one in found}
     if parsed.text("from"):

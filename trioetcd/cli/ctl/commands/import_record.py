@@ -37,6 +37,16 @@ class ImportRecord:
     def encode(self) -> bytes:
         return b" ".join(b"%d-%d" % one for one in self._joined(None)[-MAX_RANGES:])
 
+    @property
+    def claims_all_older_keys(self) -> bool:
+        """Whether release 0.8 has begun it with all revisions up to an earlier release's import."""
+        return bool(self._ranges) and self._ranges[0][0] == 1
+
+    def since(self, revision: int, *, adding: Iterable[Range]) -> ImportRecord:
+        """The record without the revisions before this one, and with further ranges."""
+        kept = [(max(first, revision), last) for first, last in self._ranges if last >= revision]
+        return ImportRecord(self.prefix, ImportRecord(self.prefix, [*kept, *adding])._joined(None))
+
     def has(self, key: bytes, revision: int) -> bool:
         """Whether a key that was last changed in this revision comes from an import."""
         place = bisect_right(self._ranges, revision, key=lambda one: one[0])

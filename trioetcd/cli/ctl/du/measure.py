@@ -25,10 +25,11 @@ from trioetcd.actors.bolt.reader import BoltCorrupt
 from trioetcd.actors.bolt.snapshot_file import open_database
 from trioetcd.actors.mvcc.usage import DatabaseFile, KeyUsage, Tally
 from trioetcd.actors.wal.disk import RealDisk
+from trioetcd.cli.ctl.key_history import KeyHistory
 from trioetcd.cli.ctl.member_http import UserPages, unreachable_reason
-from trioetcd.cli.ctl.revisions import first_readable, past_events
+from trioetcd.cli.ctl.replay import Replay
 from trioetcd.cli.ctl.session import Session, error_text
-from trioetcd.cli.du.ledger import open_ledger
+from trioetcd.cli.du.ledger import NoLedger, open_ledger
 from trioetcd.cli.du.report import Measurement
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.client import Client, KeyValue, WatchCompacted
@@ -132,6 +133,8 @@ class _Meter:
                 return Measurement(self.tally, database)
         except (Compacted, WatchCompacted):
             why = "it was compacted while it was being read"
+        except NoLedger as error:
+            why = error.text
         self.tally.clear()
         async for page in self._listing(0):
             self.tally.add(KeyUsage(kv.key, len(kv.key) + len(kv.value), 0, 0) for kv in page)
@@ -153,6 +156,8 @@ class _Meter:
             raise _NoSnapshot("only root may read it from a snapshot") from error
         except EtcdError as error:
             raise _NoSnapshot(f"a snapshot has failed ({error_text(error)})") from error
+        except NoLedger as error:
+            raise _NoSnapshot(error.text) from error
         except (OSError, BoltCorrupt, CommandFailed) as error:
             why = reason(error) if isinstance(error, OSError) else error
             raise _NoSnapshot(f"a snapshot cannot be read by way of TMPDIR ({why})") from error
@@ -171,7 +176,7 @@ class _Meter:
         start, end = prefix_range(self.tally.prefix)
         with self.session.limit():
             last = (await self.client.range(start, b"", keys_only=True)).revision
-            first = await first_readable(self.client, start, 1, last)
+        first = await KeyHistory(self.session, start).first_readable(1, last)
         is_small = database is not None and database.in_use <= SMALL_DATABASE_BYTES
         if last - first > (SMALL_DATABASE_REVISIONS if is_small else SHORT_REVISIONS):
             return False
@@ -179,7 +184,8 @@ class _Meter:
         with open_ledger(self.tally) as ledger:
             async for page in self._listing(first):
                 ledger.add((kv.key, kv.value) for kv in page)
-            async for event in self.session.each(past_events(self.client, start, end, first, last)):
+            replay = Replay(self.session, start, end, first, last, checks_keys=False)
+            async for event in replay.events():
                 if event.is_delete or event.revision > first:  # the listing has the puts
                     ledger.add([(event.key, None if event.is_delete else event.value)])
             await _run(ledger.settle())

@@ -13,10 +13,10 @@ from http import HTTPStatus
 import trio
 
 from trioetcd.cli.ctl.attribution import attributions
+from trioetcd.cli.ctl.key_history import KeyHistory
 from trioetcd.cli.ctl.output.kubernetes import kind_of
 from trioetcd.cli.ctl.output.value_views import compare, piece, readable, views_of
 from trioetcd.cli.ctl.own_access import readable_prefixes
-from trioetcd.cli.ctl.revisions import versions
 from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.protocol import (
     JSONObject,
@@ -128,8 +128,7 @@ async def _read(cluster: Cluster, name: bytes, revision: int) -> KeyValue:
 
 async def history(cluster: Cluster, query: Query, send_line: Send) -> None:
     """All versions that are not compacted, the oldest first."""
-    found = versions(cluster.client, query.key("key"), 0, 0)
-    async for one in cluster.session.each(found):
+    async for one in KeyHistory(cluster.session, query.key("key")).versions():
         payload: JSONObject = {"revision": one.revision, "deleted": one.is_delete}
         if not one.is_delete:
             payload = {**facts_of(one.kv), **payload, "text": excerpt(one.kv.value)}

@@ -74,7 +74,7 @@ async def undo(invocation: Invocation) -> None:
         listing.summarize(plan)
         _advise(session, plan)
         if is_dry or not plan.count(Result.PLANNED):
-            _report(session, plan, [])
+            await _try_out(session, plan)
         else:
             if asks:
                 _ask(session, plan)
@@ -175,13 +175,23 @@ def _ask(session: Session, plan: Plan) -> None:
         raise CommandFailed(f"nothing was changed{why}")
 
 
+async def _try_out(session: Session, plan: Plan) -> None:
+    due = list(plan.having(Result.PLANNED))
+    try:
+        await plan.try_out()
+    finally:
+        _report(session, plan, [change for change in due if change.why])
+
+
 async def _write(session: Session, plan: Plan) -> None:
     due = list(plan.having(Result.PLANNED))
     # Before the first write, since a killed process prints nothing.
     session.console.complain(f"if this is interrupted, repeat it with --to {plan.revision}")
     try:
         with ProgressBar(
-            session.console, len(due) if session.style.format == "simple" else 0
+            session.console,
+            len(due) if session.style.format == "simple" else 0,
+            logged_as="writing",
         ) as bar:
             await plan.write(bar.advance)
     finally:

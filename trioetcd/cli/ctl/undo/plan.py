@@ -15,9 +15,11 @@ from tempfile import SpooledTemporaryFile
 from typing import NamedTuple
 
 from trioetcd.cli.ctl.batches import batches, describe_key, exceeds_limit, send_batch
-from trioetcd.cli.ctl.revisions import ReusedLeases, keys_at, paired, reused_leases
+from trioetcd.cli.ctl.revisions import Pair, ReusedLeases, differing, keys_at, paired, reused_leases
 from trioetcd.cli.ctl.session import Session, error_text
+from trioetcd.cli.ctl.trial_writes import try_writes
 from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.progress import Progress
 from trioetcd.client import KeyValue
 from trioetcd.client.errors import Conflict, MaybeApplied
 from trioetcd.client.values import prefix_range
@@ -139,12 +141,13 @@ class Plan:
                 f"revision {self.revision} is in the future: the current revision is "
                 f"{found.revision}"
             )
-        then, self._old_ttls = past or Past(keys_at(self._session, *span, self.revision), {})
         try:
-            async for now, old in paired(keys_at(self._session, *span, self.present), then):
-                if not _is_same(now, old):
-                    self.changes.append(await self._change(now, old))
-                    seen(self.changes[-1], now, old)
+            with Progress(self._session.console) as progress:
+                async for now, old in self._pairs(past, progress):
+                    if not _is_same(now, old):
+                        self.changes.append(await self._change(now, old))
+                        progress.clear()
+                        seen(self.changes[-1], now, old)
         except Compacted as error:
             raise CommandFailed(
                 "the store was compacted while it was read, and nothing was changed; try again"
@@ -152,6 +155,19 @@ class Plan:
                 else f"revision {self.revision} is compacted, and nothing was changed; "
                 "`trioetcd ctl undo --from URL` reads it from a backup archive"
             ) from error
+
+    async def _pairs(self, past: Past | None, progress: Progress) -> AsyncIterator[Pair]:
+        """The keys that may differ, as they are and as they were."""
+        session, span = self._session, self.selection.range
+        if past is None:
+            async for pair in differing(session, *span, (self.present, self.revision), progress):
+                yield pair
+            return
+        self._old_ttls, count = past.lease_ttls, 0
+        async for pair in paired(keys_at(session, *span, self.present), past.keys):
+            count += 1
+            progress.show(f"compared {count} keys")
+            yield pair
 
     async def _change(self, now: KeyValue | None, old: KeyValue | None) -> Change:
         if old is None:
@@ -216,13 +232,38 @@ class Plan:
             reused = await reused_leases(self._session, self.revision)
             for change in self.having(Result.PLANNED):
                 _check_reuse(change, reused)
-        due = sorted(self.having(Result.PLANNED), key=lambda change: change.grows)
-        for batch in batches(due, lambda change: 2 * len(change.key) + change.size):
-            await send_batch(
-                batch, self._write, lambda change: describe_key(change.key), _ABOUT_ONE_KEY
-            )
+        for batch in self._batches():
+            await send_batch(batch, self._write, _describe, _ABOUT_ONE_KEY)
             for _ in batch:
                 advance()
+
+    async def try_out(self) -> None:
+        """Like `write` without changing a key: the changes that would succeed stay planned."""
+
+        async def attempt(batch: Sequence[Change]) -> None:
+            progress.show(f"checking permissions: at {describe_key(batch[0].key)}")
+            try:
+                writes = [(change.key, change.action is Action.DELETE) for change in batch]
+                await try_writes(self._session, writes)
+            except PermissionDenied as error:
+                if len(batch) > 1:
+                    raise
+                self._refuse(batch[0], error)
+
+        with Progress(self._session.console) as progress:
+            for batch in self._batches():
+                await send_batch(batch, attempt, _describe, _ABOUT_ONE_KEY)
+
+    def _batches(self) -> Iterator[list[Change]]:
+        due = sorted(self.having(Result.PLANNED), key=lambda change: change.grows)
+        return batches(due, lambda change: 2 * len(change.key) + change.size)
+
+    def _refuse(self, change: Change, error: EtcdError) -> None:
+        """Leave a key out.  Raises CommandFailed if the server has rejected too many."""
+        _fail(change, error)
+        self._refused += change.result is Result.REFUSED
+        if self._refused >= MAX_REFUSED:
+            raise CommandFailed(f"stopped after the server rejected {MAX_REFUSED} keys") from error
 
     async def _write(self, batch: Sequence[Change]) -> None:
         """Write in one transaction.  Raises EtcdError, unless it is about a lone key."""
@@ -232,12 +273,7 @@ class Plan:
             if len(batch) > 1 or not (isinstance(error, _ABOUT_ONE_KEY) or exceeds_limit(error)):
                 raise
             if not (isinstance(error, Conflict) and await self._is_as_it_was(batch[0])):
-                _fail(batch[0], error)
-                self._refused += batch[0].result is Result.REFUSED
-                if self._refused >= MAX_REFUSED:
-                    raise CommandFailed(
-                        f"stopped after the server rejected {MAX_REFUSED} keys"
-                    ) from error
+                self._refuse(batch[0], error)
                 return
         for change in batch:
             change.result = Result.DONE
@@ -276,6 +312,10 @@ class Plan:
     def _value(self, change: Change) -> bytes:
         self._values.seek(change.offset)
         return self._values.read(change.size)
+
+
+def _describe(change: Change) -> str:
+    return describe_key(change.key)
 
 
 def _is_same(now: KeyValue | None, old: KeyValue | None) -> bool:

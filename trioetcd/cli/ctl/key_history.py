@@ -1,0 +1,159 @@
+"""Reads the versions of one key, without transferring any other key."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import aclosing
+from dataclasses import dataclass
+
+from trioetcd.cli.ctl.replay import Replay
+from trioetcd.cli.ctl.session import Session
+from trioetcd.client import KeyValue
+from trioetcd.wire.errors import Compacted
+
+# Up to so many versions are read one by one.  For a watch, etcd reads all later revisions.
+SINGLE_READS = 32
+
+
+@dataclass(frozen=True)
+class Version:
+    """One change of a key."""
+
+    revision: int
+    kv: KeyValue
+    is_delete: bool
+
+
+@dataclass(frozen=True)
+class KeyHistory:
+    """The changes of a key, as far as they are not compacted.
+
+    In the public methods, 0 means the first revision for `first`, and the current one for `last`.
+    They raise EtcdError or CommandFailed.
+    """
+
+    session: Session
+    key: bytes
+
+    async def versions(self, first: int = 0, last: int = 0) -> AsyncIterator[Version]:
+        """The versions from revision `first` to `last`, the oldest first."""
+        kept, start, end = await self._span(first, last)
+        for version in kept:
+            yield version
+        async for version in self._replayed(start, end):
+            yield version
+
+    async def newest(self, count: int, first: int = 0, last: int = 0) -> list[Version]:
+        """The last `count` items of `versions`, without reading the earlier ones."""
+        kept, start, end = await self._span(first, last)
+        latest = deque[Version]()
+        while len(latest) < min(count, SINGLE_READS) and start <= end:
+            kv = await self._at(end)
+            if kv is None or kv.mod_revision < start:
+                break
+            latest.appendleft(Version(kv.mod_revision, kv, False))
+            end = kv.mod_revision - 1
+        earlier = deque(kept, maxlen=count - len(latest))
+        start = await self._start_of_newest(count - len(latest), start, end)
+        async for version in self._replayed(start, end):
+            earlier.append(version)
+        return [*earlier, *latest]
+
+    async def first_readable(self, low: int, high: int) -> int:
+        """The first revision from `low` on that is not compacted; `high` is readable."""
+
+        async def is_readable(revision: int) -> bool:
+            try:
+                await self._at(revision, keys_only=True)
+            except Compacted:
+                return False
+            return True
+
+        if low >= high or await is_readable(low):
+            return low
+        return await _bisect(low + 1, high, is_readable)
+
+    async def _span(self, first: int, last: int) -> tuple[list[Version], int, int]:
+        """The version that a compaction has kept, if any, and the revisions of the later ones."""
+        client = await self.session.client()
+        with self.session.limit():
+            present = (await client.range(self.key, b"", keys_only=True)).revision
+        start, end = first or 1, min(last or present, present)
+        readable = await self.first_readable(start, present)
+        if readable == start:
+            return [], start, end
+        kv = await self._at(readable)
+        kept = [Version(kv.mod_revision, kv, False)] if kv and kv.mod_revision <= end else []
+        return kept, readable + 1, end
+
+    async def _replayed(self, start: int, end: int) -> AsyncIterator[Version]:
+        kv = await self._at(end, keys_only=True) if start <= end else None
+        last = kv.mod_revision if kv else end
+        if start <= last:
+            replay = Replay(self.session, self.key, b"", start, last, ends_with_change=bool(kv))
+            async for event in replay.events():
+                yield Version(event.revision, event.kv, event.is_delete)
+
+    async def _start_of_newest(self, count: int, start: int, end: int) -> int:
+        """A late revision from which on there are at least `count` versions, or all of them."""
+        while count > 0 and start <= end:
+            kv = await self._at(end, keys_only=True)
+            if kv is None:
+                if not (deletion := await self._late_deletion(start, end)):
+                    break
+                count, end = count - 1, deletion - 1
+            elif kv.version <= count:
+                count, end = count - kv.version, kv.create_revision - 1
+            else:
+                return await self._reaching(
+                    kv.version - count + 1, max(kv.create_revision, start), end
+                )
+        return max(end + 1, start)
+
+    async def _reaching(self, version: int, low: int, high: int) -> int:
+        """The first revision at which the key has at least this version; it exists throughout."""
+
+        async def has_reached(revision: int) -> bool:
+            kv = await self._at(revision, keys_only=True)
+            return kv is not None and kv.version >= version
+
+        return await _bisect(low, high, has_reached)
+
+    async def _late_deletion(self, start: int, end: int) -> int:
+        """The revision of a deletion, usually the last, of a key that is absent at `end`; or 0."""
+
+        async def is_absent(revision: int) -> bool:
+            return await self._at(revision, keys_only=True) is None
+
+        distance = 1
+        while end - distance >= start:
+            if not await is_absent(end - distance):
+                return await _bisect(end - distance + 1, end - distance // 2, is_absent)
+            distance *= 2
+        found = 0  # the key may have existed between two of those reads
+        async for event in Replay(self.session, self.key, b"", start, end, puts=False).events():
+            found = event.revision
+        if found:
+            return found
+        # An old etcd is silent while it skips a long series of puts, so that watch may end early.
+        async with aclosing(Replay(self.session, self.key, b"", start, end).events()) as events:
+            first = await anext(events, None)
+        return await _bisect(first.revision, end, is_absent) if first else 0
+
+    async def _at(self, revision: int, *, keys_only: bool = False) -> KeyValue | None:
+        client = await self.session.client()
+        with self.session.limit():
+            found = await client.range(self.key, b"", revision=revision, keys_only=keys_only)
+        return found[0] if found.items else None
+
+
+async def _bisect(low: int, high: int, holds: Callable[[int], Awaitable[bool]]) -> int:
+    """A revision at which a condition begins to hold.  It holds at `high`."""
+    while low < high:
+        middle = (low + high) // 2
+        if await holds(middle):
+            high = middle
+        else:
+            low = middle + 1
+    return low
