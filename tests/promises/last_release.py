@@ -30,6 +30,9 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 # Internal names that the tests use and that have changed since, as replacements of text.  Prefer
 # this list to the next one, because the tests keep running.
 RENAMED = {
+    'compaction, as etcd does."""': 'compaction, as etcd does."""\n    has_own_limit = True',
+    "export_import import IMPORTED, RECORD": "import_notes import IMPORTED, RECORD",
+    "await prefixes.largest_lines(session)": "(await prefixes.contents_of(session)).lines",
     'blocking.client, "_start_lock"': 'blocking.reopening, "switch_lock"',
     "recipes.queue.producer import READ_AHEAD": "value_stream import PART_VALUES as READ_AHEAD",
     'patch("trioetcd.server.node.seams.CPULoad.is_busy", lambda _: False)': "patch.dict({})",

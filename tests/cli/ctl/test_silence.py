@@ -8,8 +8,11 @@ import pytest
 
 from tests.cli.ctl.terminal import Terminal
 from tests.free_port import free_port
+from tests.interop.processes import running
 from tests.wire.ca_files import Authority
 from trioetcd import open_node
+from trioetcd.cli.ctl.session import PEER_PORT
+from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.tls.factory import TLSSettings
 
 TIMED_OUT = "Error: context deadline exceeded"
@@ -95,3 +98,18 @@ async def test_a_member_that_answers_is_not_explained(members):
         "--endpoints", members["PLAIN"], "--command-timeout=1ns", "get", "a"
     )
     assert done.err == f"{TIMED_OUT}\n"
+
+
+@pytest.mark.realtime
+async def test_a_peer_port_is_named_as_the_mistake(tmp_path):
+    with running("trioetcd", tmp_path) as server:
+        for line in ("get a", "put a 1", "watch a", "endpoint health", "member list", "doctor"):
+            done = await Terminal(None).run("--endpoints", server.peer_url, *line.split())
+            assert done.status != 0
+            assert PEER_PORT in done.out + done.err, line
+            assert "start it again" not in done.out
+
+
+async def test_the_usual_peer_port_is_named_if_it_does_not_respond(autojump_clock):
+    done = await Terminal(MemoryNetwork()).run("--endpoints=127.0.0.1:2380", "get", "a")
+    assert done.err.endswith(f"connection refused; {PEER_PORT}\n")

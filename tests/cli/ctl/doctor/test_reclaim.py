@@ -209,7 +209,7 @@ async def test_prefixes_are_cut_at_separators(keys: tuple[str, ...], largest: by
         for key in keys:
             await client.put(key, "x" * 200_000)
         session = Session(parse_flags(GLOBAL, []), Console(), (URL,), clients, here.network)
-        first, *_, last = await prefixes.largest_lines(session)
+        first, *_, last = (await prefixes.contents_of(session)).lines
     assert first == f'"{largest.decode()}": 2 keys, about 0.4 MiB'
     assert "trioetcd ctl du" in last
 

@@ -19,6 +19,7 @@ from trioetcd.cli.ctl.monitor.cluster_facts import (
     ClusterFacts,
     MemberFacts,
 )
+from trioetcd.cli.ctl.session import PEER_PORT
 from trioetcd.wire.errors import (
     AuthFailed,
     InvalidAuthToken,
@@ -123,6 +124,8 @@ def _why_running(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
             "# then copy the certificate and its key to the member",
             "# also check that this machine's clock is correct",
         )
+    if PEER_PORT in one.error:
+        return (" is not a client port",)
     if "tls: " in one.error:
         fix = "# it is running, but TLS fails: check --cacert, --cert and --key"
         return " cannot be reached over TLS", fix

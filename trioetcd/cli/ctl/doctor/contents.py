@@ -3,26 +3,40 @@
 from __future__ import annotations
 
 import json
-import re
 from contextlib import suppress
+from typing import NamedTuple
 
 import trio
 
-from trioetcd.actors.mvcc.usage import Tally, Usage
 from trioetcd.cli.ctl.doctor.disk_space import is_filled_by_keys, is_space_short
 from trioetcd.cli.ctl.doctor.findings import answering_members, format_mib
+from trioetcd.cli.ctl.doctor.prefix_tree import KUBERNETES, PrefixTree
 from trioetcd.cli.ctl.du.measure import measure
+from trioetcd.cli.ctl.long_work import elapsed_time
 from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts
+from trioetcd.cli.ctl.output.kubernetes import is_kubernetes
 from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.du.report import Measurement
 from trioetcd.cli.errors import CommandFailed
-from trioetcd.client.values import ALL, prefix_end
+from trioetcd.cli.progress import Progress
+from trioetcd.client.values import prefix_range
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.go import go_quote
 
 READ_SECONDS = 120.0  # for reading all rows
-SHOWN_PREFIXES = 3
+MEASURING = "measuring what fills the database"
 MORE = "trioetcd ctl du shows all prefixes, and the largest keys"
+ENCRYPTED = b"k8s:enc:"  # begins the values that kube-apiserver encrypts
+# Prefixes that are Kubernetes' whatever their values look like.
+_CORE_RESOURCES = tuple(
+    KUBERNETES + b"%b/" % name for name in (b"configmaps", b"events", b"pods", b"secrets")
+)
+
+
+class Contents(NamedTuple):
+    lines: list[str]  # about the largest prefixes, if they can be read; the last one names `du`
+    is_kubernetes: bool  # whether the largest one is
 
 
 async def add_contents(session: Session, facts: ClusterFacts) -> None:
@@ -30,10 +44,12 @@ async def add_contents(session: Session, facts: ClusterFacts) -> None:
     if is_space_short(facts):
         found = await add_history(session, facts)
         if is_filled_by_keys(facts):
-            facts.largest_prefixes = _lines(found or await _measure(session))
+            facts.largest_prefixes, facts.is_kubernetes = await contents_of(session, found)
+        else:
+            facts.is_kubernetes = await is_of_kubernetes(session, KUBERNETES)
 
 
-async def add_history(session: Session, facts: ClusterFacts) -> _PartTally | None:
+async def add_history(session: Session, facts: ClusterFacts) -> Measurement | None:
     """Ask the most advanced member for the share, which it keeps for `--auto-reclaim`.
 
     etcd and releases before 0.4 cannot tell it.  If space is short, they are measured instead, and
@@ -41,89 +57,57 @@ async def add_history(session: Session, facts: ClusterFacts) -> _PartTally | Non
     """
     for one, _ in sorted(answering_members(facts), key=lambda pair: -pair[1].raftAppliedIndex):
         with suppress(CommandFailed, ValueError, KeyError):  # the next member may respond
-            page = await fetch_page(session, one.endpoint, "/debug/history", seconds=READ_SECONDS)
+            async with elapsed_time(session, MEASURING):
+                target = "/debug/history"
+                page = await fetch_page(session, one.endpoint, target, seconds=READ_SECONDS)
             if page.status == 200:
                 facts.history_share = float(json.loads(page.text)["share"])
                 return None
     found = await _measure(session) if is_space_short(facts) else None
-    if found is not None and found.has_history:
-        facts.history_share = found.total.history_share
+    if found is not None and not found.why_no_history:
+        facts.history_share = found.tally.total.history_share
     return found
 
 
-async def largest_lines(session: Session) -> list[str]:
-    """A line for each of the largest prefixes, if they can be read, and one that names `du`."""
-    return _lines(await _measure(session))
-
-
-def _lines(found: _PartTally | None) -> list[str]:
+async def contents_of(session: Session, found: Measurement | None = None) -> Contents:
+    """`found` is the result of `add_history`, which saves measuring again."""
+    found = found or await _measure(session)
+    if found is None:
+        return Contents([MORE], await is_of_kubernetes(session, KUBERNETES))
+    assert isinstance(found.tally, PrefixTree)
+    largest = found.tally.largest_prefixes()
     lines = [
-        f"{go_quote(prefix)}: {usage.keys} keys, about {format_mib(usage.live_bytes)}"
-        for prefix, usage in (_largest(found) if found else ())
+        f"{go_quote(one.name)}: {one.keys} keys, about {format_mib(one.live_bytes)}"
+        for one in largest
     ]
-    return [*lines, MORE]
+    owned = [one for one in largest if await is_of_kubernetes(session, one.name)]
+    if owned:
+        names = ", ".join(go_quote(one.name) for one in owned)
+        lines.append(f"Kubernetes owns {names}: delete such objects only with kubectl")
+    return Contents([*lines, MORE], bool(owned) and owned[0] is largest[0])
 
 
-def _largest(tally: _PartTally) -> list[tuple[bytes, Usage]]:
-    """The prefixes with the most live bytes; the common one if it has no parts worth naming."""
-    parts = [(group.prefix, usage) for group, usage in tally.groups if usage.keys]
-    if not 1 < len(parts) <= MAX_PARTS and tally.common:
-        return [(tally.common, tally.total)]
-    return sorted(parts, key=lambda part: -part[1].live_bytes)[:SHOWN_PREFIXES]
+async def is_of_kubernetes(session: Session, prefix: bytes) -> bool:
+    """Whether kube-apiserver has written a prefix, judged by its name or its first value."""
+    if prefix.startswith(_CORE_RESOURCES):
+        return True
+    with suppress(EtcdError, CommandFailed):
+        client = await session.client()
+        with session.limit():
+            found = await client.range(*prefix_range(prefix), limit=1, serializable=True)
+        return any(
+            kv.key.startswith(b"/") and (is_kubernetes(kv.value) or kv.value.startswith(ENCRYPTED))
+            for kv in found
+        )
+    return False
 
 
-# The user has named neither a prefix nor a separator, so both are guessed
-
-MAX_PARTS = 1000
-COMMON_LEVELS = 2
-# A part ends at a separator, or else before the first number: `/registry/pods/a`, `user:7`,
-# `key17`.
-_PART = re.compile(rb"/*[^/:.]*[/:.]|\D*", re.DOTALL)
-
-
-def _with_next_part(key: bytes, prefix: bytes) -> bytes:
-    part = _PART.match(key, len(prefix))
-    return key[: part.end()] if part else key
-
-
-class _PartTally(Tally):
-    """Groups keys by the part after the live keys' common prefix, in up to MAX_PARTS groups."""
-
-    def __init__(self, common: bytes) -> None:
-        super().__init__()  # deleted keys may have any prefix
-        self.common = common
-        self.has_history = False
-
-    def group_of(self, key: bytes) -> tuple[bytes, bool]:
-        group = _with_next_part(key, self.common), True
-        has_room = len(self._groups) < MAX_PARTS or group in self._groups
-        return group if has_room and key.startswith(self.common) else (self.common, False)
-
-
-async def _measure(session: Session) -> _PartTally | None:
+async def _measure(session: Session) -> Measurement | None:
     """None if the keys cannot be read, or not in time."""
     with suppress(EtcdError, CommandFailed):
         await session.client()  # it has to be opened outside of any cancel scope
-        with trio.move_on_after(READ_SECONDS):
-            tally = _PartTally(await _common_prefix(session))
-            tally.has_history = not (await measure(session, tally)).why_no_history
-            return tally
+        with trio.move_on_after(READ_SECONDS), Progress(session.console) as progress:
+            return await measure(
+                session, PrefixTree(), lambda _, done, total: progress.reach(MEASURING, done, total)
+            )
     return None
-
-
-async def _common_prefix(session: Session) -> bytes:
-    """The first parts that all keys have."""
-    client, prefix = await session.client(), b""
-
-    async def first_key(start: bytes) -> bytes:
-        with session.limit():
-            found = await client.range(start, ALL, limit=1, keys_only=True, serializable=True)
-        return found[0].key if found else b""
-
-    key = await first_key(ALL)
-    for _ in range(COMMON_LEVELS):
-        longer = _with_next_part(key, prefix)
-        if longer in (prefix, key) or await first_key(prefix_end(longer)):
-            break
-        prefix = longer
-    return prefix

@@ -40,11 +40,16 @@ FULL_OF_KEYS = (
     "members with a "
     "larger --quota-backend-bytes"
 )
+FULL_OF_OBJECTS = (
+    "# Kubernetes' objects fill the database: delete some with kubectl, or start members with a "
+    "larger --quota-backend-bytes"
+)
 # A disk is nearly full with less room than this share of it, unless that many bytes are left.
 DISK_SHARE, DISK_BYTES = 0.10, 1 << 30
 FULL_DISK = "# free space on that disk or enlarge it; never delete files of the data directory"
 KEEP_FILES = "# freeing space on that disk helps, too; never delete files of the data directory"
 DELETE_KEYS = "# or delete keys (trioetcd ctl del PREFIX --prefix)"
+DELETE_OBJECTS = "# or delete Kubernetes' objects with kubectl"
 
 
 class DiskFacts(NamedTuple):
@@ -283,7 +288,7 @@ def unmeasured(facts: ClusterFacts) -> Iterator[Finding]:
 def _quota_fix(facts: ClusterFacts) -> tuple[str, ...]:
     if is_filled_by_keys(facts):
         return (
-            FULL_OF_KEYS,
+            FULL_OF_OBJECTS if facts.is_kubernetes else FULL_OF_KEYS,
             *(f"#   {line}" for line in facts.largest_prefixes),
             f"# then: {RECLAIM}",
         )
@@ -296,7 +301,7 @@ def _disk_fix(facts: ClusterFacts) -> tuple[str, ...]:
     fix = ways_to_free_a_disk(facts)
     if _frees_a_disk(facts):
         return *fix, RECLAIM
-    if DELETE_KEYS in fix:
+    if DELETE_KEYS in fix or DELETE_OBJECTS in fix:
         fix = *fix, f"# deleted keys take space until you run: {RECLAIM}"
     shrinks = any(is_fragmented(one) and has_room_for_copy(one) for one, _ in _tight_data(facts))
     return (*fix, KEEP_HISTORY) if shrinks else fix
@@ -305,7 +310,8 @@ def _disk_fix(facts: ClusterFacts) -> tuple[str, ...]:
 def ways_to_free_a_disk(facts: ClusterFacts) -> tuple[str, ...]:
     """Deleting keys helps only the database's disk, and only if they take what it lacks."""
     helps = any(_frees(disk, one, used_of(one)) for one, disk in _tight_data(facts))
-    return (FULL_DISK, DELETE_KEYS) if helps else (FULL_DISK,)
+    deletion = DELETE_OBJECTS if facts.is_kubernetes else DELETE_KEYS
+    return (FULL_DISK, deletion) if helps else (FULL_DISK,)
 
 
 def _tight_data(facts: ClusterFacts) -> list[tuple[MemberFacts, DiskFacts]]:

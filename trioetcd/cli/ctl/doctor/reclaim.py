@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from trioetcd.actors.apply.alarms import DISKS
 from trioetcd.actors.backend.reclaim import FREE_BYTES, FULL_SHARE
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.doctor.contents import add_history, largest_lines
+from trioetcd.cli.ctl.doctor.contents import Contents, add_history, contents_of, is_of_kubernetes
 from trioetcd.cli.ctl.doctor.disk_space import (
     can_step_aside,
     compaction_helps,
@@ -29,6 +29,7 @@ from trioetcd.cli.ctl.doctor.disk_space import (
     ways_to_free_a_disk,
 )
 from trioetcd.cli.ctl.doctor.findings import format_mib, name_of
+from trioetcd.cli.ctl.doctor.prefix_tree import KUBERNETES
 from trioetcd.cli.ctl.endpoints import reason_of
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts, gather_facts
 from trioetcd.cli.ctl.output.answer import own_answer
@@ -43,9 +44,11 @@ from trioetcd.wire.pb import etcdserverpb
 MEMBER_SECONDS = 3600.0  # limit in seconds for one member; a large database takes minutes
 SHRUNK_SHARE = 0.9  # largest share of the old size that counts as freed, if the quota is unknown
 FULL_ADVICE = (
-    "writes stay refused: delete keys (trioetcd ctl del PREFIX --prefix), or start members with",
-    "a larger --quota-backend-bytes; then run this command again",
+    "writes stay refused: {}, or start members with\n"
+    "a larger --quota-backend-bytes; then run this command again"
 )
+DELETE_KEYS = "delete keys (trioetcd ctl del PREFIX --prefix)"
+DELETE_OBJECTS = "delete Kubernetes' objects with kubectl"
 _MAINTENANCE = "/etcdserverpb.Maintenance"
 _Alarm = etcdserverpb.AlarmRequest
 
@@ -126,8 +129,10 @@ async def reclaim(invocation: Invocation) -> None:
     if short:
         outcome = "writes stay refused" if is_refused else "its member may stop writing"
         disks = [str(disk) for one in short for disk in disks_of(one) if disk.is_nearly_full]
+        contents = await contents_of(session)
+        facts.is_kubernetes = contents.is_kubernetes
         ways = [line.removeprefix("# ") for line in ways_to_free_a_disk(facts)]
-        lines = [*disks, *ways, *await _largest(session)]
+        lines = [*disks, *ways, *_indented(contents)]
         raise CommandFailed("\n".join([f"a disk is still nearly full, so {outcome}", *lines]))
     if unseen:
         raise CommandFailed(
@@ -291,7 +296,8 @@ async def _disarm(
         of_quota = f" of {format_mib(quota)}" if quota else ""
         report.say(f"{name} has {format_mib(size)}{of_quota}")
     if any(is_nearly_full(one) for one in serving):
-        report.say("the database is still nearly full: delete keys, or raise --quota-backend-bytes")
+        deletion = DELETE_OBJECTS if await is_of_kubernetes(session, KUBERNETES) else "delete keys"
+        report.say(f"the database is still nearly full: {deletion}, or raise --quota-backend-bytes")
     for one in owners:
         if one.member_id not in staying and (one.error or is_aside(one)):
             report.say(f"run this again when {name_of(one)} is back: its database may be full")
@@ -315,12 +321,13 @@ async def _what_fills(session: Session, full: Sequence[MemberFacts]) -> str:
         + (format_mib(quota_of(one)) if quota_of(one) else "an unknown quota")
         for one in full
     )
-    lines = [f"live keys fill the database: {sizes}", *await _largest(session)]
-    return "\n".join([*lines, *FULL_ADVICE])
+    contents = await contents_of(session)
+    advice = FULL_ADVICE.format(DELETE_OBJECTS if contents.is_kubernetes else DELETE_KEYS)
+    return "\n".join([f"live keys fill the database: {sizes}", *_indented(contents), advice])
 
 
-async def _largest(session: Session) -> list[str]:
-    return [f"  {line}" for line in await largest_lines(session)]
+def _indented(contents: Contents) -> list[str]:
+    return [f"  {line}" for line in contents.lines]
 
 
 COMMANDS = [

@@ -1,5 +1,6 @@
 """Advice on full disks and full databases."""
 
+from functools import partial
 from unittest.mock import patch
 
 import pytest
@@ -25,10 +26,12 @@ def set_free(operator: Operator, free: int, *names: str, size: int = 200 * MIB) 
         )
 
 
-async def fill(operator: Operator, keys: int, writes: int = 100) -> None:
+async def fill(operator: Operator, keys: int, writes: int = 100, prefix: str = "large/") -> None:
     """Write large values in turn to so many keys, until the cluster refuses one."""
     for number in range(writes):
-        done = await operator.terminal.run(*operator.flags, "put", f"large/{number % keys}", VALUE)
+        done = await operator.terminal.run(
+            *operator.flags, "put", f"{prefix}{number % keys}", VALUE
+        )
         if done.status:
             assert NoSpace.text in done.err
             break
@@ -157,3 +160,28 @@ def test_free_pages_are_returned_and_the_history_stays(monkeypatch):
 
     monkeypatch.setattr(disk_space, "FRAGMENTED_BYTES", MIB)
     operate(play, 1, real_storage=True)
+
+
+@pytest.mark.parametrize("full", ["database", "disk"])
+def test_kubernetes_objects_are_left_to_kubectl(full: str):
+    async def play(operator: Operator) -> None:
+        ctl = partial(operator.terminal.run, *operator.flags)
+        if full == "disk":
+            set_free(operator, 14 * MIB, "m1", size=50 * MIB)
+        for key in ("compact_rev_key", "/registry/apiregistration.k8s.io/a", "/registry/pods/ci/a"):
+            await ctl("put", key, "k8s\0")
+        await fill(operator, keys=100, prefix="/registry/configmaps/ci/report-")
+        if full == "disk":
+            await operator.expect("a disk is nearly full", advice=["or delete Kubernetes' objects"])
+        else:
+            await operator.expect("the database is full", advice=["Kubernetes' objects fill"])
+        doctor, reclaim = (await ctl("doctor")).out, (await ctl("reclaim")).err
+        for said in (doctor, reclaim):
+            assert "ctl del" not in said
+            assert "with kubectl" in said
+        assert '"/registry/configmaps/ci/": ' in (reclaim if full == "disk" else doctor)
+        await operator.ctl("del /registry/configmaps/ci/ --prefix")  # as kube-apiserver would
+        await operator.ctl("reclaim")
+        await operator.expect_health()
+
+    operate(play, 1, **({"quota_bytes": 4 * MIB} if full == "database" else {}))
