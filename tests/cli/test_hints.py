@@ -48,6 +48,12 @@ HINTS = {
     "trioetcd serve --quota 1": ["--quota-backend-bytes"],
     "trioetcd serve --xyzzy": [],
     "trioetcd ctl get a --prefx": ["--prefix"],
+    "trioetcd ctl put a 1 --ttl 60": ["--lease ID, with the ID that `lease grant SECONDS` prints"],
+    "trioetcd ctl get a --ttl": [],
+    "trioetcd ctl get a --recursive": ["--prefix"],
+    "trioetcd ctl del a -r": ["--prefix"],
+    "trioetcd ctl watch --recursive a": ["--prefix"],
+    "trioetcd ctl put a 1 --recursive": [],
     "trioetcd ctl --endpoint a get b": ["--endpoints"],
     "trioetcd util defrag --datadir a": ["--data-dir"],
     "trioetcd gateway start --listen-adr a": ["--listen-addr"],
@@ -68,3 +74,8 @@ def test_help_before_a_command_shows_its_help(line: str, capsys):
     expected = capsys.readouterr().out
     assert main(["help", *line.split()]) == 0
     assert capsys.readouterr().out == expected
+
+
+def test_a_compaction_without_a_number_says_where_to_find_one(capsys):
+    assert main(["ctl", "compaction", "now"], "trioetcd") == 1
+    assert "`get KEY -w fields` shows the current one" in capsys.readouterr().err

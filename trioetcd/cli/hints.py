@@ -36,6 +36,14 @@ _TASKS: dict[str, Path] = {
     "backup": ("ctl", "snapshot", "save"),
 }
 
+# Flags that people know from other tools, each with a flag that commands have for the same task,
+# and what to type instead.
+_WITH_LEASE = ("lease", "--lease ID, with the ID that `lease grant SECONDS` prints")
+_OTHER_FLAGS = {
+    **dict.fromkeys(("ttl", "expire", "ex"), _WITH_LEASE),
+    **dict.fromkeys(("recursive", "recurse", "r"), ("prefix", "--prefix")),
+}
+
 
 def command(word: str, program: str = "trioetcd", group: str = "") -> str:
     """The hint for a word that is no command of a program, such as "trioetcd ctl", or its group.
@@ -49,11 +57,19 @@ def command(word: str, program: str = "trioetcd", group: str = "") -> str:
 def flag(name: str, known: Iterable[str]) -> str:
     """The hint for the name of a flag that is not one of the `known` ones."""
     name, names = name.lower().replace("_", "-"), sorted(known)
+    if hint := other_tools_flag(name, names):
+        return hint
     words = set(name.split("-"))
     longer = [one for one in names if one.startswith(name) or words <= set(one.split("-"))]
     if name in names:
         return did_you_mean([f"--{name}"])
     return did_you_mean([f"--{one}" for one in _nearest(name, names) or longer])
+
+
+def other_tools_flag(name: str, known: Iterable[str]) -> str:
+    """The hint for a flag or a shorthand that means something in other tools."""
+    ours, typed = _OTHER_FLAGS.get(name.lower(), ("", ""))
+    return did_you_mean([typed] if ours in known else [])
 
 
 def did_you_mean(names: Sequence[str]) -> str:

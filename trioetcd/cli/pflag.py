@@ -198,7 +198,8 @@ def _short(flags: Flags, word: str, rest: list[str]) -> Named:
     while letters:
         found = [name for name, flag in flags.items() if flag.short == letters[0]]
         if not found:
-            raise BadFlags(f"unknown shorthand flag: '{letters[0]}' in -{letters}")
+            hint = hints.other_tools_flag(letters, flags)
+            raise BadFlags(f"unknown shorthand flag: '{letters[0]}' in -{letters}{hint}")
         name, text = found[0], letters[1:]
         if text[:1] == "=" and len(text) > 1:
             yield name, text[1:]
