@@ -354,6 +354,17 @@ async def test_history_and_what_differs(page: Page, place: Place):
     assert str(revisions[0]) in await page.run("location.search")
 
 
+async def test_times_have_their_zone(page: Page, scene: Scene):
+    at = "/c/three"  # etcd records no times
+    async with scene.client("three") as client:
+        await client.put("zoned", "1")
+    parts = "new Intl.DateTimeFormat([], {timeZoneName: 'short'}).formatToParts()"
+    zone = f"{parts}.find((part) => part.type == 'timeZoneName').value"
+    for view, times in (("keys?key=zoned&tab=history", ".when time"), ("overview", ".axis time")):
+        await go(page, f"{at}/{view}")
+        await page.until(f"document.querySelector('{times}')?.innerText.includes({zone})")
+
+
 async def test_a_deleted_prefix_is_put_back_from_the_history(page: Page, place: Place):
     at, client = place
     for name in ("undone/a", f"undone/a{MARKUP}"):

@@ -29,7 +29,7 @@ export function chart(title, { samples, now }, series, show) {
 }
 
 /** The time of day so many seconds ago. */
-const clock = (ago) => new Date(Date.now() - ago * 1000).toLocaleTimeString([], { hourCycle: "h23" });
+const clock = (ago) => new Date(Date.now() - ago * 1000).toLocaleTimeString([], { hourCycle: "h23", timeZoneName: "short" });
 
 function path(samples, take, end, seconds, most) {
   let isDrawing = false;

@@ -4,7 +4,7 @@ import { change, isAbort } from "../api.js";
 import { el, fill, notice, patch } from "../dom.js";
 import { follow } from "./overview.js";
 import { address, go } from "../places.js";
-import { visible } from "../text.js";
+import { moment, visible } from "../text.js";
 
 const REFRESH_MS = 3000;
 
@@ -66,7 +66,7 @@ export const quoted = (text) => el("bdi", { class: "quoted" }, visible(text));
 export const errorText = (text) => el("bdi", { class: "quoted multiline" }, text.replaceAll("\r\n", "\n").replace(/[^\n\t]+/g, visible));
 
 // With the browser's zone, which may differ from a schedule's.
-export const time = (seconds, otherwise = "–") => (seconds === null ? otherwise : new Date(seconds * 1000).toLocaleString([], { timeZoneName: "short" }));
+export const time = (seconds, otherwise = "–") => (seconds === null ? otherwise : moment(seconds));
 
 /** `keys` identify the rows from one refresh to the next. */
 export function table(columns, rows, keys) {
