@@ -48,7 +48,7 @@ def test_timeout_counts_only_if_the_user_has_given_it(config, seconds):
 
 
 @pytest.mark.parametrize("saved", [b"se cret", b"se cret\n", b"\xef\xbb\xbfse cret\r\n"])
-def test_the_password_comes_from_a_file_or_else_from_the_environment(tmp_path, saved):
+def test_the_password_comes_from_a_file_or_else_from_the_environment(tmp_path, saved, caplog):
     (file := tmp_path / "password").write_bytes(saved)
     environment = {"ETCDCTL_PASSWORD": "other"}
     settings = parse_settings("a", {"user": "u", "password_file": file}, environment)
@@ -56,6 +56,15 @@ def test_the_password_comes_from_a_file_or_else_from_the_environment(tmp_path, s
     assert "se cret" not in repr(settings)
     assert parse_settings("a", {"user": "u"}, environment).password == "other"
     assert parse_settings("a", {}, environment).password == ""
+    assert not caplog.text
+
+
+@pytest.mark.parametrize("password", ["secret ", "secret\t", " secret"])
+def test_white_space_around_a_password_in_a_file_gets_a_warning(tmp_path, password, caplog):
+    (file := tmp_path / "password").write_text(f"{password}\n")
+    assert parse_settings("a", {"user": "u", "password_file": file}, {}).password == password
+    assert "ends with white space" in caplog.text
+    assert "secret" not in caplog.text
 
 
 @pytest.mark.parametrize(

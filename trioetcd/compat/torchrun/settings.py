@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -150,6 +151,10 @@ def _password(given: Mapping[str, str], environment: Mapping[str, str]) -> str:
         raise _wrong(f"password_file {path} is not in UTF-8") from None
     if not password:
         raise _wrong(f"password_file {path} is empty")
+    if password != password.strip():
+        logging.getLogger("trioetcd.torchrun").warning(
+            "the password in %s begins or ends with white space, which is part of it", path
+        )
     return password
 
 
