@@ -21,6 +21,7 @@ from trioetcd.cli.pflag import parse_flags
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.net.network import Network
 
 HOST = b"127.0.0.1:2385"
 GUARD = Guard("the token", "the-session", "ui")
@@ -96,7 +97,8 @@ async def open_pages(
     name: str = "here",
     may_write: bool = True,
     flags: Sequence[str] = (),
-    network: MemoryNetwork | None = None,
+    network: Network | None = None,
+    is_monitored: bool = True,
 ) -> AsyncIterator[Browser]:
     """A page for the cluster at that network; without one, for a new member."""
     console = Console(BytesIO(), BytesIO(), BytesIO(), {})
@@ -108,6 +110,7 @@ async def open_pages(
             await stack.enter_async_context(serve_clients(node, URL, network=network))
         cluster = await open_cluster(name, parsed, console, stack, network)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(cluster.monitor.run)
+            if is_monitored:
+                nursery.start_soon(cluster.monitor.run)
             yield Browser(Pages([cluster], GUARD, may_write=may_write), cluster.client)
             nursery.cancel_scope.cancel()
