@@ -26,7 +26,8 @@ DEFAULTS = "../../tests/docs/pages/default_members.md"
 # Played one after the other on the same machines, which `install.md` has set up.
 SESSIONS = {
     "backup": (
-        *("install.md", "../ctl.md", "../reference/ctl.md"),
+        *("install.md", "../../tests/docs/pages/kubernetes_object.md"),
+        *("../ctl.md", "../reference/ctl.md"),
         "capacity.md#Find the heavy client",
         "security.md#Enable authentication",
         "security.md#With curl",
