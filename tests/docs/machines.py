@@ -22,6 +22,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
 from pathlib import Path
+from typing import Protocol
 
 from tests.architecture.source import ROOT
 
@@ -59,12 +60,12 @@ class Block:
         return NAMES[:3] if place[1] == "each machine" else place[1].split(" and ")
 
 
-def blocks(page: Path) -> Iterator[Block]:
-    """Those that are run."""
+def blocks(page: Path, kind: str = "sh") -> Iterator[Block]:
+    """The blocks that are run; or those of another kind, such as "sh elsewhere"."""
     text = page.read_text(encoding="utf-8")
     found = list(_FENCE.finditer(text))
     for fence, after in zip_longest(found, found[1:]):
-        if fence[2] != "sh":
+        if fence[2].partition(":")[0] != kind:
             continue
         follows = after and after[2] == "text" and not text[fence.end() : after.start()].strip()
         where = f"{page.name}, line {text.count(chr(10), 0, fence.start()) + 1}"
@@ -168,10 +169,17 @@ def play(pages: Sequence[str], machines: Mapping[str, Machine], *, shows: bool =
         print(f"=== {page}", flush=True)
         for block in chosen:
             for name in block.machines:
-                _play(block, machines[name], shows=shows)
+                play_block(block, machines[name], shows=shows)
 
 
-def _play(block: Block, machine: Machine, *, shows: bool) -> None:
+class Shell(Protocol):
+    name: str
+
+    def run(self, commands: str) -> tuple[int, str]: ...
+
+
+def play_block(block: Block, machine: Shell, *, shows: bool = False) -> None:
+    """Raises Unlike."""
     status, printed = machine.run(block.commands)
     until = time.monotonic() + BLOCK_SECONDS
     while status and _NOT_YET.search(printed) and time.monotonic() < until:

@@ -1,0 +1,1 @@
+"""Tests of the deployment files on real systemd, Podman and Kubernetes; see `__main__.py`."""

@@ -1,0 +1,177 @@
+"""Prepares root file systems, programs and wheels. No other part of the tests uses the network.
+
+Everything comes from Debian, conda-forge and PyPI, so no registry of images is needed, and nothing
+is installed on the host. Each item is built once. Its folder is named after a hash of the lists
+from which it is built, and gets that name only when it is complete.
+"""
+
+import fcntl
+import hashlib
+import shutil
+import sys
+import tomllib
+from collections.abc import Callable
+from pathlib import Path
+
+from tests.machines.processes import ROOT, report, run, write
+
+DEBIAN = "bookworm"
+DEBIAN_PYTHON = "3.11"
+IMAGE_PYTHON = "3.14"
+DOWNLOAD_SECONDS = 1800.0
+DEBIAN_PACKAGES = (
+    *("systemd", "dbus", "iproute2", "iptables", "procps", "curl", "python3-venv"),
+    *("openssh-client", "openssh-server"),
+    *("podman", "runc", "netavark", "aardvark-dns", "catatonit"),
+    *("containerd", "containernetworking-plugins"),
+)
+CONDA_PACKAGES = (
+    *("kubernetes-server=1.34", "kubernetes-node=1.34", "kubernetes-client=1.34"),
+    *("kubernetes-helm=4", "etcd", "coredns"),
+)
+# These units would change the kernel, which the machines share with the host, or need a network.
+MASKED_UNITS = (
+    *("systemd-sysctl.service", "systemd-binfmt.service", "systemd-modules-load.service"),
+    *("systemd-pstore.service", "systemd-random-seed.service", "systemd-remount-fs.service"),
+    *("proc-sys-fs-binfmt_misc.automount", "systemd-journald-audit.socket", "getty.target"),
+    *("sys-kernel-config.mount", "sys-kernel-debug.mount", "sys-kernel-tracing.mount"),
+    *("sys-fs-fuse-connections.mount", "dev-hugepages.mount", "e2scrub_reap.service"),
+    *("apt-daily.timer", "apt-daily-upgrade.timer", "fstrim.timer", "e2scrub_all.timer"),
+    "podman-auto-update.timer",
+)
+
+
+class Cache:
+    """A folder of prepared items. Each method returns an item, and first builds it if necessary."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+
+    def debian(self) -> Path:
+        """A minimal Debian."""
+        return self._item("debian", [DEBIAN], _bootstrap)
+
+    def machine(self) -> Path:
+        """The root file system of a machine, with systemd and the container engines."""
+        inputs = [DEBIAN, *DEBIAN_PACKAGES, *MASKED_UNITS]
+        return self._item("machine", inputs, lambda to: _install_machine(self.debian(), to))
+
+    def base_image(self) -> Path:
+        """A folder whose `root.tar` stands in for the image python:3.14-slim."""
+        return self._item("base-image", [DEBIAN, IMAGE_PYTHON], self._build_base_image)
+
+    def kubernetes(self) -> Path:
+        """A folder whose `bin` has Kubernetes, Helm, CoreDNS and Go's etcd."""
+        return self._item(
+            "kubernetes", list(CONDA_PACKAGES), lambda to: _conda(to, "--no-deps", *CONDA_PACKAGES)
+        )
+
+    def wheels(self) -> Path:
+        """Whatever pip needs to install the project, on a machine and in the image."""
+        project = tomllib.loads((ROOT / "pyproject.toml").read_text())
+        wanted = [*project["build-system"]["requires"], *project["project"]["dependencies"]]
+        wanted.append("podman-compose")
+        inputs = [DEBIAN_PYTHON, IMAGE_PYTHON, *wanted]
+        return self._item("wheels", inputs, lambda to: _download_wheels(wanted, to))
+
+    def image(self, name: str, source_hash: str, build: Callable[[Path], None]) -> Path:
+        """An image of the project. It replaces the earlier images with this name."""
+        inputs = [source_hash, self.base_image().name, self.wheels().name]
+        item = self._item(f"{name}-image", inputs, build)
+        for other in set(self.folder.glob(f"{name}-image-????????")) - {item}:
+            shutil.rmtree(other)
+        return item
+
+    def _item(self, name: str, inputs: list[str], build: Callable[[Path], None]) -> Path:
+        digest = hashlib.sha256(repr(inputs).encode()).hexdigest()[:8]
+        item = self.folder / f"{name}-{digest}"
+        with (self.folder / f"{name}.lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)  # another run may be building it
+            if not item.exists():
+                report(f"Preparing {item}")
+                unfinished = item.with_suffix(".unfinished")
+                if unfinished.exists():
+                    shutil.rmtree(unfinished)
+                build(unfinished)
+                unfinished.rename(item)
+        return item
+
+    def _build_base_image(self, to: Path) -> None:
+        root = to / "root"
+        to.mkdir()
+        run("cp", "-a", self.debian(), root)
+        shutil.rmtree(root / "usr/local")
+        python = ["--relocate-prefix=/usr/local", "--no-pyc", f"python={IMAGE_PYTHON}", "pip"]
+        _conda(root / "usr/local", *python)
+        write(root / "etc/pip.conf", "[global]\nno-index = true\nfind-links = /wheels\n")
+        # Like the real image, this one has no compiled files of the standard library.
+        unwanted = ["__pycache__", "*.a", "./var/lib/apt/lists/*", "./etc/resolv.conf"]
+        run(
+            "tar",
+            "-cf",
+            to / "root.tar",
+            *(f"--exclude={one}" for one in unwanted),
+            "-C",
+            root,
+            ".",
+        )
+        shutil.rmtree(root)
+
+
+def _bootstrap(to: Path) -> None:
+    options = ["--variant=minbase", "--include=ca-certificates,netbase,tzdata"]
+    run("unshare", "--mount", "debootstrap", *options, DEBIAN, to, seconds=DOWNLOAD_SECONDS)
+    for package in to.glob("var/cache/apt/archives/*.deb"):
+        package.unlink()
+    for folder in ("doc", "locale", "info"):
+        shutil.rmtree(to / "usr/share" / folder)
+
+
+def _install_machine(debian: Path, to: Path) -> None:
+    run("cp", "-a", debian, to)
+    for name in ("hosts", "resolv.conf"):
+        shutil.copyfile(Path("/etc", name), to / "etc" / name)
+    write(to / "usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n", 0o755)  # packages start no service
+    script = f"""
+        mount -t proc -o ro proc /proc
+        export DEBIAN_FRONTEND=noninteractive
+        apt-get -qq update
+        apt-get -qq -o Dpkg::Options::=--force-unsafe-io install --no-install-recommends \
+            {" ".join(DEBIAN_PACKAGES)}
+        apt-get clean
+        # The machines accept each other's logins, for the manual's `scp`.
+        mkdir -p -m 700 /root/.ssh
+        ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519
+        cp /root/.ssh/id_ed25519.pub /root/.ssh/authorized_keys
+        echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >/root/.ssh/known_hosts
+    """
+    isolated = ["unshare", "--mount", "--pid", "--kill-child", "chroot", str(to)]
+    run(*isolated, "sh", "-ec", script, seconds=DOWNLOAD_SECONDS)
+    units = to / "etc/systemd/system"
+    for unit in MASKED_UNITS:
+        (units / unit).symlink_to("/dev/null")
+    for engine in ("containerd", "podman", "cni"):
+        for link in units.glob(f"*.wants/{engine}*"):
+            link.unlink()
+    write(to / "etc/machine-id", "")
+    write(to / "etc/pip.conf", "[global]\nno-index = true\nfind-links = /share/wheels\n")
+    write(to / "etc/resolv.conf", "nameserver 127.0.0.1\n")
+
+
+def _conda(to: Path, *arguments: str) -> None:
+    create = ["micromamba", "create", "-q", "-y", "-c", "conda-forge", "--always-copy"]
+    run(*create, "-p", to, *arguments, seconds=DOWNLOAD_SECONDS)
+
+
+def _download_wheels(requirements: list[str], to: Path) -> None:
+    download = [
+        sys.executable,
+        "-m",
+        "pip",
+        "download",
+        "-q",
+        "--only-binary=:all:",
+        f"--dest={to}",
+    ]
+    for version in (DEBIAN_PYTHON, IMAGE_PYTHON):
+        run(*download, f"--python-version={version}", *requirements, seconds=DOWNLOAD_SECONDS)
