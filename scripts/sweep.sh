@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the complete sweep with a new seed: all cases of the slow tests, more tests in the other
-# environments, and the soak scripts. It needs the .venv that ./scripts/test.sh has made.
+# environments, the soak scripts, and the tests on machines. It needs the .venv of ./scripts/test.sh.
 #
 #   ./scripts/sweep.sh                     all parts, one after the other
 #   ./scripts/sweep.sh tests-3 pypy        some parts
@@ -16,7 +16,8 @@ TEST_PARTS=8
 SOAK_PARTS=3
 PART_MINUTES=45 # the workflow's limit; if a part comes close, raise the numbers above
 mapfile -t PARTS < <(seq -f tests-%g $TEST_PARTS && seq -f soak-%g $SOAK_PARTS)
-PARTS+=(pypy newest-python lowest-dependencies)
+PARTS+=(pypy newest-python lowest-dependencies machines-{image,systemd,kubernetes,rollouts})
+PROGRAMS+=(debootstrap:debootstrap) # for the machines
 SCHEDULED_ON_PYPY=(tests/server/node/test_embedded_node.py tests/actors/mvcc/test_store.py
     tests/actors/raft/test_{raft,thesis}.py tests/actors/wal/test_log.py)
 SOAK_SECONDS=900 # after which a soak script has failed
@@ -62,6 +63,7 @@ run_part() {
     pypy) pypy_tests "${SCHEDULED_ON_PYPY[@]}" -m "" && second_runs ;;
     newest-python) newest_python_tests -m "not realtime" && check_types_on darwin && check_types_on win32 ;;
     lowest-dependencies) lowest_dependencies_tests -m "not realtime" ;;
+    machines-*) .venv/bin/python -m tests.machines "${1#machines-}" ;;
     esac
 }
 
@@ -92,7 +94,7 @@ show_status() {
             run=${log%.log}
             if [ -e "$run.passed" ]; then
                 cat "$run.passed"
-                sed -nE 's/^([0-9]+ (passed|failed).*|Retried after.*|== Soak.*)/    &/p' "$log"
+                sed -nE 's/^([0-9]+ (passed|failed).*|Retried after.*|== Soak.*|.*longest pause.*)/    &/p' "$log"
             elif [ -e "$log" ]; then
                 echo "$part: FAILED or unfinished with seed ${run##*.}; see $log"
                 status=1

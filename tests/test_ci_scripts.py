@@ -11,6 +11,7 @@ import pytest
 import yaml
 
 from tests.architecture.source import ROOT
+from tests.machines.stages import STAGES
 from tests.prerequisites import require_program
 
 pytestmark = pytest.mark.slow
@@ -169,6 +170,7 @@ def test_the_sweep_has_all_parts_of_the_tests_all_soak_scripts_and_a_new_seed(re
     assert parts == [f"{number + 1}/{len(parts)}" for number in range(len(parts))]
     scripts = [path.stem for path in ROOT.glob("scripts/soak/*.py")]
     assert sorted(re.findall(r"scripts\.soak\.(\w+)", printed)) == sorted(scripts)
+    assert re.findall(r"-m tests\.machines (\w+)", printed) == list(STAGES)
     [seed] = set(re.findall(r"--sweep-seed=(\d+)", printed))
     assert f"./scripts/sweep.sh --seed {seed} tests-1" in printed
     assert f"--sweep-seed={seed} " not in again

@@ -30,12 +30,17 @@ jobs:
           - pypy
           - newest-python
           - lowest-dependencies
+          - machines-image
+          - machines-systemd
+          - machines-kubernetes
+          - machines-rollouts
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     # The tests compare with this Debian release's etcd, and create network namespaces and mounts.
+    # The machines also need cgroups, which only the host's hierarchy can give them.
     container:
       image: debian:bookworm
-      options: --privileged --init --volume /dev:/dev
+      options: --privileged --cgroupns=host --init --volume /dev:/dev
     steps:
       - name: Install what a developer's machine has
         run: |
