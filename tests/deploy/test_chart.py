@@ -92,6 +92,12 @@ def test_the_chart_and_the_manifest_let_a_rollout_wait_for_dns(values):
 
 
 @pytest.mark.slow
+def test_further_members_restart_no_pod():
+    three, five = (render(f"replicaCount={count}")["StatefulSet/etcd"] for count in (3, 5))
+    assert three["spec"]["template"] == five["spec"]["template"]
+
+
+@pytest.mark.slow
 def test_the_test_pod_is_no_member_and_passes_the_network_policy():
     found = render("networkPolicy.enabled=true,networkPolicy.clientsFrom=null,auth.enabled=false")
     metadata = found["Pod/etcd-test"]["metadata"]

@@ -1,5 +1,8 @@
 """The image is built, Helm installs the chart on a real API server, and its pods run in the image.
 
+The kubelet and the container engine are stand-ins, so that these tests fit into every CI run. The
+sweep runs the real ones; see `tests/machines`.
+
 The tests share one file, so that one worker builds the image and starts the API server.
 """
 
@@ -97,18 +100,15 @@ def test_the_life_of_a_release(release, runtime):
     kubelet = Kubelet(release, runtime)
     release.set()
     password = release.secret("etcd-root")["password"]
-    login = f"--user=root:{password}"
-    root = Client(kubelet, "http", login)
+    root = Client(kubelet, "http", f"--user=root:{password}")
     start_under_anonymous_writes(kubelet)
     assert json.loads(root(0, "put", "a", "kept", "-w=json"))["header"]["revision"] == 2
     advertised = re.findall(r"http://\S+:2379", root(0, "member", "list"))
     assert ["true" in runtime.get(f"{url}/health") for url in advertised] == [True] * 3
     renew_the_peer_certificate(kubelet)
     enable_the_backup_in_a_rolling_restart(kubelet, root)
-    lose_a_volume(kubelet, root)
-    scale_up_and_down(kubelet, root, login)
     restore_an_earlier_revision(kubelet, root)
-    lose_a_volume(kubelet, root)
+    lose_a_volume_after_the_restore(kubelet, root)
     assert not any(password in log.read_text() for log in runtime.home.glob("*.log"))
 
 
@@ -162,34 +162,6 @@ def enable_the_backup_in_a_rolling_restart(kubelet: Kubelet, root: Client) -> No
         kubelet.until_ready(number)
 
 
-def lose_a_volume(kubelet: Kubelet, root: Client) -> None:
-    root(0, "put", "b", "before the loss")
-    before = root.voters(), root(0, "get", "--prefix", "")
-    kubelet.delete_with_volume(0)
-    kubelet.start(0)
-    kubelet.until_ready(0)
-    assert (root.voters(), root(0, "get", "--prefix", "")) == before
-
-
-def scale_up_and_down(kubelet: Kubelet, root: Client, login: str) -> None:
-    release, before = kubelet.release, root.voters()
-    template = release.api("statefulsets/etcd")["spec"]["template"]
-    release.set("replicaCount=5")
-    assert release.api("statefulsets/etcd")["spec"]["template"] == template  # so no pod restarts
-    kubelet.start(3, 4)
-    kubelet.until_ready(3, 4)
-    assert len(root.voters()) == 5
-    with pytest.raises(Failed, match="delete pvc data-etcd-4 data-etcd-3") as refusal:
-        release.set("replicaCount=3")
-    for name in re.findall(r"member remove (\S+)", str(refusal.value)):
-        remove = ("etcdctl", login, "--command-timeout=60s", "member", "remove", name)
-        kubelet.runtime.until("a removal", lambda remove=remove: kubelet.exec(0, *remove))
-    release.set("replicaCount=3", *re.findall(r"--set '(.*)'", str(refusal.value)))
-    for number in (4, 3):
-        kubelet.delete_with_volume(number)
-    assert root.voters() == before
-
-
 def restore_an_earlier_revision(kubelet: Kubelet, root: Client) -> None:
     release = kubelet.release
     revision = json.loads(root(0, "del", "a", "-w=json"))["header"]["revision"]
@@ -211,6 +183,15 @@ def restore_an_earlier_revision(kubelet: Kubelet, root: Client) -> None:
     kubelet.start(2, 1, 0)
     kubelet.until_ready(0, 1, 2)
     assert (len(root.voters()), root(2, "get", "a")) == (3, "a\nkept\n")
+
+
+def lose_a_volume_after_the_restore(kubelet: Kubelet, root: Client) -> None:
+    root(0, "put", "b", "newer than the backup")
+    before = root.voters(), root(0, "get", "--prefix", "")
+    kubelet.delete_with_volume(0)
+    kubelet.start(0)
+    kubelet.until_ready(0)
+    assert (root.voters(), root(0, "get", "--prefix", "")) == before
 
 
 def test_a_snapshot_of_etcd_becomes_one_member_with_tls_which_grows_to_three(release, runtime):

@@ -48,7 +48,11 @@ def _remove(folder: Path) -> None:
         for group in map(Path, record.read_text().splitlines()):
             if group.exists():
                 cgroups.remove(group)
-    shutil.rmtree(folder)
+    _delete(folder)
+
+
+def _delete(folder: Path) -> None:
+    run("rm", "-rf", "--one-file-system", folder)
 
 
 class Lab:
@@ -95,7 +99,7 @@ class Lab:
             raise
         finally:
             machine.stop()
-            shutil.rmtree(self._folder / name)
+            _delete(self._folder / name)
 
 
 def _copy_working_tree(to: Path) -> None:
