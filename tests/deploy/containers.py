@@ -66,6 +66,10 @@ class Runtime:
                 hosts.write(f"{address} {host}\n")
         return ["nsenter", f"--target={self._networks[host]}", "--net"]
 
+    def add_alias(self, name: str, host: str) -> None:
+        with (self.home / "hosts").open("a") as hosts:
+            hosts.write(f"10.0.0.{list(self._networks).index(host) + 1} {name}\n")
+
     def client(self, *command: object) -> list[object]:
         """The command line that runs a program of this machine on a host of its own."""
         script = f'mount --bind {self.home}/hosts /etc/hosts; exec env -i "$@"'

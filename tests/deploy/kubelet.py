@@ -8,6 +8,8 @@ import tempfile
 from dataclasses import replace
 from pathlib import Path
 
+import yaml
+
 from tests.deploy.api_server import Release
 from tests.deploy.commands import run
 from tests.deploy.containers import Container, Runtime
@@ -67,6 +69,14 @@ class Kubelet:
         pod = self.release.api(f"jobs/{name}")["spec"]["template"]["spec"]
         run(*self.runtime.command_line(self._container(name, pod)))
         self.release.api(f"jobs/{name}/status", "PATCH", {"status": {"succeeded": 1}})
+
+    def run_test(self) -> str:
+        """Run the pod of `helm test`, and return its output.  Raises Failed."""
+        [pod] = yaml.safe_load_all(self.release.helm("get", "hooks", "etcd"))
+        spec = self.release.api("pods?dryRun=All", "POST", pod)["spec"]
+        service = f"etcd.{self.release.namespace}.svc.cluster.local"
+        self.runtime.add_alias(service, self.host(0))
+        return run(*self.runtime.command_line(self._container(pod["metadata"]["name"], spec)))
 
     def volume_of(self, claim: str) -> Path:
         path = self.runtime.home / self.release.claim(claim)

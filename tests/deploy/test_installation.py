@@ -206,7 +206,7 @@ def test_a_snapshot_of_etcd_becomes_one_member_with_tls_which_grows_to_three(rel
     pair = authority.issue("peer", common_name="peer", hosts=tuple(map(kubelet.host, range(3))))
     files = {"tls.crt": pair.cert_file, "tls.key": pair.key_file, "ca.crt": authority.ca_file}
     release.create_secret("peer", {name: Path(file).read_text() for name, file in files.items()})
-    release.create_secret("old", {"etcd-root-password": "old\n"})
+    release.create_secret("old", {"etcd-root-password": "\ufeffold\r\n"})
     release.set(
         "replicaCount=1,auth.existingSecret=old,auth.existingSecretKey=etcd-root-password",
         "tls.peer.existingSecret=peer,tls.client.enabled=true,tls.client.requireCertificate=true",
@@ -221,6 +221,7 @@ def test_a_snapshot_of_etcd_becomes_one_member_with_tls_which_grows_to_three(rel
     kubelet.until_ready(1, 2)
     kubelet.restart(0)
     assert kubelet.exec(2, "etcdctl", login, "--command-timeout=60s", "get", "a") == "a\nkept\n"
+    assert re.search(r"wrote (\S+), and read \1", kubelet.run_test())
     for name, text in release.secret("etcd-client-tls").items():
         (home / name).write_text(text)
     tls = (f"--cacert={home}/ca.crt", f"--cert={home}/tls.crt", f"--key={home}/tls.key")

@@ -35,7 +35,13 @@ spec:
         - -ec
         - |
           {{- if .Values.auth.enabled }}
-          export ETCDCTL_USER=root ETCDCTL_PASSWORD="$(tr -d '\r\n' </etc/etcd/root/password)"
+          # Like a member, ignore the byte order mark and the line breaks that editors add.
+          ETCDCTL_PASSWORD=$(python -X utf8 -c '
+          data = open("/etc/etcd/root/password", "rb").read()
+          is_wide = data.startswith((b"\xff\xfe", b"\xfe\xff"))
+          print(data.decode("utf-16" if is_wide else "utf-8-sig").strip("\r\n"))
+          ')
+          export ETCDCTL_USER=root ETCDCTL_PASSWORD
           {{- end }}
           key=helm-test/$POD_UID
           etcdctl put "$key" "$POD_UID"
