@@ -7,7 +7,7 @@ from tests.polling import assert_in_time
 
 # Each rollout's minReadySeconds. With 0, the controller acts like an old one that ignores the
 # setting, and only the readiness probe protects the quorum.
-ROLLOUTS = ("default",) * 10 + ("0",) * 4
+ROLLOUTS = ("default",) * 5 + ("0",) * 5
 
 
 def run(lab: Lab) -> None:
