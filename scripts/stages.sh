@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The stages that slow-tests.sh and sweep.sh share. Both set $work to an empty folder.
+# The stages that the scripts for the slow tests share. Most need an empty folder in $work.
 #
 # What the machine cannot provide is skipped with a message. If CI is set, that is a failure.
 source scripts/retries.sh
@@ -10,6 +10,7 @@ PROGRAMS=(etcd:etcd-server etcdctl:etcd-client h2load:nghttp2-client chromium:ch
     openssl:openssl curl:curl jq:jq git:git ip:iproute2 systemd-analyze:systemd
     mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs pgrep:procps buildah:buildah
     haproxy:haproxy make:build-essential) # the last one compiles LMDB for PyPy
+FOR_MACHINES=(debootstrap:debootstrap git:git ip:iproute2 pgrep:procps) # tests/machines needs these
 # The same for programs that Debian lacks, with their packages in conda-forge.
 FROM_CONDA_FORGE=(minio:minio-server helm:kubernetes-helm=4 kube-apiserver:kubernetes-server=1.34
     kube-controller-manager:kubernetes-server=1.34 actionlint:actionlint traefik:traefik)

@@ -17,7 +17,7 @@ SOAK_PARTS=3
 PART_MINUTES=45 # the workflow's limit; if a part comes close, raise the numbers above
 mapfile -t PARTS < <(seq -f tests-%g $TEST_PARTS && seq -f soak-%g $SOAK_PARTS)
 PARTS+=(pypy newest-python lowest-dependencies machines-{image,systemd,kubernetes,rollouts})
-PROGRAMS+=(debootstrap:debootstrap) # for the machines
+PROGRAMS+=("${FOR_MACHINES[@]}")
 SCHEDULED_ON_PYPY=(tests/server/node/test_embedded_node.py tests/actors/mvcc/test_store.py
     tests/actors/raft/test_{raft,thesis}.py tests/actors/wal/test_log.py)
 SOAK_SECONDS=900 # after which a soak script has failed

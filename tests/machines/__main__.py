@@ -1,7 +1,7 @@
 """Tests the deployment files and the manual on real systemd, Podman and Kubernetes.
 
-    python -m tests.machines            all stages
-    python -m tests.machines systemd    some stages
+    ./scripts/machines.sh            all stages
+    ./scripts/machines.sh systemd    some stages
 
 Needs root on Linux. The first run downloads packages into a cache. The machines themselves have no
 route out, and leave the host's settings alone. The exit status is 1 if a stage has failed, and 2 if
@@ -28,7 +28,7 @@ FAILED, IMPOSSIBLE = 1, 2
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
-        prog="python -m tests.machines",
+        prog="scripts/machines.sh",
         description=__doc__,
         epilog="stages:\n" + "".join(f"  {name:12}{one.__doc__}\n" for name, one in STAGES.items()),
         formatter_class=argparse.RawDescriptionHelpFormatter,

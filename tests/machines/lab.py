@@ -6,6 +6,7 @@ remain, which the parent removes. If the parent is killed too, the next run remo
 """
 
 import fcntl
+import os
 import shutil
 import tempfile
 from collections.abc import Iterator
@@ -63,6 +64,7 @@ class Lab:
     """
 
     def __init__(self, cache: Cache, folder: Path) -> None:
+        assert os.getpid() == 1, "outside its namespaces, a lab would change the host's network"
         self.cache = cache
         self.share = folder / "share"
         self._folder = folder
