@@ -88,8 +88,11 @@ class Writer:
                 "seccompProfile": {"type": "RuntimeDefault"},
             },
         }
-        spec = {"containers": [container], "restartPolicy": "Never"}
-        spec["terminationGracePeriodSeconds"] = 1
+        spec = {
+            "containers": [container],
+            "restartPolicy": "Never",
+            "terminationGracePeriodSeconds": 1,
+        }
         pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "writer"}, "spec": spec}
         node.apply(machine, pod)
         machine.shell("kubectl wait --for=condition=Ready --timeout=5m pod/writer")

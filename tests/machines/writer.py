@@ -10,8 +10,10 @@ INTERVAL_SECONDS = 0.1
 
 
 def main() -> None:
-    login = {"user": "root", "password": os.environ["PASSWORD"]}
-    with trioetcd.blocking.open_client("http://etcd:2379", **login) as client:
+    password = os.environ["PASSWORD"]
+    with trioetcd.blocking.open_client(
+        "http://etcd:2379", user="root", password=password
+    ) as client:
         for number in itertools.count():
             try:
                 client.put(f"written/{number}", "")
