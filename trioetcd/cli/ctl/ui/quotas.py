@@ -6,6 +6,7 @@ from dataclasses import asdict
 from http import HTTPStatus
 
 from trioetcd.cli.ctl.arguments import parse_limits
+from trioetcd.cli.ctl.long_work import long_work
 from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, Refusal, key_of, text_field, text_of
 from trioetcd.cli.errors import Misused
@@ -30,7 +31,7 @@ async def set_quota(cluster: Cluster, body: JSONObject) -> JSONObject:
     except Misused as error:
         raise Refusal(HTTPStatus.BAD_REQUEST, error.text) from error
     prefix = key_of(text_field(body, "prefix"))
-    with cluster.session.limit():
+    async with long_work(cluster.session, "counting the keys"):
         await cluster.client.maintenance.set_quota(prefix, max_bytes=max_bytes, max_keys=max_keys)
     return {}
 
