@@ -40,6 +40,8 @@ from trioetcd.wire.support.tasks import background_tasks
 
 TRIOETCD = (sys.executable, "-m", "trioetcd")
 PEER_URL = "http://localhost:2380"  # the default of a restore; it is only advertised
+# etcd gives up on a write after 5 s and two election timeouts, which a large deletion can take.
+PATIENT = ("--election-timeout=10000",)
 FIRST_OUTPUT_SECONDS = 120.0  # of a command that does not end
 WAITING_PER_SECOND = Cost(500, 4)  # for the probes of a command that waits for long work
 Outcome = tuple[bool, str]  # whether it has succeeded, and its output
@@ -74,7 +76,7 @@ def test_commands_and_views_stay_within_their_budgets(kind, snapshot, tmp_path):
     _write_export(tmp_path / "users.jsonl", b"users/")
     _write_export(tmp_path / "app.jsonl", b"app/imported/")
     with (
-        running(kind, tmp_path, peer_url=PEER_URL) as server,
+        running(kind, tmp_path, PATIENT if kind in GO else (), peer_url=PEER_URL) as server,
         running(kind, tmp_path / "mirror") as mirror,
     ):
         words = {"FOLDER": str(tmp_path), "DATA": str(data), "MIRROR": mirror.client_url}
