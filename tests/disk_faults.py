@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 OS_CALLS = (
-    *("open", "close", "pwrite", "copy_file_range", "ftruncate", "posix_fallocate"),
+    *("open", "close", "write", "pwrite", "copy_file_range", "ftruncate", "posix_fallocate"),
     *("fsync", "fdatasync", "replace", "mkdir", "chmod", "chown"),
 )
 

@@ -111,8 +111,12 @@ class Disk(Protocol):
         """
         ...
 
-    def append(self, path: str, offset: int) -> WritableFile:
-        """Open an existing file to be written from `offset` on."""
+    def append(self, path: str, offset: int | None) -> WritableFile:
+        """Open an existing file to be written from `offset` on.
+
+        With None, each write goes to the end of the file that has this name by then, so that
+        another program may truncate or rename the file.
+        """
         ...
 
     def open(self, path: str) -> ReadableFile: ...
@@ -181,7 +185,9 @@ class RealDisk:
                 raise
         return file
 
-    def append(self, path: str, offset: int) -> RealFile:
+    def append(self, path: str, offset: int | None) -> RealFile:
+        if offset is None:
+            return RotatableFile(path, self._fsync)
         return RealFile(path, portability.open_file(path, os.O_RDWR), offset, self._fsync)
 
     def open(self, path: str) -> RealReader:
@@ -318,6 +324,31 @@ class RealFile:
     def close(self) -> None:
         self._load.close()
         os.close(self._descriptor)
+
+
+class RotatableFile(RealFile):
+    """A file that is written at its end, and that logrotate may truncate, rename or replace."""
+
+    def __init__(self, path: str, fsync: bool) -> None:
+        self._path = path
+        super().__init__(path, self._open(), 0, fsync)
+
+    def _open(self) -> int:
+        return portability.open_file(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
+
+    def write(self, data: bytes) -> None:
+        with self._disk_full_errors:
+            if not self._has_its_name():
+                self.datasync()
+                renamed, self._descriptor = self._descriptor, self._open()
+                os.close(renamed)
+            durable_files.append_all(self._descriptor, data)
+
+    def _has_its_name(self) -> bool:
+        try:
+            return os.path.samestat(os.stat(self._path), os.fstat(self._descriptor))
+        except FileNotFoundError:
+            return False
 
 
 class RealReader:

@@ -104,8 +104,9 @@ class MemoryDisk(FileTree[FileContent]):
         content.resize(preallocate)
         return MemoryFile(content, 0)
 
-    def append(self, path: str, offset: int) -> MemoryFile:
-        return MemoryFile(self._content(path), offset)
+    def append(self, path: str, offset: int | None) -> MemoryFile:
+        content = self._content(path)
+        return MemoryFile(content, content.size if offset is None else offset)
 
     def sync_directory(self, path: str) -> None:
         pass

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import errno
 import json
+import os
+import shutil
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -201,7 +204,7 @@ class FullDisk(RealDisk):
         super().__init__()
         self.is_full = False
 
-    def append(self, path: str, offset: int) -> Any:
+    def append(self, path: str, offset: int | None) -> Any:
         if self.is_full:
             raise DiskFull(path)
         return super().append(path, offset)
@@ -325,3 +328,64 @@ async def test_a_probe_has_no_line_and_its_mark_hides_no_other_call(tmp_path: Pa
         for request, fields in (PROBE, PROBE_FIELDS), (other, PROBE_FIELDS), (PROBE, ()):
             await client._endpoints.call(RANGE, request, etcdserverpb.RangeResponse, READ, fields)
     assert [json.loads(line)["key"] for line in path.read_text().splitlines()] == ["a", "health"]
+
+
+# -- Rotation by another program
+
+
+def copy_and_truncate(path: Path) -> None:
+    shutil.copy(path, f"{path}.1")
+    os.truncate(path, 0)
+
+
+def rename(path: Path) -> None:
+    path.rename(f"{path}.1")
+
+
+def rename_and_create(path: Path) -> None:
+    rename(path)
+    path.touch()
+
+
+def put_of(key: str) -> list[Record]:
+    return [record(PUT, etcdserverpb.PutRequest(key=key.encode()))]
+
+
+def keys_in(path: Path | str) -> list[str]:
+    return [json.loads(line)["key"] for line in Path(path).read_text().splitlines()]
+
+
+@pytest.mark.parametrize("rotate", [copy_and_truncate, rename, rename_and_create])
+@pytest.mark.parametrize("exists", [False, True])
+def test_lines_follow_each_way_of_logrotate(rotate, exists, tmp_path: Path, monkeypatch):
+    path = tmp_path / "audit.log"
+    if exists:
+        path.touch()
+    monkeypatch.setattr("trioetcd.server.audit.FILE_BYTES", 2.5 * len(line_of(*put_of("a"))))
+    with closing(AuditFile(RealDisk(), str(path), lambda: 7.0)) as file:
+        file.write(put_of("a") + put_of("b"))
+        rotate(path)
+        file.write(put_of("c"))
+        file.write(put_of("d"))
+        assert (keys_in(f"{path}.1"), keys_in(path)) == (["a", "b"], ["c", "d"])
+        file.write(put_of("e"))
+    assert keys_in(f"{path}.7") == ["c", "d", "e"]
+
+
+def test_a_write_that_fails_halfway_leaves_whole_lines(tmp_path: Path, monkeypatch):
+    path, write = tmp_path / "audit.log", os.write
+
+    def write_until_full(descriptor: int, data: bytes) -> int:
+        if data[:1] != b"{":
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        return write(descriptor, data[:10])
+
+    with closing(AuditFile(RealDisk(), str(path), lambda: 7.0)) as file:
+        file.write(put_of("a") + put_of("b"))
+        copy_and_truncate(path)
+        file.write(put_of("c"))
+        monkeypatch.setattr(os, "write", write_until_full)
+        with pytest.raises(DiskFull):
+            file.write(put_of("d"))
+        monkeypatch.undo()
+    assert keys_in(path) == ["c"]

@@ -82,7 +82,7 @@ class MirroredDisk(SimulatedDisk):
             raise
         return self._mirror(path, model, self._real.create(self.real_path(path), preallocate))
 
-    def append(self, path: str, offset: int) -> WritableFile:
+    def append(self, path: str, offset: int | None) -> WritableFile:
         model = super().append(path, offset)
         return self._mirror(path, model, self._real.append(self.real_path(path), offset))
 

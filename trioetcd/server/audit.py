@@ -6,7 +6,7 @@ Restarts  no: an operator who asked for an audit log wants no call without a lin
 
 Lines are handed to the operating system, and synced only when the file is closed.  If the file
 cannot be written, the member's log says so and calls continue; once it can be written again, it
-gets a line with the number of lost records.
+gets a line with the number of lost records.  logrotate may truncate or rename the file at any time.
 """
 
 from __future__ import annotations
@@ -143,6 +143,8 @@ class AuditFile:
         self.lost = 0
         self._size += len(data)
         if self._size >= FILE_BYTES:
+            self._size = self._measure()  # another program may have rotated the file
+        if self._size >= FILE_BYTES:
             self.close()
             self._rotated = f"{self._path}.{int(self._unix_seconds())}"
             self._disk.rename(self._path, self._rotated)
@@ -151,17 +153,20 @@ class AuditFile:
         """Raises OSError."""
         if self._file is None:
             directory = os.path.dirname(self._path) or "."
-            if os.path.basename(self._path) in self._disk.list(directory):
-                existing = self._disk.open(self._path)
-                self._size = existing.size
-                existing.close()
-                self._file = self._disk.append(self._path, self._size)
-            else:
-                self._size = 0
-                self._file = self._disk.create(self._path, 0)
+            if os.path.basename(self._path) not in self._disk.list(directory):
+                self._disk.create(self._path, 0).close()
                 if self._rotated:  # the new file gets the permissions of the old one
                     self._disk.copy_access(self._rotated, self._path)
+            self._size = self._measure()
+            self._file = self._disk.append(self._path, None)
         return self._file
+
+    def _measure(self) -> int:
+        try:
+            with closing(self._disk.open(self._path)) as file:
+                return file.size
+        except FileNotFoundError:  # it has just been renamed
+            return 0
 
     def close(self) -> None:
         """Sync and close the file.  Raises OSError: lines that were written may be lost."""

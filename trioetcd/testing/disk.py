@@ -58,8 +58,9 @@ class SimulatedDisk(FileTree["_Inode"]):
             file.allocate(preallocate)
         return file
 
-    def append(self, path: str, offset: int) -> _File:
-        return _File(self, path, self._content(path), offset)
+    def append(self, path: str, offset: int | None) -> _File:
+        inode = self._content(path)
+        return _File(self, path, inode, inode.size if offset is None else offset)
 
     def rename(self, old: str, new: str) -> None:
         is_directory = old in self._directories

@@ -120,7 +120,7 @@ class Mount:
         self.touch()
         return _MountedFile(self, path, self._disk.create(path, preallocate))
 
-    def append(self, path: str, offset: int) -> WritableFile:
+    def append(self, path: str, offset: int | None) -> WritableFile:
         self.touch()
         return _MountedFile(self, path, self._disk.append(path, offset))
 

@@ -39,6 +39,18 @@ def write_all(descriptor: int, data: bytes | bytearray, offset: int) -> None:
         written += portability.write_at(descriptor, memoryview(data)[written:], offset + written)
 
 
+def append_all(descriptor: int, data: bytes) -> None:
+    """Append all of `data` to a file that was opened with O_APPEND; after an error, none of it."""
+    written = 0
+    try:
+        while written < len(data):
+            written += os.write(descriptor, data[written:])
+    except OSError:
+        with suppress(OSError):  # the write's error is the one to report
+            truncate(descriptor, os.fstat(descriptor).st_size - written)
+        raise
+
+
 def truncate(descriptor: int, size: int) -> None:
     """Set the size of a file. Not durable before `sync_file`."""
     os.ftruncate(descriptor, size)
