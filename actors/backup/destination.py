@@ -15,6 +15,7 @@ from typing import NamedTuple, Protocol
 
 from trioetcd.actors.backup.layout import UNFINISHED
 from trioetcd.actors.wal.disk import RealDisk, write_file
+from trioetcd.wire.support.sandbox import sandbox_hint
 
 READ_BYTES = 1 << 20
 
@@ -168,4 +169,5 @@ def _errors(path: str) -> Iterator[None]:
         yield
     except OSError as error:
         kind = FileMissing if isinstance(error, FileNotFoundError) else DestinationError
-        raise kind(f"{path}: {(error.strerror or str(error)).lower()}") from error
+        why = (error.strerror or str(error)).lower() + sandbox_hint(error)
+        raise kind(f"{path}: {why}") from error

@@ -24,6 +24,7 @@ from typing import Protocol
 from trioetcd.server.config.log import LogSettings, Rotation
 from trioetcd.wire.support.durable_files import PendingFile, copy_access, create_file, replace_file
 from trioetcd.wire.support.log_thread import LogThread
+from trioetcd.wire.support.sandbox import sandbox_hint
 
 LEVELS = {
     "debug": 10,
@@ -213,7 +214,7 @@ def _open(name: str, rotation: Rotation | None) -> Output:
             return RotatingFile(Path(name), rotation, _utc, _in_a_thread)
         return open(name, "a", encoding="utf-8")
     except OSError as error:
-        why = (error.strerror or str(error)).lower()
+        why = (error.strerror or str(error)).lower() + sandbox_hint(error, name)
         raise BadOutput(f'couldn\'t open sink "{name}": open {name}: {why}') from error
 
 

@@ -9,6 +9,7 @@ from trioetcd.actors.backend.errors import UnusableDatabase
 from trioetcd.actors.wal.disk import DataDirLocked
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.wire.net.network import reason
+from trioetcd.wire.support.sandbox import sandbox_hint
 
 
 class StartError(Exception):
@@ -28,4 +29,5 @@ def as_start_error(prefix: str = "") -> Iterator[None]:
 
 def describe_os_error(error: OSError) -> str:
     """An error of the operating system as Go prints it, with the file's name."""
-    return f"{error.filename}: {reason(error)}" if error.filename else reason(error)
+    why = reason(error) + sandbox_hint(error, error.filename)
+    return f"{error.filename}: {why}" if error.filename else why

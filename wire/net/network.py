@@ -25,6 +25,7 @@ import trio
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.net.lookups import shared_in_run
 from trioetcd.wire.support import portability
+from trioetcd.wire.support.sandbox import sandbox_hint
 
 # Connections that the kernel queues until they are accepted; as in Go, its own limit decides
 ACCEPT_QUEUE_LENGTH = 65535
@@ -177,6 +178,7 @@ class RealNetwork:
             raise NetworkError(None, f"listen tcp: {_lookup_message(address, error)}") from error
         except OSError as error:
             message = f"listen {_kind(address)} {address}: bind: {reason(error)}"
+            message += sandbox_hint(error, address.path)
             raise NetworkError(error.errno, message) from error
 
     async def _listen_tcp(self, address: Address) -> trio.SocketListener:

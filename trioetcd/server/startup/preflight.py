@@ -105,6 +105,11 @@ def _check_files(settings: NodeSettings, seams: Seams) -> None:
             JWTTokens(settings.tokens, seams.unix_seconds)
         except BadTokenOptions as error:
             raise StartError(str(error)) from error
+    check_audit_log(settings, seams)
+
+
+def check_audit_log(settings: NodeSettings, seams: Seams) -> None:
+    """Raises OSError if the member has an audit log that it cannot open."""
     if settings.audit_log is not None:
         with closing(seams.audit_file(settings.audit_log)) as audit:
             audit.open()

@@ -47,6 +47,7 @@ from trioetcd.server.startup.disk_state import classify
 from trioetcd.server.startup.entering import Entrance
 from trioetcd.server.startup.inspection import inspect
 from trioetcd.server.startup.planning import Planner
+from trioetcd.server.startup.preflight import check_audit_log
 from trioetcd.server.storage.data_directory import Databases, DataDirectory
 from trioetcd.server.storage.storage import Storage
 from trioetcd.wire.errors import LogIncomplete
@@ -231,6 +232,8 @@ async def start_node(
             if join_request is not None:
                 directory.record_join(storage.member_id)
             has_joined = directory.has_joined(storage.member_id)
+        with as_start_error("cannot open the audit log: "):
+            check_audit_log(settings, seams)
         node = _assemble(settings, storage, seams, log, is_joining=join_request is not None)
         entrance = Entrance(node, join_request, has_joined=has_joined, is_copy=storage.is_copy)
         hooks.built()

@@ -24,6 +24,7 @@ from trioetcd.cli.util.data_dir import as_snapshot
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
+from trioetcd.wire.support.sandbox import sandbox_hint
 
 _COLUMNS = ("hash", "revision", "total keys", "total size")  # as in etcdctl up to 3.5
 
@@ -57,7 +58,7 @@ async def save(invocation: Invocation) -> None:
         why = f"could not write {path} ({reason(error)})"
         if error.filename == part:
             why = f"could not open {part} (open {part}: {reason(error)})"
-        raise CommandFailed(why, Exit.INTERRUPTED) from error
+        raise CommandFailed(why + sandbox_hint(error, path), Exit.INTERRUPTED) from error
     if limit.cancelled_caught:
         raise CommandFailed(TIMED_OUT, Exit.INTERRUPTED)
     session.console.print(f"Snapshot saved at {path}\n")
