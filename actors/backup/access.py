@@ -2,7 +2,7 @@
 
 The notes say which histories are this cluster's, and since when the backup has been failing.  They
 are kept on disk, so that they outlast a restart.  A follower keeps them current by listing the
-destination at intervals.
+destination at intervals.  If it is a voter, it also checks that it could write as the leader.
 """
 
 from __future__ import annotations
@@ -20,8 +20,13 @@ from trioetcd.actors.apply.applier import Applier
 from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backup.archive import Archive
 from trioetcd.actors.backup.chain import Chain, histories_in, read_chain
-from trioetcd.actors.backup.destination import DestinationError, Upload
-from trioetcd.actors.backup.layout import History
+from trioetcd.actors.backup.destination import (
+    BackupError,
+    Destination,
+    DestinationError,
+    Upload,
+)
+from trioetcd.actors.backup.layout import WRITE_CHECK, History
 from trioetcd.actors.backup.own_histories import read_own_histories, write_own_histories
 from trioetcd.actors.backup.records import Frame, pack
 from trioetcd.actors.backup.status import BackupStatus
@@ -43,6 +48,7 @@ T = TypeVar("T")
 POLL_INTERVAL = 0.5  # between checks for new entries, unless --backup-interval is shorter
 ATTACH_GRACE = 2.0  # for which a new leader assumes that its predecessor's backup was current
 CHECK_INTERVAL = 30.0  # between listings, for retention and to notice changes at the destination
+WRITE_CHECK_INTERVAL = 900.0  # between trial files of a follower; buckets charge for each
 CALL_TIMEOUT = 60.0  # for one call to the destination
 ABORT_TIMEOUT = 0.5  # for removing an unfinished upload
 PART_BYTES = 8 << 20  # compressed and written in one call
@@ -65,6 +71,8 @@ class Source:
     propose_no_change: Callable[[], Awaitable[object]]  # appends an entry without effect
     unix_seconds: Callable[[], float]
     secrets: random.Random
+    member_id: int
+    is_voter: Callable[[], bool]
 
 
 class ArchiveAccess:
@@ -81,6 +89,8 @@ class ArchiveAccess:
         self.status = BackupStatus()
         self._executor = executor
         self._is_prepared = False
+        self._write_checked: tuple[int, list[History]] = 0, []  # in that term, with that listing
+        self._write_checked_at = -math.inf
         notes = read_own_histories(source.disk, source.wal_directory)
         self.own_histories, since, self.ancestor = notes
         self._failing_since = since  # Unix seconds, as in the file
@@ -119,6 +129,22 @@ class ArchiveAccess:
 
     async def read_chain(self, history: History) -> Chain:
         return await self.call(read_chain, self.archive.destination, history)
+
+    def candidates(self, chains: list[Chain], unshipped: UnshippedEntries) -> list[Chain]:
+        """The histories that may be this cluster's and have its key, the likeliest first.
+
+        Raises:
+            BackupError: the likeliest one is encrypted, and this member has no key.
+        """
+        found = [chain for chain in chains if unshipped.may_follow(chain.head)]
+        own, key = self.status.history, self.archive.key
+        found.sort(key=lambda one: (one.history == own, one.head.revision), reverse=True)
+        if found and found[0].history.key_id and key is None:
+            raise BackupError(
+                f"{self.archive.destination.url}: the archive is encrypted, and this member has no "
+                "--backup-key-file; an unencrypted backup needs another destination"
+            )
+        return [chain for chain in found if chain.history.key_id == (key.id if key else "")]
 
     async def store(self, path: str, frames: Iterator[Frame | None]) -> None:
         """Write a file: with one call if it is small, otherwise in parts."""
@@ -168,8 +194,30 @@ class ArchiveAccess:
                 except DestinationError as error:
                     self.failed("listing", error)
                     await self.note_failing(self.reached_at)
+                    self.status.errors.pop("writing", None)  # one cause is enough
+                    self._write_checked_at = -math.inf
+                else:
+                    await self._check_writing(term, unshipped)
                 interval = min(2 * interval, self.check_interval)
                 due = trio.current_time() + interval
+
+    async def _check_writing(self, term: int, unshipped: UnshippedEntries) -> None:
+        """Try a file where this member would write as the leader, if such a check is due."""
+        situation, now = (term, self.status.listed), trio.current_time()
+        is_recent = now - self._write_checked_at < WRITE_CHECK_INTERVAL
+        if (is_recent and situation == self._write_checked) or not self.source.is_voter():
+            return
+        try:
+            chains = [await self.read_chain(history) for history in self.status.listed]
+            folders = (f"{chain.history.name}/" for chain in self.candidates(chains, unshipped))
+            path = f"{next(folders, '')}{WRITE_CHECK}{self.source.member_id:x}"
+            await self.call(_try_file, self.archive.destination, path)
+        except BackupError as error:
+            self.failed("writing", error)
+            self._write_checked_at = -math.inf
+        else:
+            self.succeeded("writing")
+            self._write_checked, self._write_checked_at = situation, now
 
     async def _is_in_log(self, history: History, unshipped: UnshippedEntries) -> bool:
         """Whether this member's log has the end of a history.  Raises DestinationError."""
@@ -227,3 +275,13 @@ class ArchiveAccess:
     def succeeded(self, activity: str) -> None:
         if self.status.errors.pop(activity, None) is not None:
             self.log.info("backup works again", activity=activity)
+
+
+def _try_file(destination: Destination, path: str) -> None:
+    """Write a file, read it and remove it.  Blocks.  Raises DestinationError."""
+    destination.put(path, b"\n")
+    try:
+        b"".join(destination.read(path))
+    finally:
+        with suppress(DestinationError):  # a leader that cannot delete still keeps the backup
+            destination.delete(path)

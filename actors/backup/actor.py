@@ -6,8 +6,8 @@ Restarts  yes: like a new leader, it finds out from the archive where to continu
 
 Nothing waits for it.  This module starts the tasks of the member's current role.  A leader writes
 files (`shipping.py`), and removes and merges them (`cleaning.py`).  A follower checks that
-it can reach the destination, and notes which history is its own.  Both roles use the destination
-through `access.py`.
+it could take over, and notes which history is its own.  Both roles use the destination through
+`access.py`.
 """
 
 from __future__ import annotations

@@ -5,6 +5,7 @@
     HISTORY/END.db          a snapshot
     HISTORY/END_N-TIME.cov  a leader's Nth coverage file: until TIME, no entry followed END
     HISTORY/restored-from-CLUSTER   empty; `backup restore` has made this cluster from that one
+    HISTORY/write-check-MEMBER      a follower's trial file, which it removes at once
 
 Names alone tell how the files join, so a listing is all that a new leader or `backup list` reads.
 Two writers use one name only for the same entries, so no writer can replace another's data.
@@ -28,6 +29,7 @@ _POSITION = r"(\d{12,20})-t(\d{1,20})-r(\d{1,20})-(\d{1,11})-([0-9a-f]{12})"
 _FILE = re.compile(rf"(?:{_POSITION}_)?{_POSITION}\.(log|gap|db)", re.ASCII)
 _COVERAGE = re.compile(rf"{_POSITION}_(\d{{1,20}})-(\d{{1,11}})\.cov", re.ASCII)
 _HISTORY = re.compile(rf"v{LAYOUT}-([0-9a-f]{{1,16}})-([0-9a-f]{{8}})-(?:plain|key([0-9a-f]{{8}}))")
+WRITE_CHECK = "write-check-"  # and a member's id
 RESTORED_FROM = "restored-from-"  # and a cluster's id
 _RESTORED_FROM = re.compile(rf"{RESTORED_FROM}([0-9a-f]{{1,16}})")
 _ANY_HISTORY = re.compile(r"v([0-9]{1,4})-[0-9a-f]+-[0-9a-f]+.*")

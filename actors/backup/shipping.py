@@ -186,7 +186,7 @@ class ArchiveWriter:
         ):  # a member that starts is about to publish itself
             await self._source.propose_no_change()
         moved_on = []
-        for chain in self._candidates(chains):
+        for chain in self._access.candidates(chains, self._unshipped):
             is_own = chain.history in self._access.own_histories
             try:
                 await self._catch_up(chain)
@@ -231,18 +231,6 @@ class ArchiveWriter:
         if self._inherited_at is not None and chain.files:
             lag = self._source.unix_seconds() - chain.covered_until(chain.head) - 1
             self._inherited_at = now - max(lag, 0.0)
-
-    def _candidates(self, chains: list[Chain]) -> list[Chain]:
-        """The histories that may be this cluster's and have its key, the likeliest first."""
-        found = [chain for chain in chains if self._unshipped.may_follow(chain.head)]
-        own = self._status.history
-        found.sort(key=lambda one: (one.history == own, one.head.revision), reverse=True)
-        if found and found[0].history.key_id and self._archive.key is None:
-            raise BackupError(
-                f"{self._destination.url}: the archive is encrypted, and this member has no "
-                "--backup-key-file; an unencrypted backup needs another destination"
-            )
-        return [chain for chain in found if chain.history.key_id == self._new_history.key_id]
 
     async def _catch_up(self, chain: Chain) -> None:
         """Ship what follows a chain from the log on disk.  Raises OtherLog, LogMovedOn."""

@@ -59,7 +59,14 @@ async def test_every_metric_is_there(autojump_clock, monkeypatch, tmp_path):
         leader.node.parts.alarms.activate(1, NOSPACE)
         leader.node.parts.arbiter.note_objection(1, (), Objection.OTHER_HISTORY)
         leader.node.services.comparison.differences.confirmed.add((1, "keys"))
+        await trio.sleep(5)  # for the first snapshot of the backup
+        status = leader.node.parts.backup.status
+        status.errors["writing"], status.listed = "read-only", [status.history]
         found = await scrape(leader.node)
+        status.current_at = None  # as on a follower
+        following = await scrape(leader.node)
+    found.types.update(following.types)
+    found.labels.update(following.labels)
     for path in (ALERTS, DASHBOARD):
         asked = [pair for text in expressions(path) for pair in _SELECTED.findall(text)]
         assert len(asked) > 10
@@ -137,6 +144,27 @@ def alarm(kind: str, member: int = 1) -> dict[str, str]:
     return series("etcd_debugging_server_alarms", "1+0", labels)
 
 
+def backup_follower(
+    info: str = 'destination="d"', history: str = "h", error: str = "", is_learner: int = 0
+) -> dict[str, str]:
+    """A leader whose backup works, and a follower with these labels."""
+    found = (
+        series("etcd_server_is_learner", "0+0")
+        | series("trioetcd_backup_info", "1+0", 'destination="d"')
+        | series("trioetcd_backup_lag_seconds", "0.5+0")
+        | series("trioetcd_backup_history_seconds", "0+60", 'history="h"')
+        | series("etcd_server_is_learner", f"{is_learner}+0", instance="m2")
+    )
+    if info:
+        found |= series("trioetcd_backup_info", "1+0", info, "m2")
+        found |= series("trioetcd_backup_listing_age_seconds", "20+0", instance="m2")
+        found |= series("trioetcd_backup_listed_history", "1+0", f'history="{history}"', "m2")
+    if error:
+        found |= series("trioetcd_backup_error", "1+0", f'activity="{error}"', "m2")
+    return found
+
+
+NO_TAKEOVER = {"EtcdBackupCannotTakeOver": "warning"}
 FSYNC, COMMIT = "etcd_disk_wal_fsync_duration", "etcd_disk_backend_commit_duration"
 ROUND_TRIP = "etcd_network_peer_round_trip_time"
 HEALTHY = (
@@ -210,6 +238,14 @@ FAULTS = [
     (series("trioetcd_backup_lag_seconds", "0+60"), 6, {"EtcdBackupStopped": "critical"}),
     (series("trioetcd_backup_info", "1+0"), 4, {"EtcdBackupStopped": "critical"}),
     (series("trioetcd_backup_failures_total", "0+2"), 20, {"EtcdBackupFailing": "warning"}),
+    (backup_follower(), 7, {}),
+    (backup_follower(error="writing"), 7, NO_TAKEOVER),
+    (backup_follower(error="listing"), 7, NO_TAKEOVER),
+    (backup_follower(info=""), 7, NO_TAKEOVER),
+    (backup_follower(info='destination="d",key="k"'), 7, NO_TAKEOVER),
+    (backup_follower(history="another"), 7, NO_TAKEOVER),
+    (backup_follower(info="", is_learner=1), 7, {}),
+    (series("etcd_server_is_learner", "0+0"), 7, {}),  # a cluster without a backup
     (series("trioetcd_database_damaged", "1+0"), 6, {"EtcdDatabaseDamaged": "critical"}),
     (series("trioetcd_database_repairs_total", "1+0"), 1, {"EtcdDatabaseRepaired": "warning"}),
     (series("trioetcd_log_incomplete", "1+0"), 6, {"EtcdLogIncomplete": "critical"}),

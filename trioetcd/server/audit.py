@@ -32,6 +32,7 @@ from trioetcd.wire.grpc.server.service import Context, Method
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
+from trioetcd.wire.support.sandbox import sandbox_hint
 
 MAX_RECORDS = 10_000  # unwritten
 FILE_BYTES = 100 << 20  # after which the file is rotated, with the time as its suffix
@@ -212,7 +213,7 @@ async def _write(audit: Audit, file: AuditFile, executor: Executor, log: Log) ->
         with trio.CancelScope(shield=True):
             await executor.run(file.write, audit.take())
     except OSError as error:
-        log.error("failed to write audit log", error=str(error))
+        log.error("failed to write audit log", error=str(error) + sandbox_hint(error))
         return False
     return True
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -78,6 +79,20 @@ class StampingDirectory(Directory):
     def put(self, path: str, data: bytes) -> None:
         super().put(path, data)
         os.utime(f"{self.url}/{path}", (true_time(),) * 2)
+
+
+class ReadOnlyDirectory(StampingDirectory):
+    """Rejects new files whose paths begin with `protected`, unless that is None."""
+
+    protected: str | None = ""
+    attempts = 0
+
+    def put(self, path: str, data: bytes) -> None:
+        self.attempts += 1
+        if self.protected is not None and path.startswith(self.protected):
+            with patch.object(self._disk, "create", side_effect=OSError(errno.EROFS, "Read-only")):
+                super().put(path, data)
+        super().put(path, data)
 
 
 class World:

@@ -579,6 +579,10 @@ def _make_backup(parts: Components, seams: Seams) -> BackupActor | None:
     from trioetcd.actors.backup.access import Source  # only for members with a backup
     from trioetcd.actors.backup.actor import BackupActor
 
+    def is_voter() -> bool:
+        own = parts.membership.members.get(parts.member_id)
+        return own is not None and not own.is_learner
+
     source = Source(
         parts.cluster_id,
         parts.applier,
@@ -592,6 +596,8 @@ def _make_backup(parts: Components, seams: Seams) -> BackupActor | None:
         partial(parts.proposals.propose, "alarm", b""),  # lists the alarms
         parts.unix_seconds,
         seams.secrets,
+        parts.member_id,
+        is_voter,
     )
     periods = parts.settings.backup_retention, parts.settings.backup_interval
     backup = BackupActor(source, *seams.backup, *periods, parts.log)

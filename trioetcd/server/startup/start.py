@@ -232,8 +232,9 @@ async def start_node(
             if join_request is not None:
                 directory.record_join(storage.member_id)
             has_joined = directory.has_joined(storage.member_id)
-        with as_start_error("cannot open the audit log: "):
-            check_audit_log(settings, seams)
+        if not hooks.is_embedded:  # a program gets the OSError itself, from the audit's task
+            with as_start_error("cannot open the audit log: "):
+                check_audit_log(settings, seams)
         node = _assemble(settings, storage, seams, log, is_joining=join_request is not None)
         entrance = Entrance(node, join_request, has_joined=has_joined, is_copy=storage.is_copy)
         hooks.built()

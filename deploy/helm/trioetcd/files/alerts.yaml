@@ -256,6 +256,27 @@ groups:
           summary: "the continuous backup is more than a minute behind, or no leader writes it"
           remedy: "trioetcd ctl doctor"
 
+      # A voter fails its own check, or has another destination or key than the leader, or has
+      # listed the destination without finding the leader's archive.
+      - alert: EtcdBackupCannotTakeOver
+        expr: |
+          count by (instance) (
+            trioetcd_backup_error{job="etcd",activity=~"listing|writing"}
+            or (etcd_server_is_learner{job="etcd"}
+              and on () trioetcd_backup_lag_seconds{job="etcd"}
+              unless on (instance) (trioetcd_backup_info{job="etcd"} and on (destination, key) (
+                trioetcd_backup_info{job="etcd"} and on (instance) trioetcd_backup_lag_seconds{job="etcd"})))
+            or (trioetcd_backup_listing_age_seconds{job="etcd"}
+              < scalar(max(trioetcd_backup_history_seconds{job="etcd"}))
+              unless on (instance) (trioetcd_backup_listed_history{job="etcd"}
+                and on (history) trioetcd_backup_history_seconds{job="etcd"})))
+          unless on (instance) etcd_server_is_learner{job="etcd"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} could not continue the backup if it became the leader"
+          remedy: "trioetcd ctl doctor"
+
       - alert: EtcdBackupFailing
         expr: increase(trioetcd_backup_failures_total{job="etcd"}[5m]) > 0
         for: 15m

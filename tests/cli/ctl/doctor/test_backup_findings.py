@@ -5,8 +5,11 @@ from dataclasses import replace
 import pytest
 import trio
 
-from tests.actors.backup.world import World
+from tests.actors.backup.world import ReadOnlyDirectory, StampingDirectory, World
 from tests.cli.ctl.doctor.samples import GOOD, NOW, member
+from trioetcd.actors.backup import access
+from trioetcd.actors.backup.archive import Archive
+from trioetcd.actors.backup.destination import FileLocked
 from trioetcd.cli.ctl.doctor.backup import summary
 from trioetcd.cli.ctl.doctor.diagnosis import diagnose
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts
@@ -118,3 +121,79 @@ def test_a_leader_without_a_destination_is_critical(world):
         assert look(world) == ([], None)
 
     world.run(3, play)
+
+
+async def follower_with(world: World, destination, key=None):
+    leader = await world.cluster.leader()
+    follower = next(one for one in world.cluster.members if one is not leader)
+    await restart(world, follower, (Archive(destination, key), world.executor))
+    return follower
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("protected", ["", "v1-"], ids=["everything", "the history"])
+def test_a_voter_that_cannot_write_is_reported_before_any_election(world, protected):
+    async def play(world):
+        destination = ReadOnlyDirectory(str(world.directory))
+        destination.protected = protected
+        follower = await follower_with(world, destination)
+        node = follower.node
+        for _ in range(2):
+            [finding], state = look(world)
+            assert "cannot write the backup, so the backup would stop if it became" in finding
+            assert "ReadWritePaths" in finding
+            assert state == "current"
+            await trio.sleep(100)
+        assert follower.node is node
+        assert not node.stopped.is_set()
+        destination.protected = None
+        await trio.sleep(31)
+        assert look(world) == ([], "current")
+        assert list(world.directory.rglob("write-check*")) == []
+
+    world.run(1, play, heartbeat_interval=0.5, election_timeout=2.5)
+
+
+@pytest.mark.slow
+def test_a_voter_rarely_repeats_a_check_that_has_passed(world, monkeypatch):
+    monkeypatch.setattr(access, "WRITE_CHECK_INTERVAL", 100)
+
+    async def play(world):
+        destination = ReadOnlyDirectory(str(world.directory))
+        destination.protected = None
+        await follower_with(world, destination)
+        destination.protected, destination.attempts = "", 0
+        await trio.sleep(90)
+        assert (destination.attempts, look(world)) == (0, ([], "current"))
+        await trio.sleep(45)
+        [finding], _ = look(world)
+        assert "cannot write the backup" in finding
+
+    world.run(1, play, heartbeat_interval=0.5, election_timeout=2.5)
+
+
+@pytest.mark.slow
+def test_a_locked_bucket_passes_the_check(world):
+    class Locked(StampingDirectory):
+        def delete(self, path: str) -> None:
+            raise FileLocked(path)
+
+    async def play(world):
+        await follower_with(world, Locked(str(world.directory)))
+        assert look(world) == ([], "current")
+        assert len(list(world.directory.rglob("write-check*"))) == 1
+        await world.write(3)
+        world.check()
+
+    world.run(1, play, heartbeat_interval=0.5, election_timeout=2.5)
+
+
+@pytest.mark.slow
+def test_a_voter_without_the_key_of_the_archive_is_reported(tmp_path):
+    async def play(world):
+        await follower_with(world, StampingDirectory(str(world.directory)))
+        findings, _ = look(world)
+        assert any("would stop" in one and "has no --backup-key-file" in one for one in findings)
+
+    (key_file := tmp_path / "key").write_text("0123456789abcdef" * 4)
+    World(tmp_path / "archive", str(key_file)).run(1, play)

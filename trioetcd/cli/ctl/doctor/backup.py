@@ -14,8 +14,10 @@ LAG_SECONDS = 10.0  # beyond --backup-interval: five times what a backup that wo
 CLOCK_SECONDS = 5.0  # between a leader's clock and the stamps of files that are uploaded slowly
 STOPPED_SECONDS = 300.0
 _AGAIN = "# the members retry automatically; their logs have the details"
+_ACCESS = "# give every voter the leader's mount, permissions, credentials and systemd drop-ins"
 _FAILED = {
     "listing": "cannot reach the backup destination, so the backup would stop if it became leader",
+    "writing": "cannot write the backup, so the backup would stop if it became leader",
     "retention": "cannot remove or merge old backup files",
     "snapshot": "cannot archive a snapshot",
     "shipping": "cannot archive entries",
@@ -130,7 +132,8 @@ def _failures(one: MemberFacts) -> Iterator[Finding]:
     for activity, reason in errors.items():
         if reason != cause:
             what = _FAILED.get(activity, "has a problem with its backup")
-            yield Finding.about(Severity.WARNING, ("", name_of(one), f" {what}"), reason, (_AGAIN,))
+            advice = (_ACCESS, _AGAIN) if activity == "writing" else (_AGAIN,)
+            yield Finding.about(Severity.WARNING, ("", name_of(one), f" {what}"), reason, advice)
 
 
 def _unshared(members: list[MemberFacts]) -> Iterator[Finding]:

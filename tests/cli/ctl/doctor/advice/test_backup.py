@@ -5,9 +5,10 @@ from unittest.mock import patch
 import pytest
 import trio
 
-from tests.actors.backup.world import World
+from tests.actors.backup.world import ReadOnlyDirectory, World
 from tests.cli.ctl.doctor.advice.operator import Operator, operate
 from tests.sim.member import FaultyMember
+from trioetcd.actors.backup.archive import Archive
 from trioetcd.testing.member import EPOCH_SECONDS
 
 pytestmark = pytest.mark.slow
@@ -46,6 +47,19 @@ def test_a_destination_that_hangs_and_then_fails_is_repaired(world):
             advice=["the members retry automatically"],
         )
         world.executor.state = "up"
+
+    with_backup(world, play)
+
+
+def test_a_voter_that_cannot_write_gets_access_and_takes_over(world):
+    async def play(operator: Operator) -> None:
+        destination = ReadOnlyDirectory(str(world.directory))
+        operator["m3"].backup = Archive(destination, None), world.executor
+        await operator.restart("m3")
+        await operator.expect("m3 cannot write the backup", advice=["and systemd drop-ins"])
+        destination.protected = None
+        await operator.expect_health()
+        await operator.lead("m3")
 
     with_backup(world, play)
 
