@@ -1,5 +1,6 @@
 # The static pod of a control plane node: /etc/kubernetes/manifests/etcd.yaml.
 # Replace control-1 and 10.0.0.1 with the node's name and address, and the image with yours.
+# With a single control plane node, the swap stops the Kubernetes API for about two minutes.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -39,6 +39,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "actors/backend/lmdb_engine.py": "the backend's disk seam",
         "actors/backend/lmdb_environment.py": "the backend's disk seam: opening a database",
         "trioetcd/server/metrics/process.py": "/proc, which is no disk",
+        "trioetcd/server/metrics/cpu_limit.py": "/proc and /sys, which are no disks",
         "trioetcd/cli/log_output.py": "log files",
         "trioetcd/compat/link.py": "the module that provides the name etcd3",
         "trioetcd/server/config/tokens.py": "keys of tokens",

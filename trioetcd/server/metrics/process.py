@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from trioetcd.server.metrics.cpu_limit import cpu_limit
 from trioetcd.server.metrics.families import Family, counter, gauge
 from trioetcd.wire.support import portability
 from trioetcd.wire.support.timing import long_steps
@@ -28,6 +29,7 @@ def families() -> Iterator[Family]:
     with suppress(OSError, ValueError, KeyError):
         yield from _network()
     yield from _long_steps()
+    yield from _cpu_limit()
     open_files = _open_files()
     most_files = portability.descriptor_limit() or _UNLIMITED
     yield gauge("os_fd_used", "File descriptors that are in use.", open_files)
@@ -51,6 +53,13 @@ def _long_steps() -> Iterator[Family]:
         count.add(found.count, kind=kind)
         longest.add(found.longest, kind=kind)
     yield from (count, longest)
+
+
+def _cpu_limit() -> Iterator[Family]:
+    if limit := cpu_limit(_PROC / "self"):
+        yield gauge("trioetcd_cpu_limit_cores", "The CPU limit of the control group.", limit.cores)
+        meaning = "Time for which that limit has paused the control group."
+        yield counter("trioetcd_cpu_throttled_seconds_total", meaning, limit.throttled_seconds)
 
 
 def _from_proc() -> Iterator[Family]:

@@ -350,6 +350,30 @@ def test_stalls_of_all_members_and_kinds_are_one_finding_that_names_the_main_cau
     assert "m3: 6 in the last 2 s) # read long ranges in pages" in said
 
 
+def cpu_limit(paused: float) -> str:
+    return f"trioetcd_cpu_limit_cores 0.1\ntrioetcd_cpu_throttled_seconds_total {paused}\n"
+
+
+def test_stalls_under_a_cpu_limit_are_blamed_on_the_limit():
+    before, now = stalls(calls=50) + cpu_limit(30), stalls(calls=56)
+    [said] = said_of(cluster(watched(before, now + cpu_limit(30.5)))).splitlines()
+    assert said.startswith("WARNING the CPU limit slows down m3 (m3: limited to 0.1 cores, ")
+    [said] = said_of(cluster(watched(before, now + cpu_limit(30.01)))).splitlines()
+    assert "stalled, mostly while decoding" in said
+
+
+def test_a_cpu_limit_that_slows_nothing_is_not_reported():
+    counts = stalls(calls=50)
+    assert said_of(cluster(watched(counts + cpu_limit(30), counts + cpu_limit(30.5)))) == ""
+
+
+def test_a_cpu_limit_is_named_before_a_disk_that_seems_slow():
+    one = watched(syncs(95, 5) + cpu_limit(1), syncs(100, 50) + cpu_limit(2))
+    limit, disk = said_of(cluster(one)).splitlines()
+    assert "the CPU limit" in limit
+    assert "the disk is slow" in disk
+
+
 def test_stalls_that_have_ended_are_not_reported():
     counts = stalls(**dict.fromkeys(KINDS, 500))
     assert needs_second_look(cluster(member(3, counts)))

@@ -1,4 +1,4 @@
-"""Findings about slow disks, slow peers, stalls, elections and throttled clients.
+"""Findings about slow disks, slow peers, stalls, CPU limits, elections and throttled clients.
 
 Members count these events since their startup, so the counts alone may describe a trouble that
 ended long ago.  They only raise a suspicion, which a second look has to confirm: the findings are
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from itertools import filterfalse
 from typing import NamedTuple
 
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, name_of
@@ -35,6 +36,8 @@ WATCH_SECONDS = 2.0  # between the two looks
 STALLS = "trioetcd_long_steps_total"
 SUSPICIOUS_STALLS = 10  # since the member started; a busy machine may cause a few
 STALLS_PER_SECOND = 1.0
+CPU_LIMIT, CPU_PAUSES = "trioetcd_cpu_limit_cores", "trioetcd_cpu_throttled_seconds_total"
+PAUSE_PER_STALL = 0.010  # seconds, half of the shortest stall; less does not explain the stalls
 LEADER_CHANGES = "etcd_server_leader_changes_seen_total"
 MANY_LEADER_CHANGES, LEADER_CHANGE_SECONDS = 4, 900.0
 THROTTLED_SECONDS = 1.0  # any client waits now and then
@@ -90,7 +93,7 @@ def needs_second_look(facts: ClusterFacts) -> bool:
 
 def findings(facts: ClusterFacts, *, is_complete: bool) -> Iterator[Finding]:
     """`is_complete` says that `facts` has all members, because all of them are in service."""
-    slow = [*_slow_disks(facts), *_slow_peers(facts)]
+    slow = [*_cpu_limits(facts), *_slow_disks(facts), *_slow_peers(facts)]
     yield from slow
     if is_complete and not slow:  # otherwise the elections are explained
         yield from _leader_changes(facts)
@@ -181,14 +184,44 @@ def _leader_changes(facts: ClusterFacts) -> Iterator[Finding]:
             )
 
 
+def _watched_seconds(one: MemberFacts) -> float:
+    return max(one.asked_at - (one.earlier or one).asked_at, WATCH_SECONDS)
+
+
+def _is_slowed_by_cpu_limit(one: MemberFacts) -> bool:
+    """Whether the member is slow, and has been paused for long enough to explain that.
+
+    A pause counts towards whatever the member is doing at that moment, including a sync.
+    """
+    stalls = sum(_increase(one, STALLS, kind=kind) for kind in KINDS)
+    tolerated = STALLS_PER_SECOND * _watched_seconds(one)
+    is_slow = stalls > tolerated or bool(_slow_files(one) or _slow_percentile(one, ROUND_TRIP))
+    return is_slow and _increase(one, CPU_PAUSES) >= PAUSE_PER_STALL * max(stalls, tolerated)
+
+
+def _cpu_limits(facts: ClusterFacts) -> Iterator[Finding]:
+    limited = sorted(filter(_is_slowed_by_cpu_limit, facts.members), key=name_of)
+    if limited:
+        yield Finding(
+            Severity.WARNING,
+            f"the CPU limit slows down {', '.join(map(name_of, limited))}",
+            "; ".join(
+                f"{name_of(one)}: limited to {_metrics(one).number(CPU_LIMIT):.3g} cores, throttled"
+                f" for {_increase(one, CPU_PAUSES):.2f} s in the last {_watched_seconds(one):.0f} s"
+                for one in limited
+            ),
+            ("# remove or raise the CPU limit: resources.limits.cpu, CPUQuota= or Docker's cpus",),
+        )
+
+
 def _stalls(facts: ClusterFacts) -> Iterator[Finding]:
     """One finding for all members, which names the work that has caused the most stalls."""
     stalls = Counter[str]()
     evidence = {}
-    for one in facts.members:
+    for one in filterfalse(_is_slowed_by_cpu_limit, facts.members):
         explained = _DISK_KINDS if _slow_files(one) else ()
         own = {k: round(_increase(one, STALLS, kind=k)) for k in KINDS if k not in explained}
-        seconds = max(one.asked_at - (one.earlier or one).asked_at, WATCH_SECONDS)
+        seconds = _watched_seconds(one)
         if (count := sum(own.values())) > STALLS_PER_SECOND * seconds:
             stalls.update(own)
             evidence[name_of(one)] = f"{name_of(one)}: {count} in the last {seconds:.0f} s"

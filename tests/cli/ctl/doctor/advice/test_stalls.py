@@ -12,6 +12,8 @@ import trio
 from tests.cli.ctl.doctor.advice.reader import Reader
 from tests.cli.ctl.terminal import open_terminal
 from trioetcd import Client, op
+from trioetcd.server.metrics import process
+from trioetcd.server.metrics.cpu_limit import CPULimit
 from trioetcd.wire.support import timing
 from trioetcd.wire.support.tasks import background_tasks
 
@@ -19,6 +21,11 @@ pytestmark = pytest.mark.slow
 KEYS = [f"key/{number:03}" for number in range(120)]
 LONG_RANGE_FOLDERS = 12  # each with KEYS, which is more than one step reads
 FEW = 4
+
+
+@pytest.fixture(autouse=True)
+def _no_limit_of_this_machine(monkeypatch):
+    monkeypatch.setattr(process, "cpu_limit", lambda _: None)
 
 
 class WorkClock(trio.abc.Clock):
@@ -140,7 +147,7 @@ def test_frequent_compactions_end_sooner():
     follow("compaction", compact, advice=["compact more often"])
 
 
-def test_stalls_end_with_a_faster_cpu():
+def until_the_cpu_is_faster(expect: Callable[[Reader], Awaitable[object]]) -> None:
     async def main() -> None:
         async def keep_writing() -> None:
             while True:
@@ -153,8 +160,23 @@ def test_stalls_end_with_a_faster_cpu():
         ):
             reader = Reader(terminal.network, "--command-timeout=1m", "--dial-timeout=1m")
             with clock.charging(5e-6):
-                await reader.expect("stalled, mostly while ", advice=["needs more CPU time"])
+                await expect(reader)
             await reader.expect_no_finding()
 
     clock = WorkClock()
     trio.run(main, clock=clock)
+
+
+def test_stalls_end_with_a_faster_cpu():
+    until_the_cpu_is_faster(
+        lambda reader: reader.expect("stalled, mostly while ", advice=["needs more CPU time"])
+    )
+
+
+def test_stalls_end_without_the_cpu_limit(monkeypatch):
+    async def expect(reader: Reader) -> None:
+        with monkeypatch.context() as patch:
+            patch.setattr(process, "cpu_limit", lambda _: CPULimit(0.1, 0.9 * trio.current_time()))
+            await reader.expect("the CPU limit slows down", advice=["raise the CPU limit"])
+
+    until_the_cpu_is_faster(expect)
