@@ -9,7 +9,8 @@ calls the transaction is used by one thread at a time, which LMDB allows.
 
 WRITEMAP is never used: with it, a stray write or a full disk causes corruption or SIGBUS.
 
-This module is the backend's only access to the disk, together with `lmdb_*.py`.
+This module is the backend's only access to the disk, together with `lmdb_*.py` and
+`database_link.py`.
 """
 
 from __future__ import annotations
@@ -19,15 +20,16 @@ import mmap
 import os
 import sys
 from collections.abc import Generator, Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from itertools import islice
 from pathlib import Path
 
 import lmdb
 
-from trioetcd.actors.backend import checksums
+from trioetcd.actors.backend import checksums, database_link
 from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, KEY, META
 from trioetcd.actors.backend.checksums import StoredSums, Sums
+from trioetcd.actors.backend.database_link import FILE_NAME as FILE_NAME
 from trioetcd.actors.backend.engine import Engine, MapFull, Row
 from trioetcd.actors.backend.errors import DatabaseDamaged, damaged, naming
 from trioetcd.actors.backend.errors import UnusableDatabase as UnusableDatabase
@@ -49,11 +51,11 @@ from trioetcd.wire.support.durable_files import (
 )
 from trioetcd.wire.support.invariant import invariant
 
-FILE_NAME = "db.lmdb"  # etcd's `db` is a bbolt file, which must not be mistaken for this one
 FIRST_MAP_BYTES = 16 << 30  # address space, not memory; doubled when it is too small
 INCOMING_NAME = "incoming.lmdb"  # another member's database while it is being received
 REBUILT_NAME = "rebuilt.lmdb"  # a database while it is being rebuilt from the log
 INCOMING_SYNC_BYTES = 1 << 20  # of either, written to the disk at once: a millisecond or two
+CONVERTED_NAME = "converted.lmdb"  # a database while it is being converted from etcd's
 COPY_SUFFIX = ".copy"  # copy of a slow snapshot; the file is unlinked as soon as it is open
 KEPT_SUFFIX = ".snap.lmdb"  # a received database, after its log index; etcd's is `.snap.db`
 DAMAGED_SUFFIX = ".damaged"  # the last database that was quarantined
@@ -390,8 +392,11 @@ class LMDBEngine:
         try:
             # The table of readers goes first: LMDB resets it on opening, so it fits either file.
             replace_file(lock_of(path), lock_of(self._path))
+            # Before the rename, or a crash could leave the link as the only name of a damaged file.
+            database_link.follow(self._path, path)
             replace_file(path, self._path)
         except OSError:
+            database_link.follow(path, None if self.damage else self._path)
             self._retire(opened)
             raise
         self._switch_to(opened)
@@ -435,6 +440,7 @@ class LMDBEngine:
 
     def quarantine(self) -> None:
         if self._path.exists():
+            database_link.follow(self._path, None)  # deleting the damaged file has to free space
             replace_file(self._path, self._quarantine_path)
         self._switch_to(self._open_stand_in())
         self.damage = f"{self._path} is damaged: it was moved to {self._quarantine_path}"
@@ -563,12 +569,30 @@ class NewDatabase(LMDBEngine):
 
     def __init__(self, directory: Path) -> None:
         super().__init__(directory, fsync=False)
+        database_link.create_first(directory)
 
     def close(self) -> None:
         try:
             self.sync()
         finally:
             super().close()
+
+
+@contextmanager
+def converted_database(directory: Path) -> Iterator[LMDBEngine]:
+    """Yield an empty database, which durably replaces etcd's `db` if the block succeeds."""
+    converted = directory / CONVERTED_NAME
+    remove(converted)
+    try:
+        with closing(LMDBEngine(directory, fsync=False, name=CONVERTED_NAME)) as engine:
+            yield engine
+            engine.sync()
+        replace_file(converted, directory / FILE_NAME)
+    finally:
+        remove(converted)
+    sync_directory(directory)  # etcd's database stays until ours is durable
+    database_link.replace_etcds_database(directory)
+    sync_directory(directory)
 
 
 def _store_sums(opened: OpenDatabase, transaction: lmdb.Transaction[bytes], sums: Sums) -> None:

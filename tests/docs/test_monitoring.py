@@ -55,11 +55,11 @@ async def test_every_metric_is_there(autojump_clock, monkeypatch, tmp_path):
         leader = await cluster.leader()
         assert leader.node is not None
         await leader.caller.put(b"a", b"1")
+        await trio.sleep(5)  # for the first snapshot of the backup
         long_steps().ended("reads", began=trio.current_time() - 1)  # else there are none to show
         leader.node.parts.alarms.activate(1, NOSPACE)
         leader.node.parts.arbiter.note_objection(1, (), Objection.OTHER_HISTORY)
         leader.node.services.comparison.differences.confirmed.add((1, "keys"))
-        await trio.sleep(5)  # for the first snapshot of the backup
         status = leader.node.parts.backup.status
         status.errors["writing"], status.listed = "read-only", [status.history]
         found = await scrape(leader.node)

@@ -61,6 +61,13 @@ def serve_command(kind: str) -> list[str]:
     return [program(release if release in EXTRA else GO[kind])]
 
 
+def prepare_for(kind: str, data_dir: Path) -> None:
+    """Remove the link that releases up to 0.8.0 refuse, as the manual says for going back."""
+    snap = data_dir / "member" / "snap"
+    if kind.startswith("trioetcd:") and (snap / "db.lmdb").exists():
+        (snap / "db").unlink(missing_ok=True)
+
+
 def clean_environment(**extra: str) -> dict[str, str]:
     """Ours without what would configure a server or etcdctl."""
     kept = {k: v for k, v in os.environ.items() if not k.startswith(("ETCD_", "ETCDCTL_"))}
@@ -193,6 +200,7 @@ class Server:
             raise self.failed("ended")
 
     def _spawn(self) -> subprocess.Popen[bytes]:
+        prepare_for(self.kind, self.data_dir)
         return spawn(self._command(), self.home, subprocess.PIPE, self._environment)
 
     def _read_log(self, process: subprocess.Popen[bytes], settled: threading.Event) -> None:

@@ -233,6 +233,16 @@ def replace_file(finished: StrPath, path: StrPath) -> None:
     os.replace(finished, path)
 
 
+def link_file(existing: StrPath, path: StrPath, temporary: StrPath) -> None:
+    """Make `path` a hard link to a file, in one step.  Not durable before `sync_directory`."""
+    Path(temporary).unlink(missing_ok=True)
+    os.link(existing, temporary)
+    try:
+        os.replace(temporary, path)
+    finally:
+        Path(temporary).unlink(missing_ok=True)  # it stays if `path` was that file already
+
+
 # -- Modes and owners
 
 

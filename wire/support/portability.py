@@ -305,13 +305,14 @@ def speculative_bytes(directory: str) -> int:
     It may be as large as the files, and counts as used.  But the files grow into it, and XFS takes
     it back when the disk is full.
     """
-    total = 0
+    by_inode: dict[int, int] = {}  # a file may have several names
     if sys.platform == "linux" and _is_xfs(directory, os.statvfs(directory).f_fsid):
         for name in os.listdir(directory):
             with suppress(FileNotFoundError):  # it was deleted meanwhile
                 status = os.lstat(f"{directory}/{name}")
-                total += max(status.st_blocks * 512 - status.st_size - status.st_blksize, 0)
-    return total
+                excess = status.st_blocks * 512 - status.st_size - status.st_blksize
+                by_inode[status.st_ino] = max(excess, 0)
+    return sum(by_inode.values())
 
 
 @lru_cache(64)

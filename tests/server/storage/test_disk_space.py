@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from types import SimpleNamespace
 
 import pytest
@@ -37,19 +37,15 @@ class SmallDisk(RealDisk):
     def space(self, path):
         if self.is_broken:
             raise OSError(errno.EIO, "input/output error", path)
-        used = 0
+        sizes = {}  # by inode, because the database has two names
         for folder, _, names in os.walk(self.root):
             for name in names:
-                used += _size(f"{folder}/{name}")
+                with suppress(FileNotFoundError):
+                    status = os.stat(f"{folder}/{name}")
+                    sizes[status.st_ino] = status.st_size
+        used = sum(sizes.values())
         self.least = min(self.least, free := self.size - used - self.others)
         return Space(free, self.size, 0)
-
-
-def _size(path):
-    try:
-        return os.stat(path).st_size
-    except FileNotFoundError:
-        return 0
 
 
 @asynccontextmanager

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from trioetcd.actors.backend.database_link import is_foreign
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine, UnusableDatabase, lock_of
 from trioetcd.actors.backend.lmdb_format import MAGIC
@@ -39,7 +40,11 @@ def places(data_dir: str, wal_dir: str = "") -> tuple[str, str]:
 
 def is_go(disk: Disk, data_dir: str) -> bool:
     """Whether etcd wrote the data directory: its database is bbolt's."""
-    return "db" in listed(disk, places(data_dir)[0])
+    snap = places(data_dir)[0]
+    try:
+        return is_foreign(disk, snap)
+    except OSError as error:
+        raise CommandFailed(f"open {error.filename or snap}: {reason(error)}") from error
 
 
 def listed(disk: Disk, directory: str) -> list[str]:
@@ -114,7 +119,7 @@ def as_snapshot(path: str) -> Iterator[str]:
     """The path of a file in etcd's format: `path`, or a temporary conversion if it is a db.lmdb.
 
     Like a copy of etcd's own database, the conversion has no digest.  `member/snap/db`, which
-    scripts for etcd name, stands for the db.lmdb in that directory.
+    scripts for etcd name, stands for the db.lmdb in that directory even if the link is missing.
 
     Raises:
         CommandFailed: the database is damaged, or there is no space to convert it.

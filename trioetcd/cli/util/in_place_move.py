@@ -11,6 +11,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from trioetcd.actors.backend import database_link
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME
 from trioetcd.actors.bolt.reader import BoltCorrupt
@@ -113,6 +114,7 @@ def _to_trioetcd(
         with _making(disk, exchange):
             member = read_member(disk, wal, snap)
             write_for_trioetcd(member, disk, exchange.snap, exchange.wal, open_engine)
+            database_link.create_first(Path(exchange.snap))
         last = member.log_start.index + len(member.entries)
         words = _summary(member.metadata, member.hard_state, last, member.applied.index)
         return words + _swap(disk, exchange, ".etcd") + _version_hint(member.cluster_version)

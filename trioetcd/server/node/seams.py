@@ -120,4 +120,5 @@ def real_databases(settings: NodeSettings) -> Databases:
     """The database of a member; in memory without a data directory."""
     if settings.data_dir is None:
         return Databases(lambda _: MemoryEngine(), lambda _: False)
-    return Databases(partial(LMDBEngine, fsync=settings.fsync, tolerate_damage=True), has_database)
+    open_engine = partial(LMDBEngine, fsync=settings.fsync, tolerate_damage=True)
+    return Databases(open_engine, has_database, are_files=True)

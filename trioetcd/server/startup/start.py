@@ -228,6 +228,7 @@ async def start_node(
         directory = stack.enter_context(closing(DataDirectory(settings, seams.disk, databases)))
         storage, join_request = await _open(settings, seams, directory, log, tls, hooks)
         stack.callback(storage.close)
+        directory.link_database(log)
         with as_start_error():
             if join_request is not None:
                 directory.record_join(storage.member_id)
@@ -261,12 +262,23 @@ async def _open(
     hooks: StartupHooks,
 ) -> tuple[Storage, JoinRequest | None]:
     """Inspect, decide and act.  The entries that were read are freed when raft drops them."""
+    _convert_restore_of_etcd(directory, log)
     facts = inspect(directory, settings)
     situation = Situation(settings, directory, facts, classify(facts, settings), seams.rng, log)
     planner = Planner(situation, seams, hooks.report, is_embedded=hooks.is_embedded)
     own_ports = partial(serve_lobby_at, settings.peer_urls, seams.network, tls.server, log)
     plan = await planner.find_plan(hooks.serve_lobby or own_ports)
     return open_storage(plan, situation), planner.join_request
+
+
+def _convert_restore_of_etcd(directory: DataDirectory, log: Log) -> None:
+    """Raises StartError."""
+    with as_start_error("cannot access data directory: "):
+        is_candidate = directory.databases.are_files and directory.has_foreign_database()
+    if is_candidate:
+        from trioetcd.server.storage.restored_by_etcd import convert_if_never_run  # rarely used
+
+        convert_if_never_run(directory, log)
 
 
 def _assemble(

@@ -3,7 +3,7 @@
 The layout is etcd's, with a few small files more:
 
     member/wal         the log, unless --wal-dir puts it elsewhere
-    member/snap        the database, and snapshot files
+    member/snap        the database, its link `db` (`actors/backend/database_link.py`), snapshots
     member/log-end     how far the log was synced (`actors/wal/log_end.py`)
     member/identity    the ids, and the origin of the history (`healing/identity.py`)
     member/ID.joined   see `DataDirectory.record_join`
@@ -18,13 +18,15 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from trioetcd.actors.backend import database_link
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.cluster.member import auto_promoted_id
 from trioetcd.actors.wal.disk import Disk, Lock, write_file
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.errors import StartError, as_start_error
+from trioetcd.server.errors import StartError, as_start_error, describe_os_error
 from trioetcd.wire.replica_ids import is_replica_id
+from trioetcd.wire.support.log import Log
 
 MOVING = ".moving"  # suffix of a directory that will replace another; see `util migrate`
 _NO_ACCESS = "cannot access data directory: "
@@ -63,6 +65,7 @@ class Databases:
 
     open: Callable[[Path], Engine]  # creates the database if there is none
     exists: Callable[[Path], bool] = lambda _: True
+    are_files: bool = False  # of the operating system, so that they can be linked and converted
 
 
 class DataDirectory:
@@ -71,7 +74,7 @@ class DataDirectory:
     def __init__(self, settings: NodeSettings, disk: Disk, databases: Databases) -> None:
         self.paths = Paths.of(settings)
         self.disk = disk
-        self._databases = databases
+        self.databases = databases
         self._lock: Lock | None = None
         self._backend: Backend | None = None
 
@@ -83,7 +86,7 @@ class DataDirectory:
                 raise StartError(
                     f"`trioetcd util migrate --in-place {paths.root}` was interrupted: run it again"
                 )
-            if self.exists(f"{paths.snap}/db"):
+            if self.has_foreign_database():
                 raise StartError(
                     f"{paths.snap}/db is a database of etcd itself: convert etcd's directory with "
                     f"`trioetcd util migrate --in-place {paths.root}`; if the file is a snapshot, "
@@ -101,7 +104,35 @@ class DataDirectory:
         return any(name.endswith(".wal") for name in self.disk.list(self.paths.wal))
 
     def has_database(self) -> bool:
-        return self._databases.exists(Path(self.paths.snap))
+        return self.databases.exists(Path(self.paths.snap))
+
+    def has_foreign_database(self) -> bool:
+        return database_link.is_foreign(self.disk, self.paths.snap)
+
+    def has_unused_database(self) -> bool:
+        """Whether `db` is no link, but a different database in our format."""
+        return database_link.is_other_database(self.disk, self.paths.snap)
+
+    def link_database(self, log: Log) -> None:
+        """Give the opened database etcd's name for it.  A failure does not stop the member."""
+        if not self.databases.are_files:
+            return
+        snap, is_damaged = self.paths.snap, bool(self.open_backend().engine.damage)
+        try:
+            has_unused = database_link.create(Path(snap), is_damaged=is_damaged)
+            self.disk.sync_directory(snap)
+        except OSError as error:
+            log.warning(
+                "cannot create member/snap/db; a cluster manager may take this member for empty",
+                error=describe_os_error(error),
+            )
+            return
+        if has_unused:
+            log.warning(
+                "member/snap/db was a different copy of a database, which the member does not use; "
+                "delete the copy unless you need it",
+                moved_to=f"{snap}/{database_link.UNUSED_NAME}",
+            )
 
     def is_empty(self) -> bool:
         """Whether nothing here shows that the member has run before.  Raises StartError."""
@@ -120,7 +151,7 @@ class DataDirectory:
         if self._backend is None:
             self.lock()
             self.disk.mkdir(self.paths.snap)
-            self._backend = Backend(self._databases.open(Path(self.paths.snap)))
+            self._backend = Backend(self.databases.open(Path(self.paths.snap)))
         return self._backend
 
     def require_room_for_new_log(self) -> None:

@@ -18,7 +18,7 @@ from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.commands.verify import TIMING
-from trioetcd.cli.util.data_dir import listed, locked, places
+from trioetcd.cli.util.data_dir import is_go, listed, locked, places
 from trioetcd.cli.util.interrupts import unwinding_on_signals
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.offline.salvage import Salvaged, Salvager
@@ -46,7 +46,7 @@ def _salvager(invocation: Invocation, path: str, new_engine: Callable[[], Engine
     disk, parsed = invocation.disk, invocation.parsed
     snap, wal = places(path, parsed.text("wal-dir"))
     names = [name for name in (FILE_NAME, FILE_NAME + DAMAGED_SUFFIX) if name in listed(disk, snap)]
-    if "db" in listed(disk, snap) or not (names or listed(disk, wal)):
+    if is_go(disk, path) or not (names or listed(disk, wal)):
         raise CommandFailed(f"{path} is not a trioetcd data directory")
     settings = NodeSettings(
         election_timeout=parsed.number("election-timeout") / 1000,

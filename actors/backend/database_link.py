@@ -1,0 +1,133 @@
+"""`member/snap/db`: a second name for the database, for programs that were written for etcd.
+
+Cluster managers take that file as the sign that a member has data, and scripts copy it as a backup.
+It is a hard link, because `cp -a`, `rsync -a`, `tar` and `kubectl cp` would not follow a symbolic
+one.  The member never reads data through the link, and runs without it if it cannot be made.
+
+Invariant: unless a copy or a crash has separated the two, the link is the current database, or
+holds PLACEHOLDER while there is none.  All functions block.
+"""
+
+from __future__ import annotations
+
+import errno
+from contextlib import closing, suppress
+from pathlib import Path
+
+from trioetcd.actors.backend.lmdb_format import MAGIC
+from trioetcd.actors.wal.disk import Disk, RealDisk, write_file
+from trioetcd.wire.support.durable_files import link_file
+
+FILE_NAME = "db.lmdb"  # etcd's `db` is a bbolt file, which must not be mistaken for this one
+LINK_NAME = "db"
+UNUSED_NAME = "db.unused"  # a different file that was found in the place of the link
+# Not empty, because bbolt turns an empty file into a database when it opens it.
+PLACEHOLDER = b"trioetcd is replacing a damaged database\n"
+
+_TEMPORARY_NAME = "db.link"
+_HEAD_BYTES = 128 << 10  # includes both meta pages, which change with every commit
+_MAGIC_FIELD = slice(16, 20)  # in both formats, after the header of the first page
+_LMDB, _BOLT = MAGIC.to_bytes(4, "little"), (0xED0CDAED).to_bytes(4, "little")
+
+
+class NotLinked(OSError):
+    """The link could not be made, and no file has its name."""
+
+
+# -- What has the name of the link
+
+
+def is_foreign(disk: Disk, directory: str) -> bool:
+    """Whether another program has written `db`, usually etcd.  Raises OSError."""
+    names = disk.list(directory)
+    if LINK_NAME not in names:
+        return False
+    head = _head(disk, f"{directory}/{LINK_NAME}")
+    if head[_MAGIC_FIELD] == _BOLT:
+        return True
+    if head[_MAGIC_FIELD] == _LMDB or head == PLACEHOLDER:
+        return False
+    # The link shares any damage of the database, and `kubectl cp` turns a link into an empty file.
+    if FILE_NAME in names:
+        return head not in (b"", _head(disk, f"{directory}/{FILE_NAME}"))
+    return not any(name.startswith(FILE_NAME) for name in names)
+
+
+def is_other_database(disk: Disk, directory: str) -> bool:
+    """Whether `db` is a trioetcd database with other contents than `db.lmdb`.  Raises OSError."""
+    head = _head(disk, f"{directory}/{LINK_NAME}")
+    return head[_MAGIC_FIELD] == _LMDB and head != _head(disk, f"{directory}/{FILE_NAME}")
+
+
+def _head(disk: Disk, path: str) -> bytes:
+    """The beginning of a file; empty if the file is missing, or its sectors cannot be read."""
+    try:
+        with closing(disk.open(path)) as file:
+            return file.read(0, _HEAD_BYTES)
+    except OSError as error:
+        if error.errno not in (errno.ENOENT, errno.EIO):
+            raise
+        return b""
+
+
+# -- Changing the link
+
+
+def create(directory: Path, *, is_damaged: bool = False) -> bool:
+    """Link the database.  Returns whether another file had the name, and is kept as UNUSED_NAME.
+
+    Not durable before the directory is synced.  Raises OSError.
+    """
+    disk, link, database = RealDisk(), directory / LINK_NAME, directory / FILE_NAME
+    (directory / _TEMPORARY_NAME).unlink(missing_ok=True)  # a crash may have left a whole database
+    if not is_damaged and _is_same_file(link, database):
+        return False
+    is_kept = _head(disk, str(link)) not in (b"", PLACEHOLDER, _head(disk, str(database)))
+    if is_kept:
+        link_file(link, directory / UNUSED_NAME, directory / _TEMPORARY_NAME)
+    _point(link, None if is_damaged else database)
+    return is_kept
+
+
+def replace_etcds_database(directory: Path) -> None:
+    """Link the database in place of the one that it was converted from.  Raises OSError."""
+    with suppress(NotLinked):  # the startup tries again, and reports the error
+        _point(directory / LINK_NAME, directory / FILE_NAME)
+
+
+def create_first(directory: Path) -> None:
+    """Link a new database, for a manager that looks before the member's first startup."""
+    with suppress(OSError):  # that startup tries again, and reports the error
+        (directory / LINK_NAME).hardlink_to(directory / FILE_NAME)
+
+
+def follow(database: Path, successor: Path | None) -> None:
+    """Move the link from `database` to the file that will replace it, or to the placeholder.
+
+    Never fails, and creates no link: an operator may have removed it for an earlier release.
+    """
+    link = database.with_name(LINK_NAME)
+    with suppress(OSError):  # the next startup tries again, and reports the error
+        if _is_same_file(link, database) or _head(RealDisk(), str(link)) == PLACEHOLDER:
+            _point(link, successor)
+
+
+def _point(link: Path, database: Path | None) -> None:
+    """Replace the link in one step, so that a manager never finds it missing.  Raises OSError."""
+    temporary = link.with_name(_TEMPORARY_NAME)
+    try:
+        if database is None:
+            temporary.unlink(missing_ok=True)  # a crash may have left a link to the database
+            write_file(RealDisk(), str(link), str(temporary), [PLACEHOLDER])
+        else:
+            link_file(database, link, temporary)
+    except OSError as error:
+        link.unlink(missing_ok=True)  # its copies would be outdated backups
+        raise NotLinked(error.errno, error.strerror, str(link)) from error
+
+
+def _is_same_file(one: Path, other: Path) -> bool:
+    try:
+        return one.samefile(other)
+    except FileNotFoundError:
+        return False
