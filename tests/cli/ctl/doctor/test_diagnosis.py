@@ -357,7 +357,7 @@ def cpu_limit(paused: float) -> str:
 def test_stalls_under_a_cpu_limit_are_blamed_on_the_limit():
     before, now = stalls(calls=50) + cpu_limit(30), stalls(calls=56)
     [said] = said_of(cluster(watched(before, now + cpu_limit(30.5)))).splitlines()
-    assert said.startswith("WARNING the CPU limit slows down m3 (m3: limited to 0.1 cores, ")
+    assert said.startswith("ADVICE m3 stalled because of a CPU limit (m3: limited to 0.1 cores, ")
     [said] = said_of(cluster(watched(before, now + cpu_limit(30.01)))).splitlines()
     assert "stalled, mostly while decoding" in said
 
@@ -367,10 +367,10 @@ def test_a_cpu_limit_that_slows_nothing_is_not_reported():
     assert said_of(cluster(watched(counts + cpu_limit(30), counts + cpu_limit(30.5)))) == ""
 
 
-def test_a_cpu_limit_is_named_before_a_disk_that_seems_slow():
+def test_a_cpu_limit_is_named_next_to_a_disk_that_seems_slow():
     one = watched(syncs(95, 5) + cpu_limit(1), syncs(100, 50) + cpu_limit(2))
-    limit, disk = said_of(cluster(one)).splitlines()
-    assert "the CPU limit" in limit
+    disk, limit = said_of(cluster(one)).splitlines()
+    assert "because of a CPU limit" in limit
     assert "the disk is slow" in disk
 
 

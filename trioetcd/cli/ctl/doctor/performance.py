@@ -203,8 +203,8 @@ def _cpu_limits(facts: ClusterFacts) -> Iterator[Finding]:
     limited = sorted(filter(_is_slowed_by_cpu_limit, facts.members), key=name_of)
     if limited:
         yield Finding(
-            Severity.WARNING,
-            f"the CPU limit slows down {', '.join(map(name_of, limited))}",
+            Severity.ADVICE,
+            f"{', '.join(map(name_of, limited))} stalled because of a CPU limit",
             "; ".join(
                 f"{name_of(one)}: limited to {_metrics(one).number(CPU_LIMIT):.3g} cores, throttled"
                 f" for {_increase(one, CPU_PAUSES):.2f} s in the last {_watched_seconds(one):.0f} s"

@@ -177,6 +177,6 @@ def test_stalls_end_without_the_cpu_limit(monkeypatch):
     async def expect(reader: Reader) -> None:
         with monkeypatch.context() as patch:
             patch.setattr(process, "cpu_limit", lambda _: CPULimit(0.1, 0.9 * trio.current_time()))
-            await reader.expect("the CPU limit slows down", advice=["raise the CPU limit"])
+            await reader.expect("stalled because of a CPU limit", advice=["raise the CPU limit"])
 
     until_the_cpu_is_faster(expect)
