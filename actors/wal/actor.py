@@ -8,8 +8,8 @@ Restarts  no: after a failed write or fsync the disk is not trusted again.  Only
 
 All writes that wait become one write and one fdatasync, while the next group gathers in the inbox.
 A step **blocks the event loop** for the fdatasync of a fast disk, but not for that of a slow or
-busy disk; `sync_policy` decides.  The executor makes the system calls, and a step waits for at most
-MAX_WAIT_SECONDS, because a member with peers can still serve without its disk.  Only a member
+busy disk; `sync_policy` decides.  The executor makes the system calls, and a step waits for a few
+milliseconds at most, because a member with peers can still serve without its disk.  Only a member
 without peers saves that handover, and syncs a fast disk on the event loop itself.
 
 Soon after a sync, `LogEndRecorder` records how far the log has come (`log_end.py`).  It uses
@@ -34,7 +34,7 @@ from trioetcd.actors.wal.disk import DiskFull
 from trioetcd.actors.wal.log_end import LogEnd
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import Segment
-from trioetcd.actors.wal.sync_policy import MAX_WAIT_SECONDS, SyncPolicy
+from trioetcd.actors.wal.sync_policy import SyncPolicy
 from trioetcd.actors.wal.writer import LogWriter, NotWritten
 from trioetcd.wire.go import show_duration
 from trioetcd.wire.support.log import Log
@@ -182,13 +182,13 @@ class _Wal:
                 writes = message.writes
             else:
                 calls.append(message)
-        began = self._now()
-        if calls or not self._wal.policy.is_inline(writes, began):
+        policy, began = self._wal.policy, self._now()
+        if calls or not policy.is_inline(writes, began):
             return partial(self._write_on_executor, writes, calls)
         self._append(writes)
         try:
-            if self._wal.has_peers() or not self._wal.policy.is_fast:
-                seconds = self._executor.run_within(MAX_WAIT_SECONDS, self._write_and_sync)
+            if self._wal.has_peers() or not policy.is_fast:
+                seconds = self._executor.run_within(policy.wait_seconds, self._write_and_sync)
             else:
                 seconds = self._write_and_sync()
         except NotWritten:

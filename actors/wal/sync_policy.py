@@ -16,7 +16,7 @@ from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.types import data_bytes
 
 FAST_SECONDS = 0.001  # local flash disks take less, and disks behind a network take more
-MAX_WAIT_SECONDS = 2 * FAST_SECONDS  # for a thread's fdatasync; then the event loop continues
+MAX_WAIT_SECONDS = 0.005  # for a fast disk's thread, which may have to wait for a CPU
 LARGE_GROUP_BYTES = 1 << 20  # takes milliseconds on every disk, so it never runs inline
 
 STEP = 1.25  # factor by which one fdatasync moves the typical duration
@@ -63,6 +63,11 @@ class SyncPolicy:
     @property
     def is_fast(self) -> bool:
         return self._typical < FAST_SECONDS
+
+    @property
+    def wait_seconds(self) -> float:
+        """How long the event loop waits for an inline fdatasync on a thread, at most."""
+        return MAX_WAIT_SECONDS if self.is_fast else FAST_SECONDS
 
     def _may_stall(self, now: float) -> bool:
         """An fdatasync waits for all earlier writes to its disk, those of other processes too."""

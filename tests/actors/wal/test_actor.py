@@ -28,8 +28,8 @@ from trioetcd.actors.wal.reader import read_log
 from trioetcd.actors.wal.records import Encoder, SnapshotRecord
 from trioetcd.actors.wal.sync_policy import (
     AFTER_STALL_FACTOR,
+    FAST_SECONDS,
     LOAD_CHECK_SECONDS,
-    MAX_WAIT_SECONDS,
     SAMPLE_EVERY,
     SyncPolicy,
 )
@@ -264,7 +264,7 @@ async def test_once_a_disk_has_become_slow_the_event_loop_waits_only_for_short_s
     bench.executor, bench.has_peers = executor, has_peers
 
     def sync_slowly(self: LogWriter) -> None:
-        autojump_clock.jump(2 * MAX_WAIT_SECONDS)
+        autojump_clock.jump(3 * FAST_SECONDS)
         sync(self)
 
     monkeypatch.setattr(LogWriter, "sync", sync_slowly)
@@ -284,7 +284,7 @@ async def test_once_a_disk_has_become_slow_the_event_loop_waits_only_for_short_s
         await blocked_writes(20)
         executor.waits.clear()
         assert await blocked_writes(2 * SAMPLE_EVERY) == 0
-        assert executor.waits == [MAX_WAIT_SECONDS] * 2
+        assert executor.waits == [FAST_SECONDS] * 2
         nursery.cancel_scope.cancel()
 
 
