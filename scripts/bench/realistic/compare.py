@@ -3,7 +3,7 @@
     python scripts/bench.py realistic                       # all loads
     python scripts/bench.py realistic --baseline COMMIT     # with a column for that commit
     python scripts/bench.py realistic --members 1 locks kubernetes@500 puts puts:user
-    python scripts/bench.py realistic --deployments zones,regions,loopback ycsb-a@200
+    python scripts/bench.py realistic --deployments zones,regions,loopback ycsb-a@300
     python scripts/bench.py realistic --round-trip 10 --sync-delay 1 ycsb-a@300
 
 A load is a workload of workloads.go, or `idle`.  It runs at full speed, unless `@RATE` gives the
@@ -53,7 +53,7 @@ WORKLOADS = ("ycsb-a", "ycsb-b", "ycsb-e", "ycsb-f", "kubernetes", "discovery", 
 WRITES = ("puts", "transactions")
 KNOWN = (*WORKLOADS, "gets", *WRITES)
 MIN_KEYS = 6000  # with fewer, some callers of the Kubernetes workload would have no node
-ORDINARY_RATE = 200  # operations a second; between regions, ten callers cannot make many more
+ORDINARY_RATE = 300  # operations a second
 FULL_SPEED = [Load(name) for name in WORKLOADS]
 DEFAULT_LOADS = {  # by the number of members
     3: [IDLE, *(Load(name, ORDINARY_RATE) for name in WORKLOADS), *FULL_SPEED],

@@ -25,6 +25,10 @@ import (
 
 const deadline = 20 * time.Second // of each call, and for the last watch events
 
+// At a fixed rate, YCSB has enough callers for all arrivals. Between regions, calls would otherwise
+// queue in the client, and a slightly slower server would seem many times slower.
+const pacedCallers = 100
+
 var (
 	endpoints = flag.String("endpoints", "127.0.0.1:2379", "all members, separated by commas")
 	name      = flag.String("workload", "", "a workload of workloads.go, or fill")
@@ -59,6 +63,9 @@ func main() {
 	workload, ok := workloads[*name]
 	if !ok {
 		log.Fatalf("there is no workload %q", *name)
+	}
+	if *rate > 0 && strings.HasPrefix(*name, "ycsb") {
+		workload.callers = pacedCallers
 	}
 	callers := newCallers(workload.callers, workload.clients)
 	operate := workload.prepare(callers)

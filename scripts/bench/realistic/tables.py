@@ -11,9 +11,9 @@ from scripts.bench.servers import Server
 
 _MILLISECONDS, _CORES, _RATE = (1000, "{:.1f} ms"), (100, "{:.0f} % of a core"), (1, "{:,.0f}")
 SUMMARY = {  # by the name of each figure: the title of its row, its factor and its format
-    "ycsb-a@200 get median": ("Median latency of a get, at 200 calls a second", *_MILLISECONDS),
-    "ycsb-a@200 put median": ("Median latency of a put, at 200 calls a second", *_MILLISECONDS),
-    "ycsb-a@200 cpu": ("CPU time of all members, at 200 calls a second", *_CORES),
+    "ycsb-a@300 get median": ("Median latency of a get, at 300 calls a second", *_MILLISECONDS),
+    "ycsb-a@300 put median": ("Median latency of a put, at 300 calls a second", *_MILLISECONDS),
+    "ycsb-a@300 cpu": ("CPU time of all members, at 300 calls a second", *_CORES),
     "kubernetes rate": ("Kubernetes, operations a second", *_RATE),
     "discovery rate": ("Service discovery, operations a second", *_RATE),
     "locks rate": ("Locks a second", *_RATE),
