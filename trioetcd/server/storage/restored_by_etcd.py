@@ -53,7 +53,10 @@ def convert_if_never_run(directory: DataDirectory, log: Log) -> None:
                 log.info("converting the database that etcd has restored", path=path)
                 _convert(reader, start, Path(directory.paths.snap), log)
         except (BoltCorrupt, HasV2Keys, ValueError) as error:
-            raise StartError(f"{failure}{path}: {error}; restore the snapshot again") from error
+            raise StartError(
+                f"cannot convert the directory that etcd has restored: {path}: {error}; restore "
+                "the snapshot again"
+            ) from error
 
 
 def _start_of_restore(directory: DataDirectory) -> Snapshot | None:
