@@ -111,7 +111,6 @@ class Leader:
                 return
         if now >= self._heartbeat_at:
             self._heartbeat_at = now + config.heartbeat_interval
-            self._reads.forget_fastest()
             self.replication.send_heartbeats(self._reads.rounds.context)
             self.replication.send_replica_heartbeats()
 
@@ -245,7 +244,6 @@ class Leader:
     def configuration_changed(self, now: float) -> None:
         raft = self._raft
         self.replication.follow_configuration(active=True)
-        self._reads.forget_fastest()  # they may be no quorum any more
         self._losing_vote = not raft.configuration.is_voter(raft.id)
         self._vote_lost_at = raft.log.committed if self._losing_vote else 0
         self._maybe_commit()  # the new quorum may have reached a higher index

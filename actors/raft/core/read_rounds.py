@@ -7,10 +7,6 @@ commit index, sends its number with every heartbeat from then on, and is confirm
 returned that number or a later one. A read that comes in while a round is under way waits for the
 next: an earlier round proves nothing about it. In a cluster of three a follower's own request
 replaces a round; see `LeaderReads.requested`.
-
-Any quorum is proof, so most rounds go only to the followers that were the fastest. They are chosen
-anew after each of the leader's regular heartbeats. Those go to all followers and carry the newest
-round, so a chosen follower that falls silent delays reads once, for a heartbeat interval at most.
 Source: Raft thesis §6.4; etcd-io/raft read_only.go.
 """
 
@@ -40,7 +36,6 @@ class _Round:
     number: int
     index: int
     reads: list[WaitingRead]
-    is_broadcast: bool  # it has gone to all followers
 
 
 class ReadRounds:
@@ -54,8 +49,6 @@ class ReadRounds:
         self._open_reads = 0
         self._last_number = 0
         self._returned: dict[NodeID, int] = {}  # the highest number each member has returned
-        # The quorum to which rounds go.  While it is None, they go to all followers.
-        self.fastest: set[NodeID] | None = None
 
     @property
     def context(self) -> int:
@@ -75,8 +68,7 @@ class ReadRounds:
     def open(self, commit_index: int) -> None:
         """Start a round for all gathered reads; heartbeats must be sent after this."""
         self._last_number += 1
-        is_broadcast = self.fastest is None
-        self._open.append(_Round(self._last_number, commit_index, self.gathering, is_broadcast))
+        self._open.append(_Round(self._last_number, commit_index, self.gathering))
         self._open_reads += len(self.gathering)
         self.gathering = []
         self._returned[self._node] = self._last_number
@@ -96,8 +88,6 @@ class ReadRounds:
             finished = self._open.popleft()
             self._open_reads -= len(finished.reads)
             reads += [(read, finished.index) for read in finished.reads]
-            if finished.is_broadcast and self.fastest is None:
-                self.fastest = {node for node, last in self._returned.items() if last >= proven}
         return reads
 
 
@@ -130,12 +120,8 @@ class LeaderReads:
         """Send heartbeats for the gathered reads, unless the commit index may be outdated."""
         if self._has_committed_in_term():
             self.rounds.open(self._raft.log.committed)
-            self._replication.send_heartbeats(self.rounds.context, only=self.rounds.fastest)
+            self._replication.send_heartbeats(self.rounds.context)
             self._answer_confirmed()
-
-    def forget_fastest(self) -> None:
-        """Send rounds to all followers, until one of these rounds has shown the fastest quorum."""
-        self.rounds.fastest = None
 
     def returned(self, node: NodeID, number: int) -> None:
         """`node` has answered a heartbeat of this round."""

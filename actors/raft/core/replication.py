@@ -7,8 +7,6 @@ Source: Raft thesis §3.5, §10.2.1; etcd-io/raft raft.go (maybeSendAppend, step
 
 from __future__ import annotations
 
-from collections.abc import Container
-
 from trioetcd.actors.raft.core.context import RaftContext
 from trioetcd.actors.raft.core.progress import PROBE, REPLICATE, SNAPSHOT, Inflights, Progress
 from trioetcd.actors.raft.core.ready import PeerStatus
@@ -203,16 +201,13 @@ class Replication:
             heartbeat.commit = min(progress.match, commit)
             raft.send(heartbeat)
 
-    def send_heartbeats(self, context: int, only: Container[NodeID] | None = None) -> None:
-        """Send heartbeats to all followers, or `only` to some; replicas get their own.
+    def send_heartbeats(self, context: int) -> None:
+        """Send heartbeats to all but replicas; `context` is the newest round of reads, or 0.
 
-        `context` is the newest round of reads, or 0.
         Source: etcd-io/raft `sendHeartbeat`.
         """
         raft = self._raft
         for peer, progress in self.followers:
-            if only is not None and peer not in only:
-                continue
             raft.send(
                 Message(
                     MessageType.HEARTBEAT,

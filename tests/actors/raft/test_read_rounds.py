@@ -128,51 +128,13 @@ def test_a_followers_request_proves_that_the_leader_leads_if_both_are_a_quorum(
     assert (MessageType.READ_INDEX_REPLY in kinds) is proves
 
 
-def asked_followers(cluster: Cluster) -> set[int]:
-    """Make a read on the leader, and return the members to which its round goes."""
-    cluster.read(1)
-    asked = {message.to for message in cluster.network if message.type is MessageType.HEARTBEAT}
-    cluster.settle()
-    return asked
-
-
-@pytest.mark.parametrize("size", [3, 5])
-def test_rounds_go_to_the_fastest_quorum_until_the_next_regular_heartbeat(size: int):
-    cluster = Cluster(size)
-    cluster.elect(1)
-    for _ in range(2):
-        rounds = [asked_followers(cluster) for _ in range(3)]
-        assert [len(asked) for asked in rounds] == [size - 1, size // 2, size // 2]
-        cluster.run(cluster[1].config.heartbeat_interval)
-    assert len(cluster.members[1].answered) == 6
-
-
-def test_a_chosen_follower_that_falls_silent_delays_reads_only_until_the_next_heartbeat():
+@pytest.mark.parametrize("silent", [2, 3])
+def test_a_follower_that_falls_silent_delays_no_read(silent: int):
     cluster = Cluster(3)
     cluster.elect(1)
-    asked_followers(cluster)
-    [chosen] = asked_followers(cluster)
-    cluster.crash(chosen)
-    answered = cluster.members[1].answered
-    token = cluster.read(1)
-    cluster.settle()
-    assert token not in answered
-    for _ in range(3):
-        cluster.run(cluster[1].config.heartbeat_interval)
-        assert token in answered
-        for _ in range(3):
-            token = cluster.read(1)
-            cluster.settle()
-            assert token in answered
-
-
-def test_only_a_round_that_went_to_all_followers_shows_the_fastest():
-    reads = rounds()
-    reads.fastest = {1, 2}
-    reads.open(5)
-    reads.fastest = None
-    reads.open(5)
-    for node, number, fastest in ((2, 1, None), (3, 2, {1, 3})):
-        reads.returned(node, number)
-        reads.confirmed(THREE)
-        assert reads.fastest == fastest
+    for count in range(4):
+        if count == 2:
+            cluster.crash(silent)
+        token = cluster.read(1)
+        cluster.settle()
+        assert token in cluster.members[1].answered
