@@ -415,13 +415,13 @@ class _Committer:
         if self._handle.damage:
             self._scrub.skip_pass()
             return
-        began = trio.current_time()
+        steps, began = long_steps(), trio.current_time()
         try:
             if self._scrub.step():
                 self._handle.scrubs += 1
         except DatabaseDamaged as error:
             self._handle.set_damage(str(error))
-        long_steps().ended("scrub", began)
+        steps.ended("scrub", began)
 
     async def _check(self) -> None:
         """Verify the whole database on the executor."""
