@@ -62,12 +62,16 @@ def is_other_database(disk: Disk, directory: str) -> bool:
 def _head(disk: Disk, path: str) -> bytes:
     """The beginning of a file; empty if the file is missing, or its sectors cannot be read."""
     try:
-        with closing(disk.open(path)) as file:
-            return file.read(0, _HEAD_BYTES)
-    except OSError as error:
-        if error.errno not in (errno.ENOENT, errno.EIO):
-            raise
+        file = disk.open(path)
+    except FileNotFoundError:
         return b""
+    with closing(file):
+        try:
+            return file.read(0, _HEAD_BYTES)
+        except OSError as error:
+            if error.errno != errno.EIO:
+                raise
+            return b""
 
 
 # -- Changing the link
@@ -104,11 +108,14 @@ def create_first(directory: Path) -> None:
 def follow(database: Path, successor: Path | None) -> None:
     """Move the link from `database` to the file that will replace it, or to the placeholder.
 
-    Never fails, and creates no link: an operator may have removed it for an earlier release.
+    Creates no link: an operator may have removed it for an earlier release.  Raises OSError only if
+    the present link cannot be examined.
     """
     link = database.with_name(LINK_NAME)
-    with suppress(OSError):  # the next startup tries again, and reports the error
-        if _is_same_file(link, database) or _head(RealDisk(), str(link)) == PLACEHOLDER:
+    if not link.exists():
+        return
+    if _is_same_file(link, database) or _head(RealDisk(), str(link)) == PLACEHOLDER:
+        with suppress(OSError):  # the next startup tries again, and reports the error
             _point(link, successor)
 
 
