@@ -36,7 +36,6 @@ def damage(member: Path, earlier: Path, file: str, kind: str) -> None:
             opened.write(bytes(BLOCK) if kind == "zeroed" else random.Random(1).randbytes(BLOCK))
     if kind == "missing":
         path.unlink()
-        path.with_name("db").unlink(missing_ok=True)  # the database's other name
     elif kind == "stale":
         shutil.copy(earlier / path.relative_to(member), path)
 

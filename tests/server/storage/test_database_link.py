@@ -207,9 +207,27 @@ async def test_an_earlier_copy_in_place_of_the_link_is_kept_and_reported(data_di
 async def test_a_member_does_not_begin_empty_next_to_a_backup(data_dir, tmp_path):
     snap_of(tmp_path / "new").mkdir(parents=True)
     shutil.copy(snap_of(data_dir) / "db", backup := snap_of(tmp_path / "new") / "db")
-    with pytest.raises(StartError, match="a copy of a database without its log"):
-        await value_in(tmp_path / "new")
+    for _ in range(2):
+        with pytest.raises(StartError, match="a copy of a database without its log"):
+            await value_in(tmp_path / "new")
     assert backup.read_bytes() == (snap_of(data_dir) / "db").read_bytes()
+
+
+async def test_a_member_of_which_only_the_link_remains_recovers_from_its_peers(tmp_path):
+    async with open_cluster(3, settings=NodeSettings(data_dir=tmp_path)) as cluster:
+        member = cluster[0]
+        async with member.client() as client:
+            await client.put("key", "value")
+        snap = Path(member.parts.rows.engine.name).parent
+        await cluster.stop(member)
+        shutil.rmtree(snap.parent / "wal")
+        (snap / "db.lmdb").unlink()
+        remains = (snap / "db").read_bytes()
+        await cluster.start(member)
+        async with cluster[0].client() as client:
+            assert (await client.get("key")).value == b"value"
+        assert is_linked(snap)
+        assert (snap / "db.unused").read_bytes() == remains
 
 
 async def test_the_last_name_of_a_needed_database_is_kept_and_named(data_dir, tmp_path):

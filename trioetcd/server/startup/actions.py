@@ -59,12 +59,18 @@ def open_storage(plan: Plan, situation: Situation) -> Storage:
 
 def bootstrap(plan: Plan, situation: Situation) -> Storage:
     """Create a log that begins, as in etcd, with the entries that add the initial members."""
-    settings = situation.settings
+    settings, directory = situation.settings, situation.directory
+    if directory.has_unused_database():  # an operator may have put a backup there
+        raise StartError(
+            f"{directory.paths.snap}/db is a copy of a database without its log: use `trioetcd "
+            "util snapshot restore --skip-hash-check` and a new directory, or move the file "
+            "away to start without data"
+        )
     members = initial_members(settings.bootstrap_cluster, settings.cluster_token)
     ids = members[settings.name].id, cluster_id(member.id for member in members.values())
     entries = first_entries(members.values())
     state = HardState(FIRST_TERM, 0, len(entries))
-    return _create(situation.directory, Identity(*ids, Origin(EMPTY)), entries, state)
+    return _create(directory, Identity(*ids, Origin(EMPTY)), entries, state)
 
 
 def join(plan: Plan, situation: Situation) -> Storage:

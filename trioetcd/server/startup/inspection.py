@@ -21,7 +21,7 @@ from trioetcd.actors.wal.reader import read_metadata, read_past_damage
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.errors import StartError, as_start_error
+from trioetcd.server.errors import as_start_error
 from trioetcd.server.healing.beginning import first_in_log, seed_in
 from trioetcd.server.healing.identity import Identity, read_identity
 from trioetcd.server.healing.request_digests import RequestDigests
@@ -39,7 +39,6 @@ def inspect(directory: DataDirectory, settings: NodeSettings) -> Facts | None:
     """
     directory.lock()
     if directory.is_empty():
-        _refuse_lone_copy(directory)
         return None
     disk, paths = directory.disk, directory.paths
     with as_start_error():
@@ -59,17 +58,6 @@ def inspect(directory: DataDirectory, settings: NodeSettings) -> Facts | None:
             identity=read_identity(disk, paths.identity),
             log_end=read_end(disk, paths.log_end, metadata or b""),
         )
-
-
-def _refuse_lone_copy(directory: DataDirectory) -> None:
-    """A member must not begin empty where an operator has put a backup.  Raises StartError."""
-    with as_start_error():
-        if directory.has_unused_database():
-            raise StartError(
-                f"{directory.paths.snap}/db is a copy of a database without its log: use `trioetcd "
-                "util snapshot restore --skip-hash-check` and a new directory, or move the file "
-                "away to start without data"
-            )
 
 
 def _read_log(
