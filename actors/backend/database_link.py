@@ -17,12 +17,14 @@ from pathlib import Path
 from trioetcd.actors.backend.lmdb_format import MAGIC
 from trioetcd.actors.wal.disk import Disk, RealDisk, write_file
 from trioetcd.wire.support.durable_files import link_file
+from trioetcd.wire.support.log import Log
 
 FILE_NAME = "db.lmdb"  # etcd's `db` is a bbolt file, which must not be mistaken for this one
 LINK_NAME = "db"
 UNUSED_NAME = "db.unused"  # a different file that was found in the place of the link
 # Not empty, because bbolt turns an empty file into a database when it opens it.
 PLACEHOLDER = b"trioetcd is replacing a damaged database\n"
+MISSING_WARNING = "cannot create member/snap/db; a cluster manager may take this member for empty"
 
 _TEMPORARY_NAME = "db.link"
 _HEAD_BYTES = 128 << 10  # includes both meta pages, which change with every commit
@@ -105,18 +107,20 @@ def create_first(directory: Path) -> None:
         (directory / LINK_NAME).hardlink_to(directory / FILE_NAME)
 
 
-def follow(database: Path, successor: Path | None) -> None:
+def follow(database: Path, successor: Path | None, log: Log) -> None:
     """Move the link from `database` to the file that will replace it, or to the placeholder.
 
     Creates no link: an operator may have removed it for an earlier release.  Raises OSError only if
-    the present link cannot be examined.
+    the present link cannot be examined, or can be neither moved nor removed.
     """
     link = database.with_name(LINK_NAME)
     if not link.exists():
         return
     if _is_same_file(link, database) or _head(RealDisk(), str(link)) == PLACEHOLDER:
-        with suppress(OSError):  # the next startup tries again, and reports the error
+        try:
             _point(link, successor)
+        except NotLinked as error:  # the next startup tries again
+            log.warning(MISSING_WARNING, error=f"{link}: {error.strerror}")
 
 
 def _point(link: Path, database: Path | None) -> None:

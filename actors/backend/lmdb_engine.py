@@ -50,6 +50,7 @@ from trioetcd.wire.support.durable_files import (
     sync_large_file,
 )
 from trioetcd.wire.support.invariant import invariant
+from trioetcd.wire.support.log import Log, NullLog
 
 FIRST_MAP_BYTES = 16 << 30  # address space, not memory; doubled when it is too small
 INCOMING_NAME = "incoming.lmdb"  # another member's database while it is being received
@@ -103,6 +104,7 @@ class LMDBEngine:
         name: str = FILE_NAME,
         map_bytes: int | None = None,
         tolerate_damage: bool = False,
+        log: Log | None = None,
     ) -> None:
         """Open or create the database called `name` in `directory`.
 
@@ -122,6 +124,7 @@ class LMDBEngine:
         self._next: OpenDatabase | None = None  # the database that will replace this one
         self._is_renamed = fsync  # the name is not durable yet; at first this is not known
         self._fsync = fsync
+        self._log = log or NullLog()
         self._map_bytes = map_bytes or FIRST_MAP_BYTES
         self._checked: dict[Path, Sums] = {}  # the kept database that was checked last
         self._retired: list[Closeable] = []  # files and copies to close on the executor
@@ -393,11 +396,11 @@ class LMDBEngine:
             # The table of readers goes first: LMDB resets it on opening, so it fits either file.
             replace_file(lock_of(path), lock_of(self._path))
             # Before the rename, or a crash could leave the link as the only name of a damaged file.
-            database_link.follow(self._path, path)
+            database_link.follow(self._path, path, self._log)
             replace_file(path, self._path)
         except OSError:
-            database_link.follow(path, None if self.damage else self._path)
             self._retire(opened)
+            database_link.follow(path, None if self.damage else self._path, self._log)
             raise
         self._switch_to(opened)
         self.damage = ""
@@ -440,7 +443,8 @@ class LMDBEngine:
 
     def quarantine(self) -> None:
         if self._path.exists():
-            database_link.follow(self._path, None)  # deleting the damaged file has to free space
+            # Deleting the damaged file has to free its space.
+            database_link.follow(self._path, None, self._log)
             replace_file(self._path, self._quarantine_path)
         self._switch_to(self._open_stand_in())
         self.damage = f"{self._path} is damaged: it was moved to {self._quarantine_path}"

@@ -152,9 +152,11 @@ async def test_a_member_runs_without_a_link_rather_than_with_an_outdated_one(
     async with open_node(NodeSettings(data_dir=data_dir)) as node, node.client() as client:
         await client.maintenance.defragment()
         assert not (snap_of(data_dir) / "db").exists()
+        [at_once] = warnings(caplog)
     await write(data_dir, "later")
-    [warning] = warnings(caplog)
-    assert "cannot create member/snap/db" in warning
+    [_, at_startup] = warnings(caplog)
+    assert "cannot create member/snap/db" in at_once
+    assert "cannot create member/snap/db" in at_startup
 
 
 # -- Copies

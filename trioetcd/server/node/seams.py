@@ -29,6 +29,7 @@ from trioetcd.server.node.components import Seams
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.wire.net.network import Network
 from trioetcd.wire.support import portability
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ClientTLS
 
 if TYPE_CHECKING:
@@ -116,9 +117,9 @@ async def _executor(name: str, settings: NodeSettings, stack: AsyncExitStack) ->
     return await stack.enter_async_context(DedicatedThread(name))
 
 
-def real_databases(settings: NodeSettings) -> Databases:
+def real_databases(settings: NodeSettings, log: Log | None = None) -> Databases:
     """The database of a member; in memory without a data directory."""
     if settings.data_dir is None:
         return Databases(lambda _: MemoryEngine(), lambda _: False)
-    open_engine = partial(LMDBEngine, fsync=settings.fsync, tolerate_damage=True)
+    open_engine = partial(LMDBEngine, fsync=settings.fsync, tolerate_damage=True, log=log)
     return Databases(open_engine, has_database, are_files=True)

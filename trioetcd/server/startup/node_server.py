@@ -106,7 +106,7 @@ async def serve_node(
         await nursery.start(client_ports.group.run)
         hooks.serve_early = partial(_serve_early, listen, places, tls, log, probes)
         hooks.serve_lobby = partial(_serve_lobby, places, tls, log)
-        databases = real_databases(settings)
+        databases = real_databases(settings, log)
         async with (
             real_seams(settings, network, tls.peers.client, None, None, None) as seams,
             start_node(settings, seams, databases, log=log, tls=tls.peers, hooks=hooks) as node,

@@ -135,7 +135,7 @@ async def open_node(
         client_urls = tuple(url for place in places for url in place.urls)
         settings = _with_defaults(settings, client_urls)
         between = peer_tls or peer_tls_of(settings, log)
-        databases = real_databases(settings) if engine is None else Databases(lambda _: engine)
+        databases = real_databases(settings, log) if engine is None else Databases(lambda _: engine)
         async with (
             real_seams(settings, network, between.client, disk, password_worker, rng) as seams,
             _started(

@@ -122,10 +122,7 @@ class DataDirectory:
             has_unused = database_link.create(Path(snap), is_damaged=is_damaged)
             self.disk.sync_directory(snap)
         except OSError as error:
-            log.warning(
-                "cannot create member/snap/db; a cluster manager may take this member for empty",
-                error=describe_os_error(error),
-            )
+            log.warning(database_link.MISSING_WARNING, error=describe_os_error(error))
             return
         if has_unused:
             log.warning(
