@@ -367,10 +367,11 @@ def test_a_cpu_limit_that_slows_nothing_is_not_reported():
     assert said_of(cluster(watched(counts + cpu_limit(30), counts + cpu_limit(30.5)))) == ""
 
 
-def test_a_cpu_limit_is_named_next_to_a_disk_that_seems_slow():
+def test_a_cpu_limit_is_named_before_a_disk_that_seems_slow():
     one = watched(syncs(95, 5) + cpu_limit(1), syncs(100, 50) + cpu_limit(2))
-    disk, limit = said_of(cluster(one)).splitlines()
+    limit, disk = said_of(cluster(one)).splitlines()
     assert "because of a CPU limit" in limit
+    assert "also make a disk or a network seem slow" in limit
     assert "the disk is slow" in disk
 
 

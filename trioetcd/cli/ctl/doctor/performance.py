@@ -188,6 +188,10 @@ def _watched_seconds(one: MemberFacts) -> float:
     return max(one.asked_at - (one.earlier or one).asked_at, WATCH_SECONDS)
 
 
+def _has_slow_io(one: MemberFacts) -> bool:
+    return bool(_slow_files(one) or _slow_percentile(one, ROUND_TRIP))
+
+
 def _is_slowed_by_cpu_limit(one: MemberFacts) -> bool:
     """Whether the member is slow, and has been paused for long enough to explain that.
 
@@ -195,7 +199,7 @@ def _is_slowed_by_cpu_limit(one: MemberFacts) -> bool:
     """
     stalls = sum(_increase(one, STALLS, kind=kind) for kind in KINDS)
     tolerated = STALLS_PER_SECOND * _watched_seconds(one)
-    is_slow = stalls > tolerated or bool(_slow_files(one) or _slow_percentile(one, ROUND_TRIP))
+    is_slow = stalls > tolerated or _has_slow_io(one)
     return is_slow and _increase(one, CPU_PAUSES) >= PAUSE_PER_STALL * max(stalls, tolerated)
 
 
@@ -203,14 +207,18 @@ def _cpu_limits(facts: ClusterFacts) -> Iterator[Finding]:
     limited = sorted(filter(_is_slowed_by_cpu_limit, facts.members), key=name_of)
     if limited:
         yield Finding(
-            Severity.ADVICE,
+            # As grave as its symptoms, so that it precedes them and leaves the exit status alone.
+            Severity.WARNING if any(map(_has_slow_io, limited)) else Severity.ADVICE,
             f"{', '.join(map(name_of, limited))} stalled because of a CPU limit",
             "; ".join(
                 f"{name_of(one)}: limited to {_metrics(one).number(CPU_LIMIT):.3g} cores, throttled"
                 f" for {_increase(one, CPU_PAUSES):.2f} s in the last {_watched_seconds(one):.0f} s"
                 for one in limited
             ),
-            ("# remove or raise the CPU limit: resources.limits.cpu, CPUQuota= or Docker's cpus",),
+            (
+                "# remove or raise the CPU limit (resources.limits.cpu, CPUQuota= or Docker's "
+                "cpus) first, because its pauses also make a disk or a network seem slow",
+            ),
         )
 
 
