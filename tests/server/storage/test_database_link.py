@@ -243,6 +243,24 @@ async def test_the_last_name_of_a_needed_database_is_kept_and_named(data_dir, tm
     assert await value_in(only) == b"later"
 
 
+@pytest.mark.parametrize("has_tried_to_start", [False, True])
+async def test_salvage_names_the_last_name_of_a_database_and_the_loss(
+    data_dir, has_tried_to_start, tmp_path, capfd
+):
+    restore(snap_of(data_dir) / "db", only := tmp_path / "restored")
+    await write(only, "later")
+    (snap_of(only) / "db.lmdb").unlink()
+    if has_tried_to_start:  # which leaves an empty database
+        with pytest.raises(StartError):
+            await value_in(only)
+    assert util(["salvage", str(only), f"--output={tmp_path}/partial"]) != 0
+    printed = capfd.readouterr().out
+    assert "rename it to db.lmdb" in printed
+    assert "earlier data are missing" in printed
+    shutil.copy(snap_of(only) / "db", snap_of(only) / "db.lmdb")
+    assert util(["salvage", str(only), f"--output={tmp_path}/whole"]) == 0
+
+
 @pytest.mark.parametrize("command", ["cp snapshot", "mv snapshot", "mv snapshot.gz"])
 async def test_a_snapshot_in_place_of_the_database_is_refused(data_dir, command, tmp_path):
     async with open_node(NodeSettings(data_dir=data_dir)) as node, node.client() as client:

@@ -137,10 +137,10 @@ class Salvager:
                 if bucket != KEY:
                     _copy_bucket(file, commit, bucket, found)
             _copy_keys(file, commit, found)
-        if commit.sums is None:
-            found.doubts.append(f"{path} has no usable checksums: any row may be wrong")
         if not Backend(found.engine).applied_index and not found.doubts:  # a new, empty file
             self._doubt_empty_start(found)
+        if commit.sums is None:
+            found.doubts.append(f"{path} has no usable checksums: any row may be wrong")
         return found
 
     # -- The log

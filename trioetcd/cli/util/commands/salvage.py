@@ -10,6 +10,7 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from trioetcd.actors.backend.database_link import is_other_database
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_engine import DAMAGED_SUFFIX, FILE_NAME, LMDBEngine
 from trioetcd.actors.bolt.snapshot_file import file_pieces
@@ -35,8 +36,11 @@ def run_salvage(invocation: Invocation) -> None:
         raise CommandFailed(f"{output} exists")
     with unwinding_on_signals(), _stopped(disk, path), _scratch(output) as new_engine:
         found = _salvager(invocation, path, new_engine).salvage()
+        unread = _unread_databases(disk, path)
         if not found.index and found.revision <= 1:
-            raise CommandFailed(f"nothing in {path} is readable")
+            raise CommandFailed("; ".join([f"nothing in {path} is readable", *unread]))
+        if found.doubts:
+            found.doubts[:0] = unread
         with closing(found.engine.snapshot()) as snapshot:
             write_file(disk, output, f"{output}.part", file_pieces(snapshot))
     _report(invocation, found, output)
@@ -54,6 +58,17 @@ def _salvager(invocation: Invocation, path: str, new_engine: Callable[[], Engine
     )
     databases = [f"{snap}/{name}" for name in names]
     return Salvager(disk, databases, wal, f"{path}/member/log-end", settings, new_engine)
+
+
+def _unread_databases(disk: Disk, path: str) -> list[str]:
+    """A doubt about `db` if it is no link.  It may be another cluster's, so it is not a source."""
+    snap, _ = places(path)
+    if not is_other_database(disk, snap):
+        return []
+    return [
+        f"{snap}/db was not read: if it is what remains of this member's deleted database, rename "
+        f"it to {FILE_NAME}"
+    ]
 
 
 @contextmanager
