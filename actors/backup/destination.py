@@ -103,7 +103,7 @@ class Directory:
 
     def files(self, folder: str) -> dict[str, Stored]:
         found, path = {}, f"{self.url}/{folder}"
-        with _errors(path):
+        with _errors(self.url, path):
             for name in self._disk.list(path):
                 with suppress(FileNotFoundError):  # it was removed meanwhile
                     status = os.stat(f"{path}/{name}")
@@ -112,49 +112,53 @@ class Directory:
 
     def put(self, path: str, data: bytes) -> None:
         path = f"{self.url}/{path}"
-        with _errors(os.path.dirname(path)):
+        with _errors(self.url, os.path.dirname(path)):
             write_file(self._disk, path, _temporary(path), [data])
 
     def begin(self, path: str) -> Upload:
-        return _FileUpload(self._disk, f"{self.url}/{path}")
+        return _FileUpload(self._disk, self.url, f"{self.url}/{path}")
 
     def read(self, path: str) -> Iterator[bytes]:
         path = f"{self.url}/{path}"
-        with _errors(path), closing(self._disk.open(path)) as file:
+        with _errors(self.url, path), closing(self._disk.open(path)) as file:
             for offset in range(0, file.size, READ_BYTES):
                 yield file.read(offset, READ_BYTES)
 
     def delete(self, path: str) -> None:
         path = f"{self.url}/{path}"
-        with _errors(os.path.dirname(path)), suppress(FileNotFoundError):
+        with _errors(self.url, os.path.dirname(path)), suppress(FileNotFoundError):
             self._disk.unlink(path)
 
 
 class _FileUpload:
     """Keeps no descriptor between calls, so that `abort` shares none with a thread that hangs."""
 
-    def __init__(self, disk: RealDisk, path: str) -> None:
+    def __init__(self, disk: RealDisk, archive: str, path: str) -> None:
         self._disk = disk
+        self._archive = archive
         self._path = path
         self._folder = os.path.dirname(path)
         self._temporary = _temporary(path)
         self._size = 0
-        with _errors(self._folder):
+        with _errors(self._archive, self._folder):
             disk.create(self._temporary, 0).close()
 
     def write(self, data: bytes) -> None:
-        with _errors(self._folder), closing(self._disk.append(self._temporary, self._size)) as file:
+        with (
+            _errors(self._archive, self._folder),
+            closing(self._disk.append(self._temporary, self._size)) as file,
+        ):
             file.write(data)
             file.datasync()  # each part: one sync of a gigabyte would delay the WAL's
         self._size += len(data)
 
     def finish(self) -> None:
-        with _errors(self._folder):
+        with _errors(self._archive, self._folder):
             self._disk.rename(self._temporary, self._path)
             self._disk.sync_directory(self._folder)
 
     def abort(self) -> None:
-        with _errors(self._folder), suppress(FileNotFoundError):
+        with _errors(self._archive, self._folder), suppress(FileNotFoundError):
             self._disk.unlink(self._temporary)
 
 
@@ -164,10 +168,11 @@ def _temporary(path: str) -> str:
 
 
 @contextmanager
-def _errors(path: str) -> Iterator[None]:
+def _errors(archive: str, path: str = "") -> Iterator[None]:
+    """Raise the errors about the archive, or about a path in it, as DestinationError."""
     try:
         yield
     except OSError as error:
         kind = FileMissing if isinstance(error, FileNotFoundError) else DestinationError
-        why = (error.strerror or str(error)).lower() + sandbox_hint(error)
-        raise kind(f"{path}: {why}") from error
+        why = (error.strerror or str(error)).lower() + sandbox_hint(error, directory=archive)
+        raise kind(f"{path or archive}: {why}") from error

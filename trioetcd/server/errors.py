@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -10,6 +11,9 @@ from trioetcd.actors.wal.disk import DataDirLocked
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.support.sandbox import sandbox_hint
+
+# From creating a directory next to a mount point or a link, and from renaming it to that name.
+_BAD_PLACE = (errno.EACCES, errno.EROFS, errno.EBUSY, errno.ENOTDIR)
 
 
 class StartError(Exception):
@@ -25,6 +29,20 @@ def as_start_error(prefix: str = "") -> Iterator[None]:
         raise StartError(str(error)) from error
     except OSError as error:
         raise StartError(prefix + describe_os_error(error)) from error
+
+
+@contextmanager
+def creating_log(wal: str) -> Iterator[None]:
+    """Explain why a new log, which is built next to `wal` and then renamed, cannot be there."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in _BAD_PLACE:
+            raise
+        raise StartError(
+            f"cannot create the log in {wal}; if it is a mount point or a link, give a directory "
+            f"inside it as --wal-dir; the error was: {describe_os_error(error)}"
+        ) from error
 
 
 def describe_os_error(error: OSError) -> str:

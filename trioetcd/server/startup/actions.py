@@ -21,7 +21,7 @@ from trioetcd.actors.wal.log_end import read_end
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.errors import StartError, as_start_error
+from trioetcd.server.errors import StartError, as_start_error, creating_log
 from trioetcd.server.healing.beginning import seed_in
 from trioetcd.server.healing.evidence import Evidence
 from trioetcd.server.healing.identity import Identity
@@ -156,7 +156,8 @@ def _create(
     directory.require_room_for_new_log()
     directory.remove(paths.identity, paths.log_end)  # they may remain from an earlier log
     backend = directory.open_backend()
-    log = LogWriter.create(disk, paths.wal, identity.metadata, entries=entries, state=state)
+    with creating_log(paths.wal):
+        log = LogWriter.create(disk, paths.wal, identity.metadata, entries=entries, state=state)
     return Storage(identity, log, backend, disk, paths, state, entries, is_new=True)
 
 

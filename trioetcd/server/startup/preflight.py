@@ -13,7 +13,7 @@ from trioetcd.actors.auth.tokens import BadTokenOptions, JWTSettings
 from trioetcd.actors.wal.disk import Disk, DiskFull, write_file
 from trioetcd.actors.wal.segments import SEGMENT_BYTES
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.errors import StartError, as_start_error, describe_os_error
+from trioetcd.server.errors import StartError, as_start_error, creating_log
 from trioetcd.server.node.components import Seams
 from trioetcd.server.startup.actions import Situation
 from trioetcd.server.startup.disk_state import Condition
@@ -40,7 +40,8 @@ def _check_storage(settings: NodeSettings, directory: DataDirectory) -> None:
     try:
         for path in (member, directory.paths.snap):
             _try_files(disk, path)
-        _try_log_directory(disk, wal)
+        with creating_log(wal):
+            _try_log_directory(disk, wal)
     except DiskFull as error:
         disk.mkdir(parent := os.path.dirname(wal) or ".")
         data, log = disk.space(member), disk.space(parent)
@@ -86,13 +87,7 @@ def _try_log_directory(disk: Disk, wal: str) -> None:
         if TRIAL_FILE in disk.list(scratch):
             disk.unlink(f"{scratch}/{TRIAL_FILE}")
     disk.sync_directory(scratch)
-    try:
-        disk.rename(scratch, wal)
-    except OSError as error:
-        raise StartError(
-            f"cannot create the log in {wal}: {describe_os_error(error)}; if it is a mount point "
-            "or a link, give a directory inside it as --wal-dir"
-        ) from error
+    disk.rename(scratch, wal)
     disk.sync_directory(os.path.dirname(wal) or ".")
 
 
