@@ -142,6 +142,9 @@ async def test_usual_values_get_no_warning(settings):
         (NodeSettings, "max_txn_ops", None),
         (NodeSettings, "quota_bytes", None),
         (NodeSettings, "root_password", None),
+        (NodeSettings, "tokens", "simple"),
+        (NodeSettings, "tracing", True),
+        (NodeSettings, "join", None),
         (NodeSettings, "retention", 3600),
         (NodeSettings, "compaction", 3600),
         (CompactionSettings, "retention", "1h"),
@@ -150,6 +153,11 @@ async def test_usual_values_get_no_warning(settings):
 def test_a_value_of_the_wrong_type_is_refused_with_its_field(kind, name, value):
     with pytest.raises(TypeError, match=f"`{name}` must be"):
         kind(**{name: value})
+
+
+def test_an_infinite_quota_is_refused():
+    with pytest.raises(ValueError, match="`quota_bytes` must be finite"):
+        NodeSettings(quota_bytes=float("inf"))
 
 
 @pytest.mark.parametrize("heartbeat", [0.1, 100])
@@ -164,6 +172,8 @@ async def test_an_election_timeout_in_milliseconds_runs_with_a_warning(heartbeat
         ("name", None, ""),
         ("max_learners", "3", 3),
         ("max_learners", None, 1),
+        ("max_learners", "", 1),
+        ("scrub_interval", "", 0),
         ("scrub_interval", "2.5", 2.5),
         ("scrub_interval", "1m", 60),
         ("retention", Retention(max_wals="3", max_snapshots=None), Retention(max_wals=3)),

@@ -405,6 +405,10 @@ class NodeSettings:
         _check_type("retention", self.retention, Retention)
         _check_numbers(self.retention)
         _check_type("compaction", self.compaction, CompactionSettings)
+        if self.tokens:
+            _check_type("tokens", self.tokens, SimpleTokenSettings, JWTSettings)
+        if self.tracing:
+            _check_type("tracing", self.tracing, TracingSettings)
 
     def _check_texts(self) -> None:
         for name in ("name", "cluster_token", "founders", "initial_cluster"):
@@ -423,6 +427,8 @@ class NodeSettings:
                 _check_not_negative(name, getattr(self, name))
         for name, count in asdict(self.retention).items():
             _check_not_negative(f"retention.{name}", count)
+        if self.quota_bytes == math.inf:
+            raise ValueError("`quota_bytes` must be finite; a negative number turns the quota off")
 
     def _check_times(self) -> None:
         for name in ("heartbeat_interval", "election_timeout"):
@@ -483,9 +489,9 @@ def _is_utf_8(text: str) -> bool:
 
 
 def _convert_count(settings: object, name: str) -> None:
-    """Replace None by the default, and a text such as "3" by its number."""
+    """Replace None or "" by the default, and a text such as "3" by its number."""
     value = getattr(settings, name)
-    if value is None:
+    if value in (None, ""):
         value = getattr(type(settings), name)
     elif isinstance(value, str):
         with suppress(ValueError):  # `_check_numbers` refuses the text by name
@@ -494,17 +500,18 @@ def _convert_count(settings: object, name: str) -> None:
 
 
 def _convert_seconds(settings: object, name: str) -> None:
-    """Replace None by 0, and a text such as "3" or "3s" by its seconds."""
+    """Replace None or "" by 0, and a text such as "3" or "3s" by its seconds."""
     value = getattr(settings, name)
     if isinstance(value, str):
         with suppress(BadValue):  # `_check_numbers` refuses the text by name
             value = read_duration(f"{value}s" if value[-1:].isdigit() else value)
-    object.__setattr__(settings, name, 0 if value is None else value)
+    object.__setattr__(settings, name, 0 if value in (None, "") else value)
 
 
-def _check_type(setting: str, value: object, kind: type) -> None:
-    if not isinstance(value, kind):
-        raise TypeError(f"`{setting}` must be a {kind.__name__}, not {type(value).__name__}")
+def _check_type(setting: str, value: object, *kinds: type) -> None:
+    if not isinstance(value, kinds):
+        names = " or a ".join(kind.__name__ for kind in kinds)
+        raise TypeError(f"`{setting}` must be a {names}, not {type(value).__name__}")
 
 
 def _check_numbers(
@@ -531,9 +538,11 @@ def _check_not_negative(setting: str, value: float | None, unit: str = "") -> No
         raise ValueError(f"`{setting}` is {value}, but must be 0 or more {unit}".rstrip())
 
 
-def _urls(setting: str, urls: Iterable[str]) -> tuple[str, ...]:
+def _urls(setting: str, urls: Iterable[str] | None) -> tuple[str, ...]:
     if isinstance(urls, str):
         raise TypeError(f"the URLs in {setting} must be a tuple: ({urls!r},)")
+    if urls is None:
+        raise TypeError(f"`{setting}` must be a tuple of URLs, not None")
     return tuple(urls)
 
 
