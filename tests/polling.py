@@ -8,7 +8,8 @@ returns False only for "not yet". If it sees something that must never happen, i
 
 import inspect
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any, TypeVar
 
 import trio
@@ -50,7 +51,7 @@ async def until(
     interval: float = INTERVAL_SECONDS,
 ) -> Any:
     """Return the first true result of `condition`, which may be async, or raise NotInTime."""
-    with trio.move_on_after(seconds):
+    with trio.move_on_after(seconds), _keeping_violations():
         while True:
             result = condition()
             if inspect.iscoroutine(result):
@@ -59,6 +60,20 @@ async def until(
                 return result
             await trio.sleep(interval)
     raise _not_in_time(seconds, what)
+
+
+@contextmanager
+def _keeping_violations() -> Iterator[None]:
+    """If a deadline interrupts the cleanup after a failed check, raise that failure."""
+    try:
+        yield
+    except trio.Cancelled as cancelled:
+        error = cancelled.__context__
+        while error is not None:
+            if is_violation(error):
+                raise error from None
+            error = error.__context__
+        raise
 
 
 def wait_until(

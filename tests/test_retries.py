@@ -68,6 +68,17 @@ async def test_real_timeouts_are_missed_deadlines(autojump_clock):
             assert is_missed_deadline(raised.value)
 
 
+async def test_a_late_cleanup_does_not_hide_the_failed_check_of_a_condition(autojump_clock):
+    async def condition():
+        try:
+            raise LostWrite
+        finally:
+            await trio.sleep_forever()
+
+    with pytest.raises(LostWrite):
+        await until(condition, 1)
+
+
 def test_a_timeout_of_asyncio_is_a_missed_deadline():
     with pytest.raises(TimeoutError) as raised:
         asyncio.run(asyncio.wait_for(asyncio.Event().wait(), 0.001))
@@ -113,3 +124,27 @@ def test_any_other_failure_prevents_the_second_run(pytester, monkeypatch, argume
     pytester.makepyfile(SUITE)
     options = ["--missed-deadlines=list", "--tb=no", *arguments]
     assert pytester.runpytest_inprocess(*options, plugins=[retries]).ret == status
+
+
+THREAD = """
+import threading
+from tests.sim.checks.violations import LostWrite
+
+def test_thread():
+    def check(): raise {error}
+    (thread := threading.Thread(target=check)).start()
+    thread.join()
+    {ending}
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("error", ["AssertionError", "LostWrite"])
+@pytest.mark.parametrize("ending", ["pass", "raise TimeoutError"])
+def test_a_failed_check_in_a_thread_is_final(pytester, pytestconfig, monkeypatch, error, ending):
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    filters = "\n    ".join(["always", *pytestconfig.getini("filterwarnings")])
+    pytester.makeini(f"[pytest]\nfilterwarnings = {filters}")
+    pytester.makepyfile(THREAD.format(error=error, ending=ending))
+    options = ["--missed-deadlines=list", "--all-realtime", "--tb=no"]
+    assert pytester.runpytest_inprocess(*options, plugins=[retries]).ret == 1
