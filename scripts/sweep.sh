@@ -14,7 +14,7 @@ export CI=1 # a part that skips tests has not passed
 
 TEST_PARTS=8
 SOAK_PARTS=3
-PART_MINUTES=45 # the workflow's limit; if a part comes close, raise the numbers above
+PART_MINUTES=45 # without the installation; if a part comes close, raise the numbers above
 mapfile -t PARTS < <(seq -f tests-%g $TEST_PARTS && seq -f soak-%g $SOAK_PARTS)
 PARTS+=(pypy newest-python lowest-dependencies machines-{image,systemd,kubernetes,rollouts})
 PROGRAMS+=("${FOR_MACHINES[@]}")
@@ -57,12 +57,13 @@ soak() {
 }
 
 run_part() {
+    local seeded=--sweep-seed=$seed
     case $1 in
-    tests-*) slow_tests --part="${1#tests-}/$TEST_PARTS" --sweep-seed="$seed" && second_runs ;;
+    tests-*) slow_tests --part="${1#tests-}/$TEST_PARTS" "$seeded" && second_runs ;;
     soak-*) soak "${1#soak-}" ;;
-    pypy) pypy_tests "${SCHEDULED_ON_PYPY[@]}" -m "" && second_runs ;;
-    newest-python) newest_python_tests -m "not realtime" && check_types_on darwin && check_types_on win32 ;;
-    lowest-dependencies) lowest_dependencies_tests -m "not realtime" ;;
+    pypy) pypy_tests "${SCHEDULED_ON_PYPY[@]}" -m "" "$seeded" && second_runs ;;
+    newest-python) newest_python_tests -m "not realtime" "$seeded" && check_types_on darwin && check_types_on win32 ;;
+    lowest-dependencies) lowest_dependencies_tests -m "not realtime" "$seeded" ;;
     machines-*) .venv/bin/python -m tests.machines "${1#machines-}" ;;
     esac
 }

@@ -56,7 +56,9 @@ def seed_offset(request: pytest.FixtureRequest) -> int:
 
 
 def _offset(item: pytest.Item) -> int:
-    return item.config.option.sweep_seed if item.get_closest_marker("slow") else 0
+    # A case that is selected alone is its test's whole sample, and is then not marked as slow.
+    may_be_slow = any(map(item.get_closest_marker, ("slow", "quick", "sweep")))
+    return item.config.option.sweep_seed if may_be_slow else 0
 
 
 @pytest.hookimpl(wrapper=True)

@@ -35,7 +35,7 @@ jobs:
           - machines-kubernetes
           - machines-rollouts
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 65 # 45 for the part, and the rest for the installation and the quick tests
     # The tests compare with this Debian release's etcd, and create network namespaces and mounts.
     # The machines also need cgroups, which only the host's hierarchy can give them.
     container:
@@ -54,4 +54,5 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: .ci/run --sweeps ${{ matrix.part }}
+      # A job that is run again keeps its seed, because another seed does not make up for a failure.
+      - run: .ci/run --sweeps --seed $((GITHUB_RUN_ID % 1000000000 + 1)) ${{ matrix.part }}
