@@ -37,4 +37,6 @@ jobs:
         with:
           python-version: "3.13"
       - run: python -m venv .venv && .venv/bin/pip install -e ".[dev]" torch
+      # The tests would be skipped if torch had moved these modules.
+      - run: .venv/bin/python -c "from torch.distributed.elastic import multiprocessing, rendezvous"
       - run: env -u CI .venv/bin/pytest -m "" tests/interop/torchrun
