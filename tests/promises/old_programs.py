@@ -58,5 +58,8 @@ def run_pytest(clone: Path, *arguments: str) -> int:
         command = [sys.executable, "-m", "pytest", *options, *arguments]
         done = subprocess.run(command, cwd=clone, capture_output=True, text=True)
     assert_in_time(done.returncode != ONLY_DEADLINES_MISSED, done.stdout + done.stderr)
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert done.returncode == 0, (
+        f"{done.stdout}{done.stderr}\nThese are an earlier release's tests, in {clone}. See "
+        '"The last release\'s tests" in CONTRIBUTING.md.'
+    )
     return sum(map(int, re.findall(r"(\d+) passed", done.stdout.splitlines()[-1])))
