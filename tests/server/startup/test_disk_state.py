@@ -120,6 +120,18 @@ def test_a_restored_database_is_not_combined_with_an_old_log():
     assert "holds a restored database" in state.problem
 
 
+def test_a_restore_that_has_not_written_to_the_wal_dir_is_told_so():
+    files = MemberFiles(database(len(VOTERS), FIRST_TERM))
+    facts = replace(files.situation().facts, log=None, log_ids=None, has_log_directory=False)
+    settings = replace(files.settings, wal_dir="/mnt/wal/etcd")
+    assert "gets a new log" in classify(facts, settings).problem
+    restored = replace(facts.database, seed=digest(b"restored keys"))
+    state = classify(replace(facts, database=restored), settings)
+    assert state.condition is Condition.UNUSABLE
+    assert "its disk is mounted" in state.problem
+    assert "give the restore the same --wal-dir" in state.problem
+
+
 @pytest.mark.parametrize("stored", [Identity(2, 0xC), Identity(1, 0xD)])
 def test_the_log_of_another_member_or_cluster_is_not_used(stored):
     files = MemberFiles(database(LAST_INDEX))

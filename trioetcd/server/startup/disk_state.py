@@ -193,6 +193,11 @@ def _mismatch(facts: Facts, settings: NodeSettings) -> str:
     """
     paths, database, stored, ids = facts.paths, facts.database, facts.identity, facts.log_ids
     if settings.wal_dir and not facts.has_log_directory:
+        if database.is_restored:
+            return (
+                f"{paths.snap} holds a restored database, but {paths.wal} is missing: check that "
+                "its disk is mounted, and give the restore the same --wal-dir as the member"
+            )
         return (
             f"{facts.log_error}: check --wal-dir and that its disk is mounted; if the log is lost, "
             "create that directory, and the member gets a new log from its cluster"
