@@ -10,7 +10,10 @@ from trioetcd import Client
 from trioetcd.cli.ctl.long_work import MAX_SECONDS
 from trioetcd.cli.ctl.session import TIMED_OUT
 from trioetcd.client import Queue
+from trioetcd.wire.errors import EtcdError, RequestTimeout
+from trioetcd.wire.grpc.server.service import UnaryCall
 from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.pb import etcdserverpb
 
 pytestmark = pytest.mark.slow
 LONG = {
@@ -21,13 +24,41 @@ LONG = {
     "lease revoke 1": "LeaseRevoke",
     "defrag": "Defragment",
     "endpoint hashkv": "HashKV",
+    "quota set a --keys 5": "Set",
 }
 
 
-def delay(monkeypatch, method: str, seconds: float, *, has_leader: bool = True) -> None:
-    async def call(self, path, *arguments, **how):
-        if path.endswith(f"/{method}"):
+def delay(
+    monkeypatch,
+    method: str,
+    seconds: float,
+    *,
+    has_leader: bool = True,
+    error: EtcdError | None = None,
+) -> None:
+    """Let the server hold back its responses, while it enforces each call's grpc-timeout."""
+
+    def held(reply):
+        async def later(call, message):
             await trio.sleep(seconds)
+            call.refuse(error) if error else reply(call, message)
+
+        def hold(call, message):
+            if call.method.path.endswith(f"/{method}") and is_held(call):
+                trio.lowlevel.spawn_system_task(later, call, message)
+            else:
+                reply(call, message)
+
+        return hold
+
+    def is_held(call) -> bool:
+        """Probes are not."""
+        return method != "Range" or not etcdserverpb.RangeRequest.FromString(call.payload).keys_only
+
+    for name in ("reply", "reply_in_pieces"):
+        monkeypatch.setattr(UnaryCall, name, held(getattr(UnaryCall, name)))
+
+    async def call(self, path, *arguments, **how):
         response = await real(self, path, *arguments, **how)
         if path.endswith("/Status") and not has_leader:
             response.leader = 0
@@ -42,9 +73,12 @@ async def test_only_a_limit_that_the_user_has_set_ends_it(line, monkeypatch, aut
     async with open_terminal() as terminal, terminal.client() as client:
         await client.put("a", "1")
         await client.grant_lease(600, 1)
+        await client.put("a", "2")
+        await client.grant_lease(600, 2)
         delay(monkeypatch, LONG[line], 20)
         limited = await terminal.run(*line.split(), "--command-timeout=5s", stdin=b"\n\n\n")
-        done = await terminal.run(*line.split(), stdin=b"\n\n\n")
+        again = line.replace("2", "3").replace("1", "2")  # the first call has had its effect
+        done = await terminal.run(*again.split(), stdin=b"\n\n\n")
     assert TIMED_OUT in limited.err
     assert done.status == 0, done
     assert done.err.splitlines()[0].endswith(": 6 s")
@@ -56,6 +90,21 @@ async def test_a_dead_cluster_is_reported_as_soon_as_ever(line, autojump_clock):
     done = await Terminal(MemoryNetwork()).run(*line.split(), stdin=b"\n\n\n")
     assert TIMED_OUT in done.err.splitlines()[0]
     assert trio.current_time() - began < 6
+    assert "applied" not in done.err
+
+
+@pytest.mark.parametrize("line", ["del a --prefix", "txn", "lease revoke 1"])
+@pytest.mark.parametrize("flags", [(), ("--command-timeout=3s",)])
+async def test_a_write_that_times_out_may_have_been_applied(
+    line, flags, monkeypatch, autojump_clock
+):
+    async with open_terminal() as terminal, terminal.client() as client:
+        await client.grant_lease(600, 1)
+        delay(monkeypatch, LONG[line], 7, error=RequestTimeout())
+        done = await terminal.run(*line.split(), *flags, stdin=b"\ndel a --prefix\n\n\n")
+    assert done.status == 1
+    cause = TIMED_OUT if flags else RequestTimeout.text
+    assert f"{cause}; the change may have been applied" in done.err
 
 
 @pytest.mark.parametrize(

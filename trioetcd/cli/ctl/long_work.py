@@ -14,8 +14,10 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from trioetcd.cli.ctl.session import A, Session
+from trioetcd.cli.ctl.session import A, Session, error_text
+from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.progress import Progress
+from trioetcd.client.errors import MaybeApplied
 from trioetcd.client.transport.endpoints import Kind
 from trioetcd.client.values import ALL
 from trioetcd.wire.errors import EtcdError, PermissionDenied
@@ -28,6 +30,7 @@ if TYPE_CHECKING:
 PROBE_SECONDS = 1.0  # between two probes, and before the first
 TICK_SECONDS = 2.0  # the default limit is no multiple, so a dead cluster's error comes alone
 MAX_SECONDS = 3600.0  # for a call to a server that responds to all probes
+MAYBE_APPLIED = "the change may have been applied, or may still be: check before you repeat it"
 _STATUS = "/etcdserverpb.Maintenance/Status"
 
 
@@ -41,7 +44,7 @@ async def long_call(
     is_write: bool = False,
 ) -> A:
     """Like `Session.call`; `what` names the work for the user."""
-    async with long_work(session, what, is_read=not is_write):
+    async with long_work(session, what, is_read=not is_write, is_write=is_write):
         return await session.call(path, request, kind, is_write=is_write, seconds=inf)
 
 
@@ -72,21 +75,33 @@ async def long_work(
     max_seconds: float = MAX_SECONDS,
     *,
     is_read: bool = False,
+    is_write: bool = False,
 ) -> AsyncIterator[None]:
     """Like `Session.limit`, but each response of the cluster or `endpoint` restarts the default."""
     if not endpoint:
         await session.client()  # it has to be opened outside of any cancel scope
-    began, seconds = trio.current_time(), session.parsed.seconds("command-timeout")
+    seconds = inf if session.has_own_limit else session.parsed.seconds("command-timeout")
+    has_responded = False
 
     async def probe() -> None:
-        while not session.has_own_limit:
-            await trio.sleep(PROBE_SECONDS)
-            if await _responds(session, endpoint, is_read=is_read):
-                limit.deadline = min(trio.current_time() + seconds, began + max_seconds)
+        # The deadline that moves is not around the block: a call sends its deadline to the server.
+        nonlocal has_responded
+        with trio.move_on_after(seconds) as patience:
+            while True:
+                await trio.sleep(PROBE_SECONDS)
+                if await _responds(session, endpoint, is_read=is_read):
+                    has_responded, patience.deadline = True, trio.current_time() + seconds
+        limit.cancel()
 
-    with session.limit(endpoint=endpoint) as limit:
-        async with elapsed_time(session, what), background_tasks(probe):
-            yield
+    try:
+        with session.limit(0 if session.has_own_limit else max_seconds, endpoint) as limit:
+            async with elapsed_time(session, what), background_tasks(probe):
+                yield
+    except (CommandFailed, MaybeApplied) as error:
+        if not (is_write and has_responded):
+            raise
+        cause = error_text(error) if isinstance(error, EtcdError) else error.text
+        raise CommandFailed(f"{cause}; {MAYBE_APPLIED}") from error
 
 
 @asynccontextmanager
