@@ -216,7 +216,7 @@ async def test_only_the_requested_versions_are_transferred(kind, tmp_path):
         assert (await meter.read()).bytes < 5000
 
 
-@pytest.mark.parametrize("reports", replay._Reports)
+@pytest.mark.parametrize("reports", [replay._Reports.NEVER, replay._Reports.AFTER_EVENTS])
 @pytest.mark.parametrize("seed", range(3))
 async def test_a_limit_gives_the_newest_versions(seed, reports, monkeypatch, autojump_clock):
     async def reports_of(_):

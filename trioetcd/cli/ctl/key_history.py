@@ -132,14 +132,15 @@ class KeyHistory:
                 return await _bisect(end - distance + 1, end - distance // 2, is_absent)
             distance *= 2
         found = 0  # the key may have existed between two of those reads
-        async for event in Replay(self.session, self.key, b"", start, end, puts=False).events():
-            found = event.revision
-        if found:
-            return found
-        # An old etcd is silent while it skips a long series of puts, so that watch may end early.
-        async with aclosing(Replay(self.session, self.key, b"", start, end).events()) as events:
-            first = await anext(events, None)
-        return await _bisect(first.revision, end, is_absent) if first else 0
+        replay = Replay(self.session, self.key, b"", start, end, needs_puts=False)
+        async with aclosing(replay.events()) as events:
+            async for event in events:
+                found = event.revision
+                if not event.is_delete:  # this server would send all versions
+                    break
+            else:
+                return found
+        return await _bisect(found, end, is_absent)
 
     async def _at(self, revision: int, *, keys_only: bool = False) -> KeyValue | None:
         client = await self.session.client()

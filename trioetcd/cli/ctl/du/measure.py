@@ -27,7 +27,7 @@ from trioetcd.actors.mvcc.usage import DatabaseFile, KeyUsage, Tally
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli.ctl.key_history import KeyHistory
 from trioetcd.cli.ctl.member_http import UserPages, unreachable_reason
-from trioetcd.cli.ctl.replay import Replay
+from trioetcd.cli.ctl.replay import EndUnknown, Replay
 from trioetcd.cli.ctl.session import Session, error_text
 from trioetcd.cli.du.ledger import NoLedger, open_ledger
 from trioetcd.cli.du.report import Measurement
@@ -133,7 +133,7 @@ class _Meter:
                 return Measurement(self.tally, database)
         except (Compacted, WatchCompacted):
             why = "it was compacted while it was being read"
-        except NoLedger as error:
+        except (NoLedger, EndUnknown) as error:
             why = error.text
         self.tally.clear()
         async for page in self._listing(0):
@@ -184,7 +184,7 @@ class _Meter:
         with open_ledger(self.tally) as ledger:
             async for page in self._listing(first):
                 ledger.add((kv.key, kv.value) for kv in page)
-            replay = Replay(self.session, start, end, first, last, checks_keys=False)
+            replay = Replay(self.session, start, end, first, last)
             async for event in replay.events():
                 if event.is_delete or event.revision > first:  # the listing has the puts
                     ledger.add([(event.key, None if event.is_delete else event.value)])
