@@ -22,6 +22,8 @@ READER, PARTIAL = "--user=reader:secret", "--user=partial:secret"
 ARGUMENTS = {
     "import": [
         f"FULL {ROOT}",
+        f"FULL {READER}",
+        f"FULL --prune {READER}",
         f"FULL --force {ROOT}",
         f"FULL --prune {ROOT}",
         f"FULL --prune --force {ROOT}",
@@ -112,6 +114,9 @@ async def test_a_dry_run_reports_what_the_real_run_does(command, kind, tmp_path)
                 assert (await client.get_prefix(prefix)).revision == before.revision
                 real = await Terminal(None).run(*words)
                 assert outcome(dry) == outcome(real), line
+                assert "were not" not in dry.err.replace("were not imported", ""), line
+                if "would be refused" in dry.err:
+                    assert (dry.status, json.loads(dry.out)["refused"]) == (0, True)
                 if not real.out:  # it has failed, possibly after some writes
                     continue
                 old = {kv.key: kv.mod_revision for kv in before}

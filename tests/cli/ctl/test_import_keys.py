@@ -307,3 +307,15 @@ async def test_the_notes_are_text_and_are_neither_exported_nor_imported(terminal
     assert everything.replace("\n", "").isprintable()
     assert "99" not in everything
     assert "trioetcd/import" not in (await terminal.run("export")).out
+
+
+@pytest.mark.slow
+async def test_a_dry_run_ends_with_the_refusal_and_promises_no_deletions(terminal, export):
+    for key in "ab":
+        await terminal.run("put", key, "mine")
+    terminal.err = terminal.out
+    words = ("import", export("a=1", 10), "--prune", "--dry-run")
+    summary, condition, warning = (await terminal.run(*words)).out.splitlines()
+    assert condition.endswith("would be refused, and change and delete nothing")
+    assert warning.startswith("warning: the import would be refused")
+    assert (await terminal.run(*words, "--force")).out == f"{summary}\n"

@@ -209,26 +209,30 @@ async def _import(invocation: Invocation, path: str, lines: _Lines) -> None:
             await writer.write_all(_items(lines), bar)
         return writer
 
+    conflict = ""
+    if existing and not is_forced:
+        writer = await write_all(_Mode.COMPARE)
+        conflict = writer.conflict(count)
     if is_dry:
-        writer = await write_all(_Mode.TRY)
-        if not is_forced and (conflict := writer.conflict(count)):
-            session.console.complain(f"warning: the import would be refused: {conflict}")
+        if not conflict:  # or else the real run would not get as far as a write
+            writer = await write_all(_Mode.TRY)
+            conflict = "" if is_forced else writer.conflict(count)
+    elif conflict:
+        raise CommandFailed(conflict)
     else:
-        needs_check = existing and not is_forced
-        if needs_check and (conflict := (await write_all(_Mode.COMPARE)).conflict(count)):
-            raise CommandFailed(conflict)
         async with _recording(notes):
             if not head.since:
                 await notes.save_revision(UNFINISHED)
             writer = await write_all(_Mode.WRITE)
     tally = writer.tally
     if invocation.parsed.is_on("prune"):
-        tally["deleted"] += await _prune(session, head.prefix, lines, _try if is_dry else _write)
+        send = _try if is_dry else _write
+        tally["deleted"] += await _prune(session, head.prefix, lines, None if conflict else send)
     elif not head.since:
         tally["others"] = max(existing - tally["existing"], 0)
     if not is_dry:
         await notes.save_revision(head.revision)
-    _show(invocation, path, head, count, tally)
+    _show(invocation, path, head, count, tally, conflict)
 
 
 def _validate(path: str, lines: _Lines) -> tuple[FileHeader, int, Item | None]:
@@ -475,15 +479,16 @@ async def _prune(
     session: Session,
     prefix: bytes,
     lines: _Lines,
-    send: Callable[[Session, Sequence[Item]], Awaitable[object]],
+    send: Callable[[Session, Sequence[Item]], Awaitable[object]] | None,
 ) -> int:
-    """Send the deletions of the keys that are not in the file, and return their number."""
+    """Count the keys that are not in the file, and pass their deletions to `send`, if any."""
     kept = {item.key for item in _items(lines)}
     deletions: list[Item] = []
 
     async def send_deletions(batch: list[Item]) -> None:
         progress.show(f"pruning {len(deletions)} keys: at {_describe(batch[0])}")
-        await send_batch(batch, partial(send, session), _describe, _ABOUT_ONE_KEY)
+        if send:
+            await send_batch(batch, partial(send, session), _describe, _ABOUT_ONE_KEY)
 
     with Progress(session.console) as progress:
         async for kv in keys_at(session, *prefix_range(prefix), 0, keys_only=True):
@@ -505,7 +510,9 @@ async def _count(session: Session, prefix: bytes) -> int:
 # The summary
 
 
-def _show(invocation: Invocation, path: str, head: FileHeader, count: int, tally: Tally) -> None:
+def _show(
+    invocation: Invocation, path: str, head: FileHeader, count: int, tally: Tally, conflict: str
+) -> None:
     keys = f"{count} key{'s' * (count != 1)}"
     begin = f"{path} is whole: {keys}" if invocation.parsed.is_on("dry-run") else f"{keys} imported"
     changes = [f"{tally[what]} {what}" for what in ("new", "changed", "deleted") if tally[what]]
@@ -515,9 +522,15 @@ def _show(invocation: Invocation, path: str, head: FileHeader, count: int, tally
             f"keys in the cluster that are not in the file: {tally['others']} (--prune deletes "
             "them)\n"
         )
+    if conflict and invocation.parsed.is_on("prune"):
+        text += "without --force, the import would be refused, and change and delete nothing\n"
     numbers = {what: tally[what] for what in ("new", "changed", "deleted", "same", "others")}
     found = {"keys": count, "revision": head.revision, **numbers}
+    if conflict:
+        found["refused"] = True
     invocation.session.show(own_answer(text, lambda: found))
+    if conflict:
+        invocation.session.console.complain(f"warning: the import would be refused: {conflict}")
 
 
 # The file

@@ -81,6 +81,10 @@ async def undo(invocation: Invocation) -> None:
             await _write(session, plan)
         if failed := sum(1 for _ in plan.having(*FAILURES)):
             due = failed + plan.count(Result.DONE).total() + plan.count(Result.PLANNED).total()
+            if is_dry:
+                raise CommandFailed(
+                    f"{failed} of {due} keys would be left out; this dry run has changed nothing"
+                )
             raise CommandFailed(
                 f"{failed} of {due} keys were not rolled back; to see their current values and try "
                 f"again, repeat this command with --to {plan.revision}"
