@@ -76,6 +76,7 @@ class Console:
     stdout: BinaryIO = field(default_factory=lambda: sys.stdout.buffer)
     stderr: BinaryIO = field(default_factory=lambda: sys.stderr.buffer)
     environ: Mapping[str, str] = field(default_factory=lambda: os.environ)
+    logs_progress: bool = True  # `Progress` also writes to a standard error that is no terminal
 
     @cached_property
     def text(self) -> TextLines:

@@ -42,7 +42,7 @@ class Progress:
         self._due = now + (REDRAW_SECONDS if self._is_terminal else LOGGED_SECONDS)
         if self._is_terminal:
             self._draw(one_line(text))
-        else:
+        elif self._console.logs_progress:
             self._console.complain(text)
 
     def clear(self) -> None:

@@ -274,4 +274,4 @@ async def test_a_quiet_watch_that_lacks_changes_is_not_taken_for_complete(
         monkeypatch.setattr(Watch, "__anext__", late)
         done = await terminal.run(*line.split())
     assert done.out == expected
-    assert "reading the history: " in done.err
+    assert ("reading the history: " in done.err) == line.startswith("history")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from tests.cli.ctl.terminal import Terminal, open_terminal
+from tests.cli.ctl.terminal import Terminal, TerminalOutput, open_terminal
 from trioetcd import Client
 from trioetcd.cli.ctl.long_work import MAX_SECONDS
 from trioetcd.cli.ctl.session import TIMED_OUT
@@ -150,3 +150,19 @@ async def test_work_in_many_calls_logs_its_share(monkeypatch, autojump_clock):
         done = await terminal.run("import", "-", stdin=exported.out.encode())
     assert "%" not in exported.err
     assert done.err == "importing: 100 %\n"
+
+
+@pytest.mark.parametrize("flags", [(), ("--since=1",)])
+@pytest.mark.parametrize("is_terminal", [False, True])
+async def test_export_shows_progress_only_on_a_terminal(
+    flags, is_terminal, monkeypatch, autojump_clock
+):
+    async with open_terminal() as terminal, terminal.client() as client:
+        for name in "abcd":
+            await client.put(name, "1", lease_id=(await client.grant_lease(600))[0])
+        if is_terminal:
+            terminal.err = TerminalOutput()
+        delay(monkeypatch, "LeaseTimeToLive", 3)
+        done = await terminal.run("export", *flags)
+    progress, result, rest = done.err.partition("4 keys at revision 5; next: --since 5\n")
+    assert (bool(progress), bool(result), rest) == (is_terminal, True, "")

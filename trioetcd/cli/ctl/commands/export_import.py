@@ -71,6 +71,7 @@ async def export(invocation: Invocation) -> None:
     prefix = encoded(invocation.arguments[0]) if invocation.arguments else b""
     since, revision = invocation.parsed.number("since"), invocation.parsed.number("rev")
     session, console = invocation.session, invocation.session.console
+    console.logs_progress = False  # scripts read the next revision from standard error
     client = await session.client()
     # A refusal comes before any output.  Users may have permission for this prefix only.
     with session.limit():
@@ -87,7 +88,7 @@ async def export(invocation: Invocation) -> None:
     total = 0 if since else found.count
     console.print(FileHeader(prefix, revision, since).line())
     count = 0
-    with ProgressBar(console, total, on_stderr=True, logged_as="exporting") as bar:
+    with ProgressBar(console, total, on_stderr=True) as bar:
         async for item in items:
             console.print(item.line())
             count += 1
