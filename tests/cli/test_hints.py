@@ -64,8 +64,10 @@ HINTS = {
 def test_a_mistake_gets_the_right_hint_or_none(line: str, capsys):
     name, *words = line.split()
     assert main(words, name) != 0
-    found = re.search(r"Did you mean this\?\n((?:\t.*\n)+)", capsys.readouterr().err)
+    found = re.search(r"Did you mean this\?\n((?:\t.*\n)+)", error := capsys.readouterr().err)
     assert (re.findall(r"\t(.*)", found[1]) if found else []) == HINTS[line]
+    if found:
+        assert error[found.end() :].count("\n") <= 20, "the hint would scroll away"
 
 
 @pytest.mark.parametrize("line", ["ctl", "ctl member add", "util", "util wal", "serve", "gateway"])
@@ -79,3 +81,8 @@ def test_help_before_a_command_shows_its_help(line: str, capsys):
 def test_a_compaction_without_a_number_says_where_to_find_one(capsys):
     assert main(["ctl", "compaction", "now"], "trioetcd") == 1
     assert "`get KEY -w fields` shows the current one" in capsys.readouterr().err
+
+
+def test_an_unknown_flag_without_a_hint_gets_the_help(capsys):
+    assert main(["ctl", "put", "--xyzzy"], "trioetcd") == 1
+    assert "--prev-kv" in capsys.readouterr().err

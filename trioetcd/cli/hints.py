@@ -12,6 +12,7 @@ from importlib import import_module
 from trioetcd.cli import ETCD_NAMES
 
 Path = tuple[str, ...]  # the words after `trioetcd`, such as ("ctl", "member", "add")
+QUESTION = "Did you mean this?"
 MAX_HINTS = 6
 PLAIN_COMMANDS = ("serve", "gateway", "grpc-proxy", "ctl", "util", "version", "help")
 # Words that people know from other tools, and the words that commands have for the same thing.
@@ -74,7 +75,7 @@ def other_tools_flag(name: str, known: Iterable[str]) -> str:
 
 def did_you_mean(names: Sequence[str]) -> str:
     listed = "".join(f"\t{name}\n" for name in names[:MAX_HINTS])
-    return f"\n\nDid you mean this?\n{listed}" if names else ""
+    return f"\n\n{QUESTION}\n{listed}" if names else ""
 
 
 def _meant(word: str, place: Path) -> list[Path]:

@@ -25,6 +25,10 @@ from trioetcd.wire.go import (
 class BadFlags(Exception):
     """The arguments cannot be parsed; the message begins with pflag's."""
 
+    def with_help(self, text: str) -> str:
+        """The message and the help, unless the help would push a hint off the screen."""
+        return f"{self}\n" + ("--help lists all flags.\n" if hints.QUESTION in str(self) else text)
+
 
 class HelpAsked(Exception):
     """The arguments contain -h or --help."""

@@ -50,7 +50,7 @@ async def run_ctl(
         console.print(command_help(command, program))
         return Exit.OK
     except BadFlags as error:
-        console.complain(f"Error: {error}\n{command_help(command, program)}")
+        console.complain(f"Error: {error.with_help(command_help(command, program))}")
         return Exit.ERROR
     try:
         return await _run(command, parsed, console, network, program)

@@ -48,7 +48,7 @@ def run_start(
     except HelpAsked:
         say(text)
     except BadFlags as error:
-        sys.stderr.write(f"Error: {error}\n{text}")
+        sys.stderr.write(f"Error: {error.with_help(text)}")
         return Exit.ERROR
     except (CommandFailed, BadURL, NetworkError, TLSError) as error:
         sys.stderr.write(f"Error: {error}\n")

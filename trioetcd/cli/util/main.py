@@ -70,7 +70,7 @@ def _run(command: Command, arguments: Sequence[str], program: str) -> int:
         say(f"{command.short}\n\n{text}")
         return Exit.OK
     except BadFlags as error:
-        return _fail(f"{error}\n{text}")
+        return _fail(error.with_help(text))
     except CommandFailed as error:
         return _fail(error.text, error.status)
     except OSError as error:  # the disk is full or broken
