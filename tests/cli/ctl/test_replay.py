@@ -99,7 +99,7 @@ async def test_without_reports_a_range_is_exact_or_refused(is_large, monkeypatch
 
 
 @pytest.mark.realtime
-async def test_a_pass_that_serves_only_some_watchers_is_no_evidence(tmp_path):
+async def test_history_is_complete_during_a_burst_of_other_watchers(tmp_path):
     async def check() -> None:
         out = await say(Terminal(None), "history", "k", f"--endpoints={url}")
         assert len(out.splitlines()) == 2
@@ -118,7 +118,7 @@ async def test_a_pass_that_serves_only_some_watchers_is_no_evidence(tmp_path):
         await client.put("other", "")
         async with client.watch("other") as watch, trio.open_nursery() as nursery:
             stream = watch._stream
-            for _ in range(3000):  # so many compacted watchers stay behind until they are closed
+            for _ in range(3000):
                 await stream.send(WatchRange(b"other").request(1))
             nursery.start_soon(drain)
             for _ in range(10):
