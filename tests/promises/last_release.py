@@ -2,7 +2,7 @@
 
 A commit that changes a behaviour usually changes its test too, so today's tests cannot show that
 users' programs still work.  The released tests can.  If one of them fails, a promise is broken,
-unless one of the three lists below explains it.  Review them when a release is added.
+unless one of the four lists below explains it.  Review them when a release is added.
 """
 
 from __future__ import annotations
@@ -36,6 +36,16 @@ RENAMED = {
     'blocking.client, "_start_lock"': 'blocking.reopening, "switch_lock"',
     "recipes.queue.producer import READ_AHEAD": "value_stream import PART_VALUES as READ_AHEAD",
     'patch("trioetcd.server.node.seams.CPULoad.is_busy", lambda _: False)': "patch.dict({})",
+}
+# Setups that depend on chance, also with the release itself, as replacements of text.  They must
+# leave the assertions as they are.
+STEADIED = {
+    # Free pages can fill etcd's quota more than once.
+    '        await fill(client, "/large/events/more/{}")\n': (
+        '        while (await here.run("--endpoints", url, "reclaim")).status == 0:\n'
+        '            await client.put(f"/large/events/{trio.current_time()}", VALUE)\n'
+        '            await fill(client, f"/large/events/{trio.current_time()}/{{}}")\n'
+    ),
 }
 # Tests of internals, by the beginning of their IDs.
 INTERNAL = {
@@ -77,15 +87,15 @@ def prepare(clone: Path) -> list[str]:
         (clone / name).symlink_to(ROOT / name)
     for name in RETRIES:
         shutil.copy(ROOT / name, clone / name)
-    _rename(clone)
+    _replace(clone, RENAMED | STEADIED)
     left_out = [f"--deselect={test}" if "::" in test else f"--ignore={test}" for test in EXPLAINED]
     return ["-p", "tests.retries", *left_out]
 
 
-def _rename(clone: Path) -> None:
-    unused = set(RENAMED)
+def _replace(clone: Path, texts: dict[str, str]) -> None:
+    unused = set(texts)
     for path in clone.glob("tests/**/*.py"):
-        for old, new in RENAMED.items():
+        for old, new in texts.items():
             if old in (source := path.read_text("utf-8")):
                 path.write_text(source.replace(old, new), "utf-8")
                 unused.discard(old)

@@ -79,8 +79,10 @@ async def test_keys_that_fill_it_are_named_and_the_alarm_stays(kind: str, tmp_pa
         await client.put("/small/a", "1")
         here = Terminal(None)
         await fill(client, "/large/events/{}")
-        await here.run("--endpoints", url, "reclaim")  # a slow disk has left room between the keys
-        await fill(client, "/large/events/more/{}")
+        # The quota also counts free pages, whose number depends on when the server has committed.
+        while (await here.run("--endpoints", url, "reclaim")).status == 0:
+            await client.put(f"/large/events/{trio.current_time()}", VALUE)
+            await fill(client, f"/large/events/{trio.current_time()}/{{}}")
         done = await here.run("--endpoints", url, "reclaim")
         assert done.status == 1
         assert "live keys fill the database" in done.err
