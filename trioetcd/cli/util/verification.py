@@ -15,7 +15,7 @@ Pure but for the disk that callers pass, which is only read.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from google.protobuf.message import DecodeError
@@ -55,6 +55,8 @@ from trioetcd.server.offline.restore import FIRST_TERM
 from trioetcd.server.storage.offline_state import OfflineState
 from trioetcd.wire.pb import etcdserverpb, leasepb, mvccpb
 
+ShowStep = Callable[[str, int, int], None]  # the step, how much is done, and the total or 0
+
 # Rows
 
 PAGE_ROWS = 2000
@@ -77,14 +79,15 @@ class DirectoryReport:
             self.faults.append(text)
 
 
-def check_rows(engine: Engine, report: DirectoryReport) -> None:
+def check_rows(engine: Engine, report: DirectoryReport, progress: ShowStep) -> None:
     """Check that each row fits its bucket and key, and that a key's versions follow each other."""
     compacted = revision_of(engine.get(META, SCHEDULED_COMPACTION))
     leases = {int.from_bytes(key, "big") for key, _ in rows_of(engine, LEASE)}
     newest: dict[bytes, mvccpb.KeyValue | None] = {}  # newest row of each key; None: deleted
-    count = 0
+    count, done, total = 0, 0, engine.size_in_use()
     for row, value in rows_of(engine, KEY):
-        count += 1
+        count, done = count + 1, done + len(row) + len(value)
+        progress("checking the rows", done, total)
         try:
             kv = mvccpb.KeyValue.FromString(value)
             main = parse_row_key(row)[0]
@@ -226,15 +229,22 @@ _AUTH_REQUEST = "auth_"
 
 class Replay:
     def __init__(
-        self, engine: Engine, cluster_id: int, election_timeout: float, heartbeat_interval: float
+        self,
+        engine: Engine,
+        cluster_id: int,
+        election_timeout: float,
+        heartbeat_interval: float,
+        progress: ShowStep,
     ) -> None:
         self._engine = engine
         self._cluster_id = cluster_id
         self._election_timeout = election_timeout
         self._heartbeat_interval = heartbeat_interval
+        self._progress = progress
 
     def compare_all(self, entries: list[Entry], report: DirectoryReport) -> None:
         offline = self._replayed(MemoryEngine(), ConfState(), entries)
+        self._progress("comparing the rows", 0, 0)
         compared = 0
         for bucket in ALL:
             compared += compare(bucket, self._engine, offline.engine, FIRST_REVISION, report)
@@ -256,6 +266,7 @@ class Replay:
         now = _newest(self._engine)
         guess = max(FIRST_REVISION, now - len(entries))
         for _ in range(GUESSES):
+            self._progress("rebuilding the state at the snapshot", 0, 0)
             base = _base(self._engine, guess, entries)
             offline = self._replayed(base, conf_state, entries)
             reached = _newest(offline.engine)
@@ -275,6 +286,7 @@ class Replay:
         if compacted > guess:
             report.notes.append("not replayed: history is compacted beyond the snapshot")
             return
+        self._progress("comparing the rows", 0, 0)
         compared = compare(KEY, self._engine, offline.engine, guess, report)
         report.notes.append(
             f"replayed from the snapshot on: {compared} rows since revision {guess} compared"
@@ -284,6 +296,7 @@ class Replay:
         times = self._election_timeout, self._heartbeat_interval
         offline = OfflineState(engine, self._cluster_id, conf_state, *times)
         for at in range(0, len(entries), STEP_ENTRIES):
+            self._progress("replaying the log", at, len(entries))
             offline.apply(entries[at : at + STEP_ENTRIES])
         offline.compact()
         offline.commit()
@@ -358,6 +371,7 @@ def verify(
     wal: str,
     snap: str,
     engine: Engine,
+    progress: ShowStep,
     *,
     since_snapshot: bool = False,
     election_timeout: float = 1.0,
@@ -368,9 +382,10 @@ def verify(
     The times are the member's, in seconds: the shortest TTL of leases follows from them.
     """
     report = DirectoryReport()
+    progress("reading the log", 0, 0)
     snapshots = list(_snapshots(disk, snap, report))
     log = _read(disk, wal, snapshots, report, since_snapshot and bool(snapshots))
-    check_rows(engine, report)
+    check_rows(engine, report, progress)
     if log is None:
         return report
     start, last = log.snapshot.index, log.snapshot.index + len(log.entries)
@@ -391,7 +406,7 @@ def verify(
         return report  # the member was killed before its first commit: the log has everything
     entries = log.entries[: applied - start]
     metadata = etcdserverpb.Metadata.FromString(log.metadata)
-    replay = Replay(engine, metadata.ClusterID, election_timeout, heartbeat_interval)
+    replay = Replay(engine, metadata.ClusterID, election_timeout, heartbeat_interval, progress)
     if start == 0:
         replay.compare_all(entries, report)
     else:

@@ -6,7 +6,6 @@ import json
 import math
 import os.path
 import re
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import closing
@@ -22,7 +21,7 @@ from trioetcd.actors.bolt.snapshot_file import file_pieces
 from trioetcd.actors.cluster.member import cluster_id
 from trioetcd.actors.wal.disk import Disk, RealDisk, write_file
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
-from trioetcd.cli.formatting import Table, printable
+from trioetcd.cli.formatting import Table
 from trioetcd.cli.moments import Ago, format_time, parse_time
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.cli.util.archive_clocks import age, covered_until, time_of
@@ -44,13 +43,12 @@ from trioetcd.cli.util.archive_points import (
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.commands.snapshot import RESTORE, checked_task, restore_file
 from trioetcd.cli.util.interrupts import unwinding_on_signals
-from trioetcd.cli.util.read_progress import REST_OF_LINE
+from trioetcd.cli.util.step_progress import StepProgress
 from trioetcd.server.offline.archive_replay import open_replay
 from trioetcd.server.offline.restore import check_task
 from trioetcd.server.offline.scratch import scratch_directory
 from trioetcd.wire.go import BadValue, parse_days, show_size
 
-REDRAW_SECONDS, LINE_SECONDS = 0.1, 5.0  # between updates of the progress: on a terminal, in a log
 BUMP = 1_000_000_000  # revisions: more than a cluster makes after the point that is restored
 # A restored member begins at a revision that grows with the time, faster than a cluster writes.
 CLOCK_START, REVISIONS_PER_SECOND = 1_767_225_600, 100_000  # 2026; below 10**14 for 30 years
@@ -80,37 +78,6 @@ POINT = {
 }
 
 
-class _Progress:
-    """Shows on standard error what is being done: in one line on a terminal, else line by line."""
-
-    def __init__(self) -> None:
-        self._is_terminal = sys.stderr.isatty()
-        self._shown = ""
-        self._next_at = 0.0
-
-    def __call__(self, what: str, done: int, total: int) -> None:
-        now = time.monotonic()
-        if what == self._shown and now < self._next_at:
-            return
-        self._shown = what
-        self._next_at = now + (REDRAW_SECONDS if self._is_terminal else LINE_SECONDS)
-        text = f"{what}: {100 * done // total} %" if total else what
-        self._write(f"{REST_OF_LINE}{text}" if self._is_terminal else f"{text}\n")
-
-    def note(self, text: str) -> None:
-        self.close()
-        self._write(f"{printable(text)}\n")
-
-    def close(self) -> None:
-        if self._is_terminal and self._shown:
-            self._write(REST_OF_LINE)
-        self._shown = ""
-
-    def _write(self, text: str) -> None:
-        sys.stderr.write(text)
-        sys.stderr.flush()
-
-
 def _url(invocation: Invocation, command: str, formats: tuple[str, ...]) -> str:
     url = invocation.only_argument(f"backup {command} requires exactly one argument, the archive")
     if invocation.format not in formats:
@@ -129,7 +96,7 @@ def _chains(archive: Archive, parsed: Parsed) -> list[Chain]:
 def run_list(invocation: Invocation) -> None:
     url = _url(invocation, "list", ("simple", "table", "json"))
     with explained():
-        archive = open_archive(url, None, _Progress().note)
+        archive = open_archive(url, None, StepProgress().note)
         histories = list(map(_described, _chains(archive, invocation.parsed)))
     if invocation.format == "json":
         invocation.print(json.dumps({"histories": histories}) + "\n")
@@ -210,7 +177,7 @@ def _lines(history: dict[str, Any]) -> Iterator[str]:
 def run_verify(invocation: Invocation) -> None:
     url, parsed = _url(invocation, "verify", ("simple", "json")), invocation.parsed
     max_age, since = _max_age(parsed), _since(parsed)
-    with unwinding_on_signals(), explained(), closing(_Progress()) as progress:
+    with unwinding_on_signals(), explained(), closing(StepProgress()) as progress:
         archive = open_archive(url, parsed.text("backup-key-file"), progress.note)
         chains = _chains(archive, parsed)
         stopped = _stopped(chains, max_age, parsed.words("retired"))  # first: a replay takes time
@@ -253,7 +220,9 @@ def _since(parsed: Parsed) -> float:
     return time.time() - since.seconds if isinstance(since, Ago) else since.unix_seconds
 
 
-def _verified(archive: Archive, chain: Chain, since: float, progress: _Progress) -> dict[str, Any]:
+def _verified(
+    archive: Archive, chain: Chain, since: float, progress: StepProgress
+) -> dict[str, Any]:
     result = {"id": chain.history.id, "snapshots": 0, "entries": 0, "hashes": 0}
     try:
         with explained(), open_replay(archive, chain, progress) as replay:
@@ -287,7 +256,10 @@ def run_restore(invocation: Invocation) -> None:
         )
     with unwinding_on_signals(), explained(), scratch_directory() as directory:
         file = f"{directory}/snapshot.db"
-        with closing(_Progress()) as progress, restored(request, progress.note, progress) as found:
+        with (
+            closing(StepProgress()) as progress,
+            restored(request, progress.note, progress) as found,
+        ):
             bump, history = _bump(found, members, given_bump), found.chain.history.id
             revision = _write_snapshot(found, RealDisk(fsync=False), file, progress)
         restore_file(invocation, replace(task, snapshot=file, bump_revision=bump))
@@ -352,7 +324,7 @@ def _restore_to_file(invocation: Invocation, request: PointRequest) -> None:
         raise Misused(f"--output writes a snapshot file; give --{unused[0]} to `snapshot restore`")
     if not os.path.isdir(os.path.dirname(path) or ".") or os.path.isdir(path or "."):
         raise CommandFailed(f"--output {path}: give the name of a file in an existing directory")
-    with closing(_Progress()) as progress, restored(request, progress.note, progress) as found:
+    with closing(StepProgress()) as progress, restored(request, progress.note, progress) as found:
         revision, history = _write_snapshot(found, disk, path, progress), found.chain.history.id
     invocation.print(f"saved revision {revision} of history {history} at {path}\n")
 
@@ -381,7 +353,7 @@ def _given_bump(parsed: Parsed) -> int | None:
     return bump if "bump-revision" in parsed.given else None
 
 
-def _write_snapshot(found: Restored, disk: Disk, path: str, progress: _Progress) -> int:
+def _write_snapshot(found: Restored, disk: Disk, path: str, progress: StepProgress) -> int:
     """Returns the snapshot's revision."""
     revision = found.offline.state.store.revision
     for row in found.offline.state.alarms.get():  # of the old members; etcdutl would keep them

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os.path
-import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
@@ -35,10 +34,11 @@ from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.data_dir import as_snapshot, is_go, locked, opened, places
-from trioetcd.cli.util.read_progress import MIN_BYTES, REST_OF_LINE
+from trioetcd.cli.util.step_progress import StepProgress
 from trioetcd.wire.net.network import reason
 
 SCANNED_ROWS = 1000  # at a time
+READING = "reading the database"
 
 
 def du(invocation: Invocation) -> None:
@@ -47,10 +47,10 @@ def du(invocation: Invocation) -> None:
         raise Misused("du needs a snapshot file or a data directory, and takes a prefix after it")
     path, prefix = (*words, "")[:2]
     tally = tally_for(prefix, invocation.parsed)
-    with open_ledger(tally) as ledger, closing(_Progress(path)) as progress:
+    with open_ledger(tally) as ledger, closing(StepProgress(only_if_long=True)) as progress:
         database = _read(invocation.disk, path, ledger, progress)
         for _ in ledger.settle():
-            pass
+            progress("adding up the keys", 0, 0)
     found = Measurement(tally, database)
     if invocation.format == "json":
         text = json.dumps(report_json(found), separators=(",", ":"), ensure_ascii=False) + "\n"
@@ -59,29 +59,7 @@ def du(invocation: Invocation) -> None:
     invocation.print(text)
 
 
-class _Progress:
-    """Shows on a terminal how much of a large database has been read."""
-
-    def __init__(self, path: str) -> None:
-        self._path = path
-        self._is_shown = sys.stderr.isatty()
-        self._percent = 0
-
-    def reach(self, done: int, total: int) -> None:
-        if self._is_shown and total >= MIN_BYTES and self._percent < 100 * done // total:
-            self._percent = 100 * done // total
-            self._say(f"reading {self._path}: {min(self._percent, 100)} %")
-
-    def close(self) -> None:
-        if self._percent:
-            self._say("")
-
-    def _say(self, text: str) -> None:
-        sys.stderr.write(f"{REST_OF_LINE}{text}")
-        sys.stderr.flush()
-
-
-def _read(disk: Disk, path: str, ledger: Ledger, progress: _Progress) -> DatabaseFile:
+def _read(disk: Disk, path: str, ledger: Ledger, progress: StepProgress) -> DatabaseFile:
     """Raises CommandFailed."""
     with _naming_damage(path):
         if not os.path.isdir(path):
@@ -104,17 +82,17 @@ def _naming_damage(path: str) -> Iterator[None]:
         raise CommandFailed(f"read {path}: {reason(error)}") from error
 
 
-def _read_file(disk: Disk, path: str, ledger: Ledger, progress: _Progress) -> DatabaseFile:
+def _read_file(disk: Disk, path: str, ledger: Ledger, progress: StepProgress) -> DatabaseFile:
     with closing(disk.open(path)) as source:
         if has_digest(source):
             check_digest(source)
         reader = open_database(source)
         for _ in ledger.add_file(reader):
-            progress.reach(reader.size_read, reader.size)
+            progress(READING, reader.size_read, reader.size)
         return DatabaseFile(reader.size, reader.size_read)
 
 
-def _read_directory(disk: Disk, path: str, ledger: Ledger, progress: _Progress) -> DatabaseFile:
+def _read_directory(disk: Disk, path: str, ledger: Ledger, progress: StepProgress) -> DatabaseFile:
     with opened(disk, path) as found:
         engine, start, done = found.engine, b"", 0
         if engine.damage:
@@ -123,7 +101,7 @@ def _read_directory(disk: Disk, path: str, ledger: Ledger, progress: _Progress) 
         while rows := engine.scan(KEY, start, None, SCANNED_ROWS, SLICE_BYTES):
             ledger.add_rows(checked_rows(rows))
             start, done = rows[-1][0] + b"\0", done + sum(len(row) + len(kv) for row, kv in rows)
-            progress.reach(done, database.in_use)
+            progress(READING, done, database.in_use)
         return database
 
 

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+from contextlib import closing
 
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.data_dir import opened
+from trioetcd.cli.util.step_progress import StepProgress
 from trioetcd.cli.util.verification import DirectoryReport, verify
 from trioetcd.wire.net.network import reason
 
@@ -45,13 +47,17 @@ def run_verify(invocation: Invocation) -> None:
 def _check(invocation: Invocation, path: str) -> DirectoryReport:
     """Opening the database verifies its pages and checksums.  Raises CommandFailed."""
     parsed = invocation.parsed
-    with opened(invocation.disk, path, parsed.text("wal-dir")) as found:
+    with (
+        closing(StepProgress(only_if_long=True)) as progress,
+        opened(invocation.disk, path, parsed.text("wal-dir")) as found,
+    ):
         try:
             return verify(
                 invocation.disk,
                 found.wal,
                 found.snap,
                 found.engine,
+                progress,
                 since_snapshot=parsed.is_on("since-snapshot"),
                 election_timeout=parsed.number("election-timeout") / 1000,
                 heartbeat_interval=parsed.number("heartbeat-interval") / 1000,

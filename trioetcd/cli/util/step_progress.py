@@ -1,0 +1,47 @@
+"""Shows which step a command of `util` has reached.  Unlike `cli/progress.py`, it needs no Trio."""
+
+from __future__ import annotations
+
+import sys
+from contextlib import suppress
+from time import monotonic
+
+from trioetcd.cli.formatting import one_line, printable
+from trioetcd.cli.util.read_progress import REST_OF_LINE
+
+REDRAW_SECONDS, LINE_SECONDS = 0.1, 5.0  # between updates of one step: on a terminal, in a log
+
+
+class StepProgress:
+    """Shows on standard error what is being done: in one line on a terminal, else line by line."""
+
+    def __init__(self, *, only_if_long: bool = False) -> None:
+        self._is_terminal = sys.stderr.isatty()
+        self._pause = REDRAW_SECONDS if self._is_terminal else LINE_SECONDS
+        self._quiet_until = monotonic() + (self._pause if only_if_long else 0)
+        self._shown = ""
+        self._next_at = 0.0
+
+    def __call__(self, what: str, done: int, total: int) -> None:
+        """`total` is 0 if it is unknown."""
+        now = monotonic()
+        if now < self._quiet_until or (what == self._shown and now < self._next_at):
+            return
+        self._shown = what
+        self._next_at = now + self._pause
+        text = one_line(f"{what}: {min(100 * done // total, 100)} %" if total else what)
+        self._write(f"{REST_OF_LINE}{text}" if self._is_terminal else f"{text}\n")
+
+    def note(self, text: str) -> None:
+        self.close()
+        self._write(f"{printable(text)}\n")
+
+    def close(self) -> None:
+        if self._is_terminal and self._shown:
+            self._write(REST_OF_LINE)
+        self._shown = ""
+
+    def _write(self, text: str) -> None:
+        with suppress(OSError):  # nobody reads standard error, which must not stop the work
+            sys.stderr.write(text)
+            sys.stderr.flush()
