@@ -173,6 +173,7 @@ async def test_an_election_timeout_in_milliseconds_runs_with_a_warning(heartbeat
         ("max_learners", "3", 3),
         ("max_learners", None, 1),
         ("max_learners", "", 1),
+        ("max_txn_ops", "64", 64),
         ("scrub_interval", "", 0),
         ("scrub_interval", "2.5", 2.5),
         ("scrub_interval", "1m", 60),

@@ -392,6 +392,8 @@ class NodeSettings:
         """
         object.__setattr__(self, "name", "" if self.name is None else self.name)
         _convert_count(self, "max_learners")
+        if self.max_txn_ops:  # None could mean "no limit", so it is refused
+            _convert_count(self, "max_txn_ops")
         _convert_seconds(self, "scrub_interval")
         if isinstance(self.retention, Retention):
             object.__setattr__(self, "retention", replace(self.retention))  # not the caller's
