@@ -159,6 +159,27 @@ async def test_a_member_runs_without_a_link_rather_than_with_an_outdated_one(
     assert "cannot create member/snap/db" in at_startup
 
 
+async def test_the_database_stays_if_its_link_can_be_neither_moved_nor_removed(
+    data_dir, monkeypatch
+):
+    def except_for_the_link(call):
+        def refusing(*paths):
+            if Path(paths[-1]).name == "db":
+                raise OSError(errno.EBUSY, os.strerror(errno.EBUSY))
+            call(*paths)
+
+        return refusing
+
+    with closing(LMDBEngine(snap_of(data_dir))) as engine, monkeypatch.context() as patch:
+        engine.defragment()
+        for name in ("rename", "replace", "unlink"):
+            patch.setattr(os, name, except_for_the_link(getattr(os, name)))
+        with pytest.raises(OSError, match="busy"):
+            engine.swap()
+    assert is_linked(snap_of(data_dir))
+    assert await value_in(data_dir) == b"value"
+
+
 # -- Copies
 
 
