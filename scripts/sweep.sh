@@ -26,7 +26,7 @@ SOAK=(
     "auto_reclaim --megabytes 8 --quotas 4 --seed SEED"
     "backup --seconds 20 --seed SEED"
     "bit_flips --rounds 3 --seed SEED"
-    "certificates --count 20 --first SEED"
+    "certificates --count 100" # other seeds need etcd 3.6, whose verdicts on these are recorded
     "client_faults --server trioetcd --cuts 100 --seed SEED"
     "client_suites aetcd"
     "disk_damage --faults 2 --sample 50 --seed SEED"
