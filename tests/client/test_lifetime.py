@@ -122,7 +122,7 @@ async def test_the_cache_of_a_member_without_a_leader_is_out_of_touch(autojump_c
 
 
 FORKS = """
-import asyncio, dataclasses, os, queue, sys, threading, warnings
+import asyncio, dataclasses, os, queue, sys, threading, traceback, warnings
 from trioetcd import aio, blocking
 warnings.simplefilter("ignore")  # newer Pythons warn of forks with threads
 
@@ -134,6 +134,8 @@ def in_child(function):
     if not (child := os.fork()):
         try:
             print(function(), flush=True)
+        except BaseException:
+            print(traceback.format_exc())
         finally:
             os._exit(0)
     os.waitpid(child, 0)
@@ -148,7 +150,8 @@ def raises(function):
 
 def printed(program: str) -> list[str]:
     with serve() as server:
-        command = [sys.executable, "-c", FORKS + program, server.url]
+        # Unbuffered, since the programs fork while a thread logs; see docs/library/workers.md.
+        command = [sys.executable, "-u", "-c", FORKS + program, server.url]
         done = subprocess.run(command, capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stderr
     return done.stdout.splitlines()

@@ -40,6 +40,8 @@ RENAMED = {
 # Setups that depend on chance, also with the release itself, as replacements of text.  They must
 # leave the assertions as they are.
 STEADIED = {
+    # A child can inherit the lock of standard error's buffer from a thread that logs.
+    '"-c", FORKS + program': '"-u", "-c", FORKS + program',
     # Free pages can fill etcd's quota more than once.
     '        await fill(client, "/large/events/more/{}")\n': (
         '        while (await here.run("--endpoints", url, "reclaim")).status == 0:\n'
