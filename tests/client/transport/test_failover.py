@@ -125,13 +125,15 @@ async def test_a_frozen_server_blocks_no_call_for_long(autojump_clock):
         frozen_at = trio.current_time()
         for _ in names:
             nursery.start_soon(follow, client.get("a"))
+        await trio.testing.wait_all_tasks_blocked()  # so that each server gets one of the puts
+        for _ in names:
             nursery.start_soon(follow, client.put("a", ""))
         await trio.sleep(0.1)
         await direct.put("w", "")
         await trio.sleep(100)
     assert len(ended) == 3 * len(names)
     assert 5 <= max(ended)[0] - frozen_at < 7  # a try takes 5 s
-    assert len([why for _, why in ended if why]) <= 2  # of six calls, two went there
+    assert len([why for _, why in ended if why]) == 1  # the put that went there
 
 
 @pytest.mark.parametrize("count", [1, 3])
