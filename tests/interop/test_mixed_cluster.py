@@ -230,8 +230,14 @@ def test_a_new_cluster_forms_before_its_last_member_starts(kind: str, tmp_path: 
             server.kill()
 
 
+def can_downgrade(old: str, new: str) -> bool:
+    """etcd goes back by one minor version at a time, and only since 3.6."""
+    older, newer = (int(GO[kind].removeprefix("3.")) for kind in (old, new))
+    return older + 1 == newer >= 6
+
+
 @pytest.mark.parametrize(
-    ("old", "new"), [pair for pair in pairwise(sorted(GO)) if pair[0] != "etcd-3.4.23"]
+    ("old", "new"), [pair for pair in pairwise(sorted(GO)) if can_downgrade(*pair)]
 )
 def test_etcd_is_downgraded_in_place_under_a_trioetcd_leader(old: str, new: str, tmp_path: Path):
     target = old.removeprefix("etcd-").rpartition(".")[0]
