@@ -15,10 +15,12 @@ from tests.sim.damage.repairs import KEYS, scenario, until
 from tests.sim.joining import by_hand, joining, outcome
 from tests.sim.member import FaultyMember
 from tests.sim.restores import restore_member, snapshot_of
+from tests.sim.workloads.probes import expect_writes
 from trioetcd.errors import OtherHistory
 from trioetcd.server.node import publication
 
 LATE_SECONDS = 10.0  # within which a late member and one other have a quorum
+THREAD_SYNC_SECONDS = 0.02  # so slow that a thread syncs, and the member keeps sending meanwhile
 
 
 @pytest.mark.slow
@@ -52,6 +54,92 @@ def test_a_power_loss_after_the_first_publication_needs_no_recovery(monkeypatch)
         await victim.repair()
         assert await outcome(victim) == ""
         assert not healings(victim)
+
+    run_cluster(1, play, lambda rng: simple_settings(3), boot=False)
+
+
+@pytest.mark.slow
+def test_a_follower_whose_disk_hangs_at_the_first_request_needs_no_recovery(monkeypatch):
+    async def play(cluster: Cluster) -> None:
+        wait, victims = publication.Publisher._let_leader_publish_first, []
+
+        async def hang_first_follower(publisher):
+            if publisher.raft.status.is_leader:
+                await trio.sleep(0.2)
+            elif not victims:
+                name = publisher.settings.name
+                victims.extend(one for one in cluster.members if one.name == name)
+                victims[0].hang_disk(LATE_SECONDS)
+            await wait(publisher)
+
+        monkeypatch.setattr(publication.Publisher, "_let_leader_publish_first", hang_first_follower)
+        for member in cluster.members:
+            member.slow_disk(THREAD_SYNC_SECONDS)
+            member.boot()
+        await until(lambda: len(cluster.serving) == 2)
+        await trio.sleep(LATE_SECONDS / 2)
+        [victim] = victims
+        victim.lose_power()
+        await until(lambda: not victim.is_up)
+        await victim.repair()
+        await expect_writes(cluster, [victim], 1, "after its restart")
+        assert not healings(victim)
+
+    run_cluster(1, play, lambda rng: simple_settings(3), boot=False)
+
+
+async def start_with_hanging_leader(cluster: Cluster, monkeypatch, seconds: float) -> FaultyMember:
+    """Start all members, and return the leader, whose disk hangs from its first request on."""
+    attributes, leaders = publication.attributes, []
+
+    def hang_first_publisher(member_id, name, *more, **options):
+        if not leaders:
+            leaders.extend(one for one in cluster.members if one.name == name)
+            leaders[0].hang_disk(seconds)
+        return attributes(member_id, name, *more, **options)
+
+    monkeypatch.setattr(publication, "attributes", hang_first_publisher)
+    for member in cluster.members:
+        member.slow_disk(THREAD_SYNC_SECONDS)
+        member.boot()
+    await until(lambda: leaders)
+    return leaders[0]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_restored", [False, True])
+@pytest.mark.parametrize("members", [3, 5])
+def test_a_power_loss_of_the_first_leader_needs_no_recovery(members, is_restored, monkeypatch):
+    async def play(cluster: Cluster) -> None:
+        if is_restored:
+            await until(lambda: len(cluster.serving) == members)
+            await expect_writes(cluster, cluster.members, 1, "before the restore")
+            snapshot = await snapshot_of(cluster)
+            allow_two_histories(cluster)
+            for member in cluster.members:
+                await restore_member(member, snapshot)
+        leader = await start_with_hanging_leader(cluster, monkeypatch, 3)
+        await trio.sleep(0.3)
+        leader.lose_power()
+        await until(lambda: len(cluster.serving) == members - 1)
+        await leader.repair()
+        assert await outcome(leader) == ""
+        await expect_writes(cluster, [leader], 1, "after its restart")
+        assert not healings(leader)
+
+    settings = [replace(one, data_dir="data") for one in simple_settings(members)]
+    run_cluster(1, play, lambda rng: settings, boot=is_restored)
+
+
+@pytest.mark.slow
+def test_a_new_cluster_serves_although_the_disk_of_its_first_leader_hangs(monkeypatch):
+    async def play(cluster: Cluster) -> None:
+        leader = await start_with_hanging_leader(cluster, monkeypatch, 4 * LATE_SECONDS)
+        with trio.fail_after(2 * LATE_SECONDS):
+            await until(lambda: len(cluster.serving) == 2)
+        await expect_writes(cluster, cluster.serving, 1, "while the first leader's disk hangs")
+        await until(lambda: leader.node)
+        assert not healings(leader)
 
     run_cluster(1, play, lambda rng: simple_settings(3), boot=False)
 

@@ -26,6 +26,9 @@ class Config:
     # leader within `election_timeout` ignores candidates (the lease of §4.2.3).
     check_quorum: bool = True
 
+    # Whether a leader may send entries while it is still writing them; thesis §10.2.1.
+    may_send_unsynced: Callable[[], bool] = lambda: True
+
     # Limits of one APPEND message. Larger ones would block the heartbeats behind them; etcd's
     # limit is the same.
     max_message_bytes: int = MIB

@@ -402,7 +402,9 @@ class StallDetector:
 
     def _cannot_store(self, voters: Sequence[Progress]) -> bool:
         log = self._log
-        is_late = log.oldest_write and any(voter.match > log.stable for voter in voters)
+        # A voter cannot prove to be faster with entries that it is not sent.
+        withholds = not self._raft.config.may_send_unsynced()
+        is_late = log.oldest_write and any(withholds or one.match > log.stable for one in voters)
         limit = STUCK_DISK_TIMEOUTS if log.committed > log.stable else STUCK_COMMIT_TIMEOUTS
         return self._late_write.count((log.oldest_write, limit) if is_late else None) >= limit
 

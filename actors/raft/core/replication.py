@@ -113,7 +113,10 @@ class Replication:
 
     def send_appends(self) -> None:
         """Send every follower what it lacks, as far as its window allows."""
-        last_index, commit = self._raft.log.last_index, self._raft.log.safe_commit
+        log = self._raft.log
+        last_index, commit = log.last_index, log.safe_commit
+        if log.stable < last_index and not self._raft.config.may_send_unsynced():
+            last_index = log.stable
         for peer, progress in self.peers:
             while progress.lacks(last_index, commit) and progress.may_send:
                 if not self._send_append(peer, progress, last_index):

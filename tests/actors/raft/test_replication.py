@@ -25,6 +25,19 @@ def appended_to(cluster: Cluster, node: int) -> list[int]:
     return [len(one.entries) for one in sent(cluster, MessageType.APPEND) if one.to == node]
 
 
+@pytest.mark.parametrize("may_send", [True, False])
+def test_entries_wait_for_the_leaders_disk_only_if_they_must(may_send: bool):
+    cluster = led_by_1(may_send_unsynced=lambda: may_send)
+    cluster.auto = False
+    cluster.propose(1, b"a")
+    cluster.propose(1, b"b", b"c")
+    assert appended_to(cluster, 2) == ([1, 2] if may_send else [])
+    cluster.write(1, count=1)
+    assert appended_to(cluster, 2) == ([1, 2] if may_send else [1])
+    cluster.write(1)
+    assert appended_to(cluster, 2) == [1, 2]
+
+
 def test_the_bytes_in_flight_are_limited_and_replicas_have_a_lower_limit():
     cluster = led_by_1(
         learners=[REPLICA],

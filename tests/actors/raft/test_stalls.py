@@ -20,8 +20,8 @@ START = 4  # the last index that all members have applied
 class Leadership:
     """A leader whose disk, applier and followers do only what a test says."""
 
-    def __init__(self, voters: int = 3) -> None:
-        cluster = led_in_term_8(voters, learners=[LEARNER], check_quorum=False)
+    def __init__(self, voters: int = 3, **settings) -> None:
+        cluster = led_in_term_8(voters, learners=[LEARNER], check_quorum=False, **settings)
         commit(cluster, b"a", b"b", b"c")
         self.raft, self.now = cluster[1], cluster.now
 
@@ -57,6 +57,16 @@ class Leadership:
 )
 def test_a_leader_whose_disk_hangs(stored_by, expected):
     leader = Leadership()
+    leader.append(*stored_by)
+    assert leader.hand_over() == expected
+
+
+@pytest.mark.parametrize(
+    ("voters", "stored_by", "expected"),
+    [(3, (), (STUCK_COMMIT_TIMEOUTS, 3)), (3, (1,), None), (1, (), None)],
+)
+def test_a_leader_that_withholds_entries_hands_over_if_its_disk_hangs(voters, stored_by, expected):
+    leader = Leadership(voters, may_send_unsynced=lambda: False)
     leader.append(*stored_by)
     assert leader.hand_over() == expected
 

@@ -163,6 +163,7 @@ class Components:
                 heartbeat_interval=settings.heartbeat_interval,
                 snapshot_bytes=self.rows.engine.size_in_use,
                 skips_history=self._skips_history,
+                may_send_unsynced=self._may_send_unsynced,
                 has_room_for=lambda entries: self.disk_space.has_room_for(entries),
                 pre_vote=settings.pre_vote,
             ),
@@ -204,6 +205,14 @@ class Components:
     def _skips_history(self, peer: int) -> bool:
         """etcd would reject the additions of replicas as too many learners, and then panic."""
         return self.formats.of(peer) < QUOTAS and self.membership.last_serial(default=0) > 0
+
+    def _may_send_unsynced(self) -> bool:
+        """The first leader of a new or restored cluster stores its publication before it sends it.
+
+        Otherwise the others could commit it while this member has no request on its disk.  After a
+        power loss, it would look like a member that has run and was then wiped or restored alone.
+        """
+        return any(member.has_published for member in self.membership.members.values())
 
     def _build_state(self, settings: NodeSettings, seams: Seams) -> None:
         """Build the replicated state from the backend."""

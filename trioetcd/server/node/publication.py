@@ -85,10 +85,12 @@ class Publisher:
         because a leader of an earlier release may have no client URLs to publish.
         """
         status, index = self.raft.status, self.raft.status.commit_index
-        with trio.move_on_after(self.settings.election_timeout):
+        with trio.move_on_after(self.settings.election_timeout) as waiting:
             while not (status.is_leader or any(one.has_published for one in self.membership.all)):
                 await self.reads.mvcc.wait_applied(index)
                 index += 1
+        if waiting.cancelled_caught:
+            await self.reads.current()  # the leader may have published, and this disk may be late
 
     async def wait_for_leader(self) -> None:
         """A new member has no leader until another member connects to it."""
