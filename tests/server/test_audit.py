@@ -389,3 +389,15 @@ def test_a_write_that_fails_halfway_leaves_whole_lines(tmp_path: Path, monkeypat
             file.write(put_of("d"))
         monkeypatch.undo()
     assert keys_in(path) == ["c"]
+
+
+@pytest.mark.parametrize("torn", [b"", b'{"time":"20', bytes(100)], ids=["whole", "cut", "zeros"])
+def test_a_line_that_a_crash_has_torn_is_kept_apart_from_the_next(torn, tmp_path: Path):
+    path = tmp_path / "audit.log"
+    first, *later = (line_of(*put_of(key)).encode() for key in "abc")
+    path.write_bytes(first + torn)
+    with closing(AuditFile(RealDisk(), str(path), lambda: 7.0)) as file:
+        file.open()
+        file.write(put_of("b"))
+        file.write(put_of("c"))
+    assert path.read_bytes() == b"".join([first, torn and torn + b"\n", *later])

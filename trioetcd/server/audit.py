@@ -15,7 +15,7 @@ import datetime
 import json
 import os.path
 from collections.abc import Callable, Iterable
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import NamedTuple
 
 import trio
@@ -126,6 +126,7 @@ class AuditFile:
         self._path = path
         self._unix_seconds = unix_seconds
         self._file: WritableFile | None = None
+        self._is_reopened = False  # nothing was written since the file was opened
         self._size = 0
         self._rotated = ""  # path of the last rotated file
         self.lost = 0  # records, since the last that was written
@@ -136,12 +137,15 @@ class AuditFile:
             data = "".join(map(line_of, records)).encode()
             if self.lost:
                 data = json.dumps({"lost": self.lost}).encode() + b"\n" + data
-            self.open().write(data)
+            file = self.open()
+            if self._is_reopened and self._has_torn_line():
+                data = b"\n" + data
+            file.write(data)
         except OSError:
             self.lost += len(records)
             self.close()
             raise
-        self.lost = 0
+        self.lost, self._is_reopened = 0, False
         self._size += len(data)
         if self._size >= FILE_BYTES:
             self._size = self._measure()  # another program may have rotated the file
@@ -159,8 +163,14 @@ class AuditFile:
                 if self._rotated:  # the new file gets the permissions of the old one
                     self._disk.copy_access(self._rotated, self._path)
             self._size = self._measure()
-            self._file = self._disk.append(self._path, None)
+            self._file, self._is_reopened = self._disk.append(self._path, None), True
         return self._file
+
+    def _has_torn_line(self) -> bool:
+        """Whether the file ends in the middle of a line, as after a power cut."""
+        with suppress(FileNotFoundError), closing(self._disk.open(self._path)) as file:
+            return file.size > 0 and file.read(file.size - 1, 1) not in (b"\n", b"")
+        return False
 
     def _measure(self) -> int:
         try:
