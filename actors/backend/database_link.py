@@ -5,18 +5,20 @@ It is a hard link, because `cp -a`, `rsync -a`, `tar` and `kubectl cp` would not
 one.  The member never reads data through the link, and runs without it if it cannot be made.
 
 Invariant: unless a copy or a crash has separated the two, the link is the current database, or
-holds PLACEHOLDER while there is none.  All functions block.
+holds PLACEHOLDER while there is none.  A separate database under that name is a *spare*.  It may be
+the only one, so it is set aside only once the member has a database.  All functions block.
 """
 
 from __future__ import annotations
 
 import errno
 from contextlib import closing, suppress
+from itertools import count
 from pathlib import Path
 
 from trioetcd.actors.backend.lmdb_format import MAGIC
 from trioetcd.actors.wal.disk import Disk, RealDisk, write_file
-from trioetcd.wire.support.durable_files import link_file
+from trioetcd.wire.support.durable_files import link_file, replace_file
 from trioetcd.wire.support.log import Log
 
 FILE_NAME = "db.lmdb"  # etcd's `db` is a bbolt file, which must not be mistaken for this one
@@ -25,6 +27,10 @@ UNUSED_NAME = "db.unused"  # a different file that was found in the place of the
 # Not empty, because bbolt turns an empty file into a database when it opens it.
 PLACEHOLDER = b"trioetcd is replacing a damaged database\n"
 MISSING_WARNING = "cannot create member/snap/db; a cluster manager may take this member for empty"
+HOW_TO_USE = (  # a spare
+    f"if it is this member's database and no peer has the data, rename it to {FILE_NAME} while the "
+    "member is stopped, but first move away any file that has that name"
+)
 
 _TEMPORARY_NAME = "db.link"
 _HEAD_BYTES = 128 << 10  # includes both meta pages, which change with every commit
@@ -55,10 +61,16 @@ def is_foreign(disk: Disk, directory: str) -> bool:
     return not any(name.startswith(FILE_NAME) for name in names)
 
 
-def is_other_database(disk: Disk, directory: str) -> bool:
-    """Whether `db` is a trioetcd database with other contents than `db.lmdb`.  Raises OSError."""
-    head = _head(disk, f"{directory}/{LINK_NAME}")
+def is_other_database(disk: Disk, directory: str, name: str = LINK_NAME) -> bool:
+    """Whether a file is a trioetcd database with other contents than `db.lmdb`.  Raises OSError."""
+    head = _head(disk, f"{directory}/{name}")
     return head[_MAGIC_FIELD] == _LMDB and head != _head(disk, f"{directory}/{FILE_NAME}")
+
+
+def spares(disk: Disk, directory: str) -> list[str]:
+    """The paths of the spares, including those that were set aside.  Raises OSError."""
+    names = (one for one in disk.list(directory) if one == LINK_NAME or one.startswith(UNUSED_NAME))
+    return [f"{directory}/{name}" for name in names if is_other_database(disk, directory, name)]
 
 
 def _head(disk: Disk, path: str) -> bytes:
@@ -79,20 +91,49 @@ def _head(disk: Disk, path: str) -> bytes:
 # -- Changing the link
 
 
-def create(directory: Path, *, is_damaged: bool = False) -> bool:
-    """Link the database.  Returns whether another file had the name, and is kept as UNUSED_NAME.
+def create(directory: Path, log: Log, *, is_damaged: bool = False) -> None:
+    """Link the database, and set aside another file that has the name.
 
     Not durable before the directory is synced.  Raises OSError.
     """
     disk, link, database = RealDisk(), directory / LINK_NAME, directory / FILE_NAME
     (directory / _TEMPORARY_NAME).unlink(missing_ok=True)  # a crash may have left a whole database
     if not is_damaged and _is_same_file(link, database):
-        return False
-    is_kept = _head(disk, str(link)) not in (b"", PLACEHOLDER, _head(disk, str(database)))
-    if is_kept:
-        link_file(link, directory / UNUSED_NAME, directory / _TEMPORARY_NAME)
+        return
+    if _head(disk, str(link)) not in (b"", PLACEHOLDER, _head(disk, str(database))):
+        _set_aside(link, log)
     _point(link, None if is_damaged else database)
-    return is_kept
+
+
+def _set_aside(link: Path, log: Log) -> None:
+    paths = (link.with_name(UNUSED_NAME + f".{number}" * (number > 1)) for number in count(1))
+    unused = next(path for path in paths if not path.exists() or _is_same_file(path, link))
+    link_file(link, unused, link.with_name(_TEMPORARY_NAME))
+    log.warning(
+        "member/snap/db was a different copy of a database, which the member does not use; keep "
+        "the copy until you have checked that the member serves all of your data",
+        moved_to=str(unused),
+    )
+
+
+def replace_spare(directory: Path, log: Log) -> None:
+    """Link a received database in place of a spare, whose copies would be outdated backups."""
+    try:
+        if is_other_database(RealDisk(), str(directory)):
+            create(directory, log)
+    except OSError as error:  # the next startup tries again
+        log.warning(MISSING_WARNING, error=str(error))
+
+
+def use_spare(spare: Path, log: Log) -> None:
+    """Make a spare the database.  Not durable before the directory is synced.  Raises OSError."""
+    database = spare.with_name(FILE_NAME)
+    if spare.name == LINK_NAME:
+        with suppress(OSError):  # the file system may have no hard links
+            link_file(spare, database, spare.with_name(_TEMPORARY_NAME))
+            return
+    follow(database, None, log)
+    replace_file(spare, database)
 
 
 def replace_etcds_database(directory: Path) -> None:

@@ -19,7 +19,7 @@ import errno
 import mmap
 import os
 import sys
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from itertools import islice
 from pathlib import Path
@@ -73,6 +73,14 @@ def check_file(path: Path) -> Sums:
     """
     with open(path, "rb") as file, naming(path):
         return _check_open_file(file.fileno())
+
+
+@contextmanager
+def reading_rows(path: Path) -> Iterator[Callable[[str], Iterator[Row]]]:
+    """Like `check_file`, but yield a function that reads a bucket.  Nothing is written."""
+    check_file(path)
+    with open(path, "rb") as file, _mapped(file.fileno()) as data:
+        yield lambda bucket: DatabaseFile(data).rows(bucket)
 
 
 def _check_open_file(file: int) -> Sums:
@@ -529,6 +537,7 @@ class LMDBEngine:
         assert self._next is not None
         opened, self._next = self._next, None
         self._replace(self._kept(index), opened)
+        database_link.replace_spare(self._path.parent, self._log)
         return True
 
     def _kept(self, index: int) -> Path:

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from trioetcd.actors.backend.database_link import is_foreign
+from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, META
+from trioetcd.actors.backend.database_link import HOW_TO_USE, LINK_NAME, is_foreign, spares
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine, UnusableDatabase, lock_of
 from trioetcd.actors.backend.lmdb_format import MAGIC
@@ -69,19 +70,27 @@ def opened(disk: Disk, data_dir: str, wal_dir: str = "") -> Iterator[DataDir]:
                 f"{snap}/db is in etcd's format: use etcdutl on it, or convert it with `trioetcd "
                 "util migrate`"
             )
-        raise CommandFailed(f"{data_dir} is not a data directory: {snap}/{FILE_NAME} is missing")
+        missing = f"{data_dir} is not a data directory: {snap}/{FILE_NAME} is missing"
+        raise CommandFailed(missing + spare_hint(disk, snap))
     with locked(disk, f"{data_dir}/member/lock", data_dir):
         if not Path(snap, FILE_NAME).stat().st_size:  # the engine would create a new database
-            raise CommandFailed(f"{snap}/{FILE_NAME} is empty")
+            raise CommandFailed(f"{snap}/{FILE_NAME} is empty{spare_hint(disk, snap)}")
         try:
             engine = LMDBEngine(Path(snap))
         except (UnusableDatabase, OSError) as error:
-            raise CommandFailed(str(error)) from error
-        _hand_over_locks(disk, data_dir, snap)
-        try:
+            raise CommandFailed(f"{error}{spare_hint(disk, snap)}") from error
+        with closing(engine):
+            _hand_over_locks(disk, data_dir, snap)
+            if not engine.get(META, CONSISTENT_INDEX) and (hint := spare_hint(disk, snap)):
+                raise CommandFailed(f"{snap}/{FILE_NAME} has no data{hint}")
             yield DataDir(data_dir, snap, wal, engine)
-        finally:
-            engine.close()
+
+
+def spare_hint(disk: Disk, snap: str) -> str:
+    """The end of a message about an unusable `db.lmdb`; empty if there is no other database."""
+    with suppress(OSError):  # the first error is the one to report
+        return "".join(f"; {spare} holds a database: {HOW_TO_USE}" for spare in spares(disk, snap))
+    return ""
 
 
 def _hand_over_locks(disk: Disk, data_dir: str, snap: str) -> None:
@@ -120,6 +129,7 @@ def as_snapshot(path: str) -> Iterator[str]:
 
     Like a copy of etcd's own database, the conversion has no digest.  `member/snap/db`, which
     scripts for etcd name, stands for the db.lmdb in that directory even if the link is missing.
+    If a copy of the directory has left one of the two names empty, it stands for the other.
 
     Raises:
         CommandFailed: the database is damaged, or there is no space to convert it.
@@ -127,6 +137,8 @@ def as_snapshot(path: str) -> Iterator[str]:
     file = Path(path)
     if file.name == "db" and not os.path.exists(file):
         file = file.with_name(FILE_NAME)
+    elif file.name in (LINK_NAME, FILE_NAME) and os.path.isfile(file) and not file.stat().st_size:
+        file = file.with_name(FILE_NAME if file.name == LINK_NAME else LINK_NAME)
     if not _is_lmdb(file):
         yield path
         return

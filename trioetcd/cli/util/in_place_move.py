@@ -31,7 +31,7 @@ from trioetcd.cli.util.conversion import (
     write_for_etcd,
     write_for_trioetcd,
 )
-from trioetcd.cli.util.data_dir import is_go, listed, locked, opened, places
+from trioetcd.cli.util.data_dir import is_go, listed, locked, opened, places, spare_hint
 from trioetcd.cli.util.directory_swap import Exchange
 from trioetcd.server.storage.data_directory import MOVING
 from trioetcd.wire.net.network import reason
@@ -93,6 +93,8 @@ def _holds_target(disk: Disk, data_dir: str, back: bool) -> bool:
     if is_go(disk, data_dir):
         return back
     if FILE_NAME not in listed(disk, snap):
+        if hint := spare_hint(disk, snap):
+            raise CommandFailed(f"{snap}/{FILE_NAME} is missing{hint}")
         raise CommandFailed(f"{data_dir} is not a data directory: {snap}/db is missing")
     return not back
 

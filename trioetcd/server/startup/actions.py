@@ -250,8 +250,6 @@ def _rebuild_database(situation: Situation, recovered: Recovered) -> None:
         rebuilder.replace_database(directory.open_backend(), state.member_id, recovered)
     except CannotRebuild as error:
         why = without_peers(state.database_problem, error) + unless_cluster_runs(settings)
-        if directory.has_unused_database():
-            why += f"; if {directory.paths.snap}/db is this member's database, rename it to db.lmdb"
         raise StartError(why) from error
 
 

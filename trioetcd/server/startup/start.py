@@ -48,6 +48,7 @@ from trioetcd.server.startup.entering import Entrance
 from trioetcd.server.startup.inspection import inspect
 from trioetcd.server.startup.planning import Planner
 from trioetcd.server.startup.preflight import check_audit_log
+from trioetcd.server.startup.spare_database import with_spare_database
 from trioetcd.server.storage.data_directory import Databases, DataDirectory
 from trioetcd.server.storage.storage import Storage
 from trioetcd.wire.errors import LogIncomplete
@@ -228,7 +229,7 @@ async def start_node(
         directory = stack.enter_context(closing(DataDirectory(settings, seams.disk, databases)))
         storage, join_request = await _open(settings, seams, directory, log, tls, hooks)
         stack.callback(storage.close)
-        directory.link_database(log)
+        directory.link_database(log, has_lost_log=bool(storage.lost))
         with as_start_error():
             if join_request is not None:
                 directory.record_join(storage.member_id)
@@ -265,6 +266,7 @@ async def _open(
     _convert_restore_of_etcd(directory, log)
     facts = inspect(directory, settings)
     situation = Situation(settings, directory, facts, classify(facts, settings), seams.rng, log)
+    situation = with_spare_database(situation)
     planner = Planner(situation, seams, hooks.report, is_embedded=hooks.is_embedded)
     own_ports = partial(serve_lobby_at, settings.peer_urls, seams.network, tls.server, log)
     plan = await planner.find_plan(hooks.serve_lobby or own_ports)
@@ -294,7 +296,8 @@ def _assemble(
     except (DecodeError, struct.error) as error:  # in a database that has no checksums yet
         raise StartError(
             f"{storage.backend.engine.name} is damaged: a row is unreadable; move the file away "
-            "and start again, which repairs it from the log or from other members"
+            "together with its link db, and start again, which repairs it from the log or from "
+            "other members"
         ) from error
 
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import os.path
 from collections.abc import Callable
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -113,23 +114,33 @@ class DataDirectory:
         """Whether `db` is no link, but a different database in our format."""
         return database_link.is_other_database(self.disk, self.paths.snap)
 
-    def link_database(self, log: Log) -> None:
+    def spare_databases(self) -> list[str]:
+        return database_link.spares(self.disk, self.paths.snap) if self.databases.are_files else []
+
+    def use_spare_database(self, spare: str, log: Log) -> None:
+        """Replace the database, which is kept as damaged unless it is empty."""
+        with closing(self.disk.append(spare, 0)) as file:
+            file.datasync()  # `cp` does not sync
+        backend = self.read_backend()
+        if backend.applied_index or backend.engine.damage:
+            backend.engine.quarantine()
+        self._close_backend()
+        database_link.use_spare(Path(spare), log)
+        self.disk.sync_directory(self.paths.snap)
+
+    def link_database(self, log: Log, *, has_lost_log: bool = False) -> None:
         """Give the opened database etcd's name for it.  A failure does not stop the member."""
         if not self.databases.are_files:
             return
-        snap, is_damaged = self.paths.snap, bool(self.open_backend().engine.damage)
+        snap, backend = self.paths.snap, self.open_backend()
+        is_damaged = bool(backend.engine.damage)
+        awaits_data = is_damaged or (has_lost_log and not backend.applied_index)
         try:
-            has_unused = database_link.create(Path(snap), is_damaged=is_damaged)
-            self.disk.sync_directory(snap)
+            if not (awaits_data and self.has_unused_database()):  # see `replace_spare`
+                database_link.create(Path(snap), log, is_damaged=is_damaged)
+                self.disk.sync_directory(snap)
         except OSError as error:
             log.warning(database_link.MISSING_WARNING, error=describe_os_error(error))
-            return
-        if has_unused:
-            log.warning(
-                "member/snap/db was a different copy of a database, which the member does not use; "
-                "delete the copy unless you need it",
-                moved_to=f"{snap}/{database_link.UNUSED_NAME}",
-            )
 
     def is_empty(self) -> bool:
         """Whether nothing here shows that the member has run before.  Raises StartError."""

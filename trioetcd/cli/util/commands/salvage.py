@@ -10,7 +10,7 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from trioetcd.actors.backend.database_link import is_other_database
+from trioetcd.actors.backend.database_link import HOW_TO_USE, spares
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_engine import DAMAGED_SUFFIX, FILE_NAME, LMDBEngine
 from trioetcd.actors.bolt.snapshot_file import file_pieces
@@ -23,6 +23,7 @@ from trioetcd.cli.util.data_dir import is_go, listed, locked, places
 from trioetcd.cli.util.interrupts import unwinding_on_signals
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.offline.salvage import Salvaged, Salvager
+from trioetcd.server.storage.database_fit import why_unfit
 
 MAX_DOUBTS = 50  # shown as text; JSON has all
 
@@ -35,8 +36,8 @@ def run_salvage(invocation: Invocation) -> None:
     if os.path.lexists(output):
         raise CommandFailed(f"{output} exists")
     with unwinding_on_signals(), _stopped(disk, path), _scratch(output) as new_engine:
-        found = _salvager(invocation, path, new_engine).salvage()
-        unread = _unread_databases(disk, path)
+        fitting, unread = _spare_databases(invocation, path)
+        found = _salvager(invocation, path, fitting, new_engine).salvage()
         if not found.index and found.revision <= 1:
             raise CommandFailed("; ".join([f"nothing in {path} is readable", *unread]))
         if found.doubts:
@@ -46,29 +47,32 @@ def run_salvage(invocation: Invocation) -> None:
     _report(invocation, found, output)
 
 
-def _salvager(invocation: Invocation, path: str, new_engine: Callable[[], Engine]) -> Salvager:
+def _salvager(
+    invocation: Invocation, path: str, fitting: list[str], new_engine: Callable[[], Engine]
+) -> Salvager:
     disk, parsed = invocation.disk, invocation.parsed
     snap, wal = places(path, parsed.text("wal-dir"))
     names = [name for name in (FILE_NAME, FILE_NAME + DAMAGED_SUFFIX) if name in listed(disk, snap)]
-    if is_go(disk, path) or not (names or listed(disk, wal)):
+    if is_go(disk, path) or not (names or listed(disk, wal) or spares(disk, snap)):
         raise CommandFailed(f"{path} is not a trioetcd data directory")
     settings = NodeSettings(
         election_timeout=parsed.number("election-timeout") / 1000,
         heartbeat_interval=parsed.number("heartbeat-interval") / 1000,
     )
-    databases = [f"{snap}/{name}" for name in names]
+    databases = [f"{snap}/{name}" for name in names] + fitting
     return Salvager(disk, databases, wal, f"{path}/member/log-end", settings, new_engine)
 
 
-def _unread_databases(disk: Disk, path: str) -> list[str]:
-    """A doubt about `db` if it is no link.  It may be another cluster's, so it is not a source."""
-    snap, _ = places(path)
-    if not is_other_database(disk, snap):
-        return []
-    return [
-        f"{snap}/db was not read: if it is what remains of this member's deleted database, rename "
-        f"it to {FILE_NAME}"
-    ]
+def _spare_databases(invocation: Invocation, path: str) -> tuple[list[str], list[str]]:
+    """The spares that fit the log, and doubts about the others, which may be another cluster's."""
+    disk, (snap, wal) = invocation.disk, places(path, invocation.parsed.text("wal-dir"))
+    fitting, doubts = [], []
+    for spare in () if is_go(disk, path) else spares(disk, snap):
+        if why := why_unfit(disk, spare, wal):
+            doubts.append(f"{spare} was not read ({why}): {HOW_TO_USE}")
+        else:
+            fitting.append(spare)
+    return fitting, doubts
 
 
 @contextmanager
