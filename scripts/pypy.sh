@@ -66,6 +66,6 @@ if ! cat pyproject.toml $LOCK | cmp -s - $VENV/.made-from; then
     .venv/bin/python -m pip install -q "$(grep '^uv==' $LOCK)"
     # The same versions as on CPython, where PyPy has them.
     .venv/bin/uv pip install -q --python $VENV/bin/python -e . "${TOOLS[@]}" \
-        -c <(grep -vE '^(bcrypt|cryptography|google-crc32c|hypothesis|pyopenssl)==' $LOCK)
+        -c <(grep -vE '^(bcrypt|cryptography|hypothesis|pyopenssl)==' $LOCK)
     cat pyproject.toml $LOCK >$VENV/.made-from
 fi

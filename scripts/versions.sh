@@ -45,7 +45,7 @@ else
 fi
 TOOLS=(pytest pytest-trio pytest-timeout pytest-xdist pytest-asyncio hypothesis anyio packaging grpcio
     aetcd uvloop fastapi uvicorn freezegun time-machine django gevent eventlet APScheduler
-    pyfakefs flask opentelemetry-sdk)
+    pyfakefs flask google-crc32c opentelemetry-sdk)
 # Tests run these two as programs. Another release of ruff might format the generated files differently.
 mapfile -t -O ${#TOOLS[@]} TOOLS < <(grep -E '^(ruff|uv)==' scripts/requirements.txt)
 

@@ -18,11 +18,9 @@ import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from google_crc32c import extend
-from google_crc32c import value as crc32c
-
 from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, META
 from trioetcd.actors.backend.errors import DatabaseDamaged, damaged
+from trioetcd.wire.support.crc import crc32c
 
 FINDER_BYTES = 16 << 10  # at the end of a row, in which `flipped_bit_finder` looks
 _MASK = (1 << 64) - 1
@@ -129,7 +127,7 @@ def flipped_bit_finder(excess: int) -> Callable[[tuple[bytes, bytes]], bool]:
         flipped, plain = crc32c(bytes([1 << bit])), crc32c(b"\0")
         for distance in range(FINDER_BYTES):
             distances[flipped ^ plain] = distance
-            flipped, plain = extend(flipped, b"\0"), extend(plain, b"\0")
+            flipped, plain = crc32c(b"\0", flipped), crc32c(b"\0", plain)
 
     def explains(row: tuple[bytes, bytes]) -> bool:
         data = _join(row)

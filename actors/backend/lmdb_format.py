@@ -23,12 +23,11 @@ from collections.abc import Iterator
 from mmap import mmap
 from typing import NamedTuple
 
-from google_crc32c import value as crc32c
-
 from trioetcd.actors.backend import checksums
 from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, META
 from trioetcd.actors.backend.checksums import Part, StoredSums, Sums
 from trioetcd.actors.backend.errors import DatabaseDamaged, UnusableDatabase, damaged
+from trioetcd.wire.support.crc import crc32c
 
 MAGIC = 0xBEEFC0DE
 DATA_VERSION = 1  # LMDB 0.9; py-lmdb also includes 1.0, which writes another version

@@ -20,8 +20,6 @@ from itertools import accumulate, pairwise, takewhile
 from operator import itemgetter
 from typing import NamedTuple
 
-import google_crc32c
-
 from trioetcd.actors.apply.operation import FIELDS, Malformed, locate, tag_of
 from trioetcd.actors.backend.engine import Snapshot
 from trioetcd.actors.backup.destination import BackupError
@@ -30,6 +28,7 @@ from trioetcd.actors.backup.layout import File, Position
 from trioetcd.actors.bolt.snapshot_file import file_pieces
 from trioetcd.actors.mvcc.revision_times import Excerpt
 from trioetcd.actors.raft.types import Entry
+from trioetcd.wire.support.crc import crc32c
 from trioetcd.wire.support.json_values import expecting, float64, int64, string
 
 HEADER, ENTRIES, END, SNAPSHOT = b"H", b"E", b"Z", b"S"
@@ -152,8 +151,7 @@ def _is_compressible(data: bytes) -> bool:
 
 
 def _checksum(kind: bytes, body: bytes) -> int:
-    checksum: int = google_crc32c.extend(kind[0], body)
-    return checksum
+    return crc32c(body, kind[0])
 
 
 # -- Reading.  Everything raises Damaged.

@@ -9,12 +9,11 @@ from __future__ import annotations
 
 from itertools import chain
 
-import google_crc32c
-
 from trioetcd.actors.apply.applier import Applier
 from trioetcd.actors.backend.backend import limit_bytes
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.mvcc.rows import row_key
+from trioetcd.wire.support.crc import crc32c
 
 HASHED_ROWS = 256
 HASHED_BYTES = 256 << 10
@@ -36,5 +35,4 @@ def state_hash(applier: Applier) -> int | None:
         applier.auth.revision,
     )
     parts = (counters, *applier.alarms.get(), *chain(*limit_bytes(rows, HASHED_BYTES)))
-    value: int = google_crc32c.value(b"".join(parts))
-    return value
+    return crc32c(b"".join(parts))

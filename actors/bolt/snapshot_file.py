@@ -11,8 +11,6 @@ from dataclasses import dataclass
 from hashlib import sha256
 from itertools import chain
 
-import google_crc32c
-
 from trioetcd.actors.backend.buckets import KEY, META, STORAGE_VERSION
 from trioetcd.actors.backend.engine import Snapshot
 from trioetcd.actors.bolt.pages import Row
@@ -21,6 +19,7 @@ from trioetcd.actors.bolt.snapshot_contents import buckets_of, check_keys
 from trioetcd.actors.bolt.writer import BoltWriter
 from trioetcd.actors.mvcc.rows import is_tombstone, key_of, parse_row_key
 from trioetcd.wire import version as versions
+from trioetcd.wire.support.crc import crc32c
 
 DIGEST_BYTES = 32
 SECTOR_BYTES = 512  # every page size is a multiple of it; otherwise the file has a digest
@@ -119,9 +118,9 @@ def status_of(source: ByteSource) -> Status:
     checksum, revision, version, rows = 0, 0, "", 0
     alive: set[bytes] = set()
     for name in reader.buckets:
-        checksum = google_crc32c.extend(checksum, name)
+        checksum = crc32c(name, checksum)
         for leaf in reader.leaves(name):
-            checksum = google_crc32c.extend(checksum, b"".join(chain.from_iterable(leaf)))
+            checksum = crc32c(b"".join(chain.from_iterable(leaf)), checksum)
             rows += len(leaf)
             if name == KEY.encode() and leaf:
                 revision = _count(leaf, alive)

@@ -14,14 +14,13 @@ from bisect import bisect_left
 from collections.abc import Iterator
 from itertools import chain
 
-import google_crc32c
-
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import Row
 from trioetcd.actors.mvcc.rows import is_tombstone, key_of, parse_row_key
 from trioetcd.actors.mvcc.store import Hash, Store
 from trioetcd.actors.mvcc.verified_scan import VerifiedScan
 from trioetcd.wire.errors import Compacted, FutureRevision, MemberDamaged
+from trioetcd.wire.support.crc import crc32c
 
 SLICE_ROWS = 2000  # hashed in one step
 KEPT_HASHES = 10  # of the latest compactions; etcd's number
@@ -78,7 +77,7 @@ class KVHash:
         if 0 < self.revision < store.compact_revision:
             raise Compacted
         self.compact_revision = store.compact_revision
-        self.value = google_crc32c.value(KEY.encode())
+        self.value = crc32c(KEY.encode())
         self._index = store.index
         self._scan = VerifiedScan(store)
         self._anything_alive: bool | None = None
@@ -101,7 +100,7 @@ class KVHash:
         compacted = min(end, _rows_until(page, self.compact_revision))
         hashed = self._survivors(page[:compacted]) + page[compacted:end]
         data = b"".join(chain.from_iterable(hashed))
-        self.value = google_crc32c.extend(self.value, data)
+        self.value = crc32c(data, self.value)
         return not self._scan.is_done  # rows after the revision are only verified
 
     def _survivors(self, rows: list[Row]) -> list[Row]:
@@ -158,13 +157,13 @@ def backend_hash(buckets: Iterator[tuple[str, Iterator[tuple[bytes, bytes]]]]) -
     """
     value = 0
     for name, rows in buckets:
-        value = google_crc32c.extend(value, name.encode())
+        value = crc32c(name.encode(), value)
         pieces: list[bytes] = []
         for key, row in rows:
             pieces += (key, row)
             if len(pieces) >= 2 * SLICE_ROWS:
-                value = google_crc32c.extend(value, b"".join(pieces))
+                value = crc32c(b"".join(pieces), value)
                 pieces.clear()
                 yield value
-        value = google_crc32c.extend(value, b"".join(pieces))
+        value = crc32c(b"".join(pieces), value)
     yield value

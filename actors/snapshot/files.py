@@ -12,13 +12,13 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 
-import google_crc32c
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.raft.types import ConfChangeMalformed, ConfState, Snapshot, SnapshotMetadata
 from trioetcd.actors.wal.disk import Disk, write_file
 from trioetcd.actors.wal.records import conf_state_message
 from trioetcd.wire.pb import raftpb, snappb
+from trioetcd.wire.support.crc import crc32c
 
 _NAME = re.compile(r"[0-9a-f]{16}-([0-9a-f]{16})\.snap")
 _SCRATCH = ".tmp"
@@ -47,7 +47,7 @@ def marshal(snapshot: Snapshot) -> bytes:
         conf_state=conf_state_message(conf_state), index=index, term=term
     )
     data = raftpb.Snapshot(data=snapshot.data, metadata=metadata).SerializeToString()
-    return snappb.snapshot(crc=google_crc32c.value(data), data=data).SerializeToString()
+    return snappb.snapshot(crc=crc32c(data), data=data).SerializeToString()
 
 
 def read(disk: Disk, path: str) -> Snapshot:
@@ -63,7 +63,7 @@ def read(disk: Disk, path: str) -> Snapshot:
         file.close()
     try:
         frame = snappb.snapshot.FromString(framed)
-        if not frame.data or google_crc32c.value(frame.data) != frame.crc:
+        if not frame.data or crc32c(frame.data) != frame.crc:
             raise SnapshotBroken(f"{path}: crc mismatch")
         parsed = raftpb.Snapshot.FromString(frame.data)
         conf_state = ConfState.unmarshal(parsed.metadata.conf_state.SerializeToString())

@@ -14,9 +14,8 @@ from contextlib import closing
 from struct import Struct
 from typing import NamedTuple
 
-import google_crc32c
-
 from trioetcd.actors.wal.disk import Disk, read_file, write_file
+from trioetcd.wire.support.crc import crc32c
 
 _RECORD = Struct("<QQI")
 
@@ -62,4 +61,4 @@ def write_end(disk: Disk, path: str, metadata: bytes, end: LogEnd) -> None:
 
 
 def _encode(end: LogEnd, metadata: bytes) -> bytes:
-    return _RECORD.pack(*end, google_crc32c.value(metadata + _RECORD.pack(*end, 0)))
+    return _RECORD.pack(*end, crc32c(metadata + _RECORD.pack(*end, 0)))

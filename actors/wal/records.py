@@ -18,11 +18,10 @@ from enum import IntEnum
 from functools import lru_cache
 from typing import NamedTuple
 
-import google_crc32c
-
 from trioetcd.actors.raft.types import ConfState, Entry, HardState
 from trioetcd.wire.pb import raftpb, walpb
 from trioetcd.wire.pb.varint import decode, encode, encode_length
+from trioetcd.wire.support.crc import crc32c
 
 FRAME = struct.Struct("<Q")
 LENGTH_MASK = (1 << 56) - 1
@@ -30,8 +29,6 @@ LARGE_BYTES = 16 << 10  # of an entry's data, which is then not joined with its 
 PADDED = 0x80  # flag in the top byte, whose low bits are the number of padding bytes
 
 _SYNCED = b"\x78"  # tag of field 15 of a hard state
-
-_extend = google_crc32c.extend
 
 
 class Kind(IntEnum):
@@ -84,7 +81,7 @@ class Encoder:
             size = len(data)
             if size >= LARGE_BYTES:
                 fields = join((start, encode(index), b"\x22", encode(size)))
-                crc = _extend(_extend(crc, fields), data)
+                crc = crc32c(data, crc32c(fields, crc))
                 crc_bytes = encode(crc)
                 before, between, after = _around(_ENTRY, len(fields) + size, len(crc_bytes))
                 out += (before, crc_bytes, between, fields, data, after)
@@ -93,7 +90,7 @@ class Encoder:
                 payload = join((start, encode(index), b"\x22", encode_length(size), data))
             else:
                 payload = start + encode(index)
-            crc = _extend(crc, payload)
+            crc = crc32c(payload, crc)
             crc_bytes = encode(crc)
             before, between, after = _around(_ENTRY, len(payload), len(crc_bytes))
             out += (before, crc_bytes, between, payload, after)
@@ -101,7 +98,7 @@ class Encoder:
 
     def record(self, kind: int, data: bytes) -> bytes:
         """Encode one frame."""
-        self.crc = _extend(self.crc, data)
+        self.crc = crc32c(data, self.crc)
         crc_bytes = encode(self.crc)
         before, between, after = _around(kind, len(data), len(crc_bytes))
         return b"".join((before, crc_bytes, between, data, after))

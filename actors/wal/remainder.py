@@ -14,7 +14,6 @@ from collections.abc import Iterator
 from contextlib import closing
 from typing import NamedTuple
 
-import google_crc32c
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.wal.disk import Disk
@@ -28,6 +27,7 @@ from trioetcd.actors.wal.records import (
     synced_offset,
 )
 from trioetcd.actors.wal.segments import CHUNK_BYTES
+from trioetcd.wire.support.crc import crc32c
 
 # The upper half of a frame's length, then walpb.Record's type = 1 and the tag of crc = 2.
 _FRAME_MIDDLE = re.compile(rb"\x00\x00\x00[\x00\x81-\x87]\x08[\x01\x02\x03\x05]\x10")
@@ -101,7 +101,7 @@ class Remainder:
         for frame in self.frames():
             if before is not None and before.end == frame.start:
                 crc = before.record.crc
-                if google_crc32c.extend(crc, frame.record.data) == frame.record.crc:
+                if crc32c(frame.record.data, crc) == frame.record.crc:
                     return frame.start, crc
             if frame.start > self.offset:
                 before = frame

@@ -22,7 +22,6 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-import google_crc32c
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.wal.disk import Disk, ReadableFile
@@ -35,6 +34,7 @@ from trioetcd.actors.wal.records import (
     parse_record,
     stated_size,
 )
+from trioetcd.wire.support.crc import crc32c
 
 # Size of a preallocated segment; the next one begins beyond it; etcd's value.
 SEGMENT_BYTES = 64_000_000
@@ -178,7 +178,7 @@ class SegmentScan:
             kind, expected, data = record
             if kind == Kind.CRC:
                 return
-            crc = google_crc32c.extend(self.crc, data)
+            crc = crc32c(data, self.crc)
             if crc != expected:
                 return
             self.crc = crc
@@ -231,7 +231,7 @@ class SegmentScan:
                 raise self._corrupt("crc mismatch between segments")
             self.crc = self._chain = record.crc
             return record
-        crc = google_crc32c.extend(self.crc, record.data)
+        crc = crc32c(record.data, self.crc)
         if crc != record.crc:
             self._raise_if_torn(body, size)
             raise self._corrupt("crc mismatch")

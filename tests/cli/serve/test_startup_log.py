@@ -7,8 +7,6 @@ import json
 import platform
 from typing import Any
 
-import pytest
-
 from trioetcd.cli.log_output import LineLog
 from trioetcd.cli.serve.startup import log_command_line, log_settings
 from trioetcd.server.config.server import ServerConfig, load
@@ -38,14 +36,6 @@ def test_the_command_line_is_logged_before_its_warnings():
     ]
     assert lines(out)[0]["args"] == ["trioetcd", "serve", "--name=a"]
     assert lines(out)[-1]["data-dir"] == "a.etcd"
-
-
-def test_slow_checksums_get_a_warning(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("google_crc32c.implementation", "python")
-    out = io.StringIO()
-    log_command_line(configured("--data-dir=d"), LineLog([out]), [])
-    assert lines(out)[-1]["level"] == "warn"
-    assert "install google-crc32c as a wheel" in lines(out)[-1]["msg"]
 
 
 def announced(is_new: bool) -> list[dict[str, Any]]:

@@ -9,8 +9,6 @@ from collections.abc import Sequence
 from pathlib import Path
 from platform import machine, python_implementation, python_version
 
-import google_crc32c
-
 from trioetcd.actors.cluster.initial_cluster import format_initial_cluster
 from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
 from trioetcd.cli.log_output import LineLog
@@ -37,12 +35,6 @@ def log_command_line(config: ServerConfig, log: LineLog, arguments: Sequence[str
     for remark in config.remarks:
         write = log.warning if remark.is_warning else log.info
         write(remark.message, **remark.fields)
-    if google_crc32c.implementation == "python":
-        log.warning(
-            "checksums are computed in pure Python, which takes about a second per MiB written; "
-            "install google-crc32c as a wheel, or build it with its C library",
-            python_version=python_version(),
-        )
 
 
 def log_settings(config: ServerConfig, log: LineLog, is_new: bool) -> None:

@@ -13,7 +13,6 @@ from contextlib import closing, suppress
 from copy import deepcopy
 from dataclasses import dataclass, field
 
-import google_crc32c
 import trio
 
 from trioetcd.actors.cluster.origin import Origin
@@ -24,6 +23,7 @@ from trioetcd.actors.wal.segments import SECTOR_BYTES
 from trioetcd.server.healing.evidence import Evidence
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.crc import crc32c
 from trioetcd.wire.support.log import Log
 
 _JSON_BYTES = SECTOR_BYTES - len("\n01234567\n")
@@ -71,14 +71,14 @@ class Identity:
         if evidence := self.evidence.to_json():
             fields["evidence"] = evidence
         text = json.dumps(fields, separators=(",", ":")).encode().ljust(_JSON_BYTES)
-        return b"%b\n%08x\n" % (text, google_crc32c.value(text))
+        return b"%b\n%08x\n" % (text, crc32c(text))
 
 
 def read_identity(disk: Disk, path: str) -> Identity | None:
     """Return None if the file is missing, unreadable or damaged."""
     with suppress(OSError, ValueError):
         text, checksum = read_file(disk, path).splitlines()
-        if int(checksum, 16) == google_crc32c.value(text):
+        if int(checksum, 16) == crc32c(text):
             fields = json.loads(text)
             origin, healed_at = Origin(*fields["origin"]), dict(fields["healed_at"])
             index, digest = fields.get("snapshot_request", (0, 0))

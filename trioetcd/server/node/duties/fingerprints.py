@@ -6,7 +6,6 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
 import trio
-from google_crc32c import value as crc32c
 
 from trioetcd.actors.auth.store import AuthStore
 from trioetcd.actors.backend.errors import DatabaseDamaged
@@ -16,6 +15,7 @@ from trioetcd.actors.mvcc.rows import NEVER_COMPACTED, parse_row_key
 from trioetcd.server.api.pipeline.sliced_work import in_turns
 from trioetcd.server.node.duties.differences import Fingerprint
 from trioetcd.wire.errors import MemberDamaged, RequestTimeout, Stopped
+from trioetcd.wire.support.crc import crc32c
 
 if TYPE_CHECKING:
     from trioetcd.server.node.components import Components
