@@ -135,7 +135,7 @@ def in_child(function):
         try:
             print(function(), flush=True)
         except BaseException:
-            print(traceback.format_exc())
+            print(traceback.format_exc(), flush=True)
         finally:
             os._exit(0)
     os.waitpid(child, 0)
@@ -150,8 +150,7 @@ def raises(function):
 
 def printed(program: str) -> list[str]:
     with serve() as server:
-        # Unbuffered, since the programs fork while a thread logs; see docs/library/workers.md.
-        command = [sys.executable, "-u", "-c", FORKS + program, server.url]
+        command = [sys.executable, "-c", FORKS + program, server.url]
         done = subprocess.run(command, capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stderr
     return done.stdout.splitlines()

@@ -24,7 +24,7 @@ from trioetcd.client.errors import shown
 from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.line import READER, WRITER, semaphore_role
-from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks
+from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks, Terms
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob, start_scheduled_job
 from trioetcd.client.recipes.stm import MAX_ATTEMPTS, STM, Isolation, RetryOrder, run_stm
 from trioetcd.client.transport.channels import ServerChannel
@@ -40,6 +40,7 @@ from trioetcd.wire.grpc.client.channel import Backoff, Channel, ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.http1.proxy import check_proxy, with_proxy
 from trioetcd.wire.net.network import Network, RealNetwork
+from trioetcd.wire.support.fork_guard import delaying_forks
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
 from trioetcd.wire.tls.factory import ClientTLS, TLSSettings
@@ -52,7 +53,6 @@ if TYPE_CHECKING:  # loaded on first use
     from trioetcd.client.maintenance import Maintenance
     from trioetcd.client.recipes.barrier import Barrier, DoubleBarrier
     from trioetcd.client.recipes.cache import Cache
-    from trioetcd.client.recipes.lock import Terms
     from trioetcd.client.recipes.presence import Presence
     from trioetcd.client.recipes.queue.protocol.memory import QueueMemories
     from trioetcd.client.recipes.queue.queues import PriorityQueue, Queue
@@ -86,21 +86,24 @@ class Client(BaseClient):
     @cached_property
     def auth(self) -> Auth:
         """The methods that manage users, roles and permissions."""
-        from trioetcd.client.auth import Auth
+        with delaying_forks():
+            from trioetcd.client.auth import Auth
 
         return Auth(self._endpoints)
 
     @cached_property
     def cluster(self) -> Cluster:
         """The methods that list and change the members of the cluster."""
-        from trioetcd.client.cluster import Cluster
+        with delaying_forks():
+            from trioetcd.client.cluster import Cluster
 
         return Cluster(self._endpoints)
 
     @cached_property
     def maintenance(self) -> Maintenance:
         """The methods for the status, alarms, quotas, defragmentation and snapshots of members."""
-        from trioetcd.client.maintenance import Maintenance
+        with delaying_forks():
+            from trioetcd.client.maintenance import Maintenance
 
         return Maintenance(self._endpoints)
 
@@ -255,8 +258,6 @@ class Client(BaseClient):
             EtcdError: the server rejected a request.
             RuntimeError: the previous item of the loop was not entered with `with`.
         """
-        from trioetcd.client.recipes.lock import Terms
-
         return Terms(self._endpoints, self._locks, name, value, to_seconds(ttl))
 
     def schedule(
@@ -304,7 +305,8 @@ class Client(BaseClient):
             ValueError: the times or the time zone are invalid.
             RuntimeError: the previous item of the loop was not entered with `with`.
         """
-        from trioetcd.client.recipes.schedule.runs import Schedule
+        with delaying_forks():
+            from trioetcd.client.recipes.schedule.runs import Schedule
 
         return Schedule(
             self,
@@ -378,7 +380,8 @@ class Client(BaseClient):
         Workers enter their schedules below `__directory/schedules/`, if their role allows it.  The
         list omits the schedules that this user may not read.
         """
-        from trioetcd.client.recipes.schedule.control import list_schedules
+        with delaying_forks():
+            from trioetcd.client.recipes.schedule.control import list_schedules
 
         return await list_schedules(self)
 
@@ -389,7 +392,8 @@ class Client(BaseClient):
         if await report.status() is not None:
             await report.run_now()
         """
-        from trioetcd.client.recipes.schedule.control import ScheduleControl
+        with delaying_forks():
+            from trioetcd.client.recipes.schedule.control import ScheduleControl
 
         return ScheduleControl(self, name)
 
@@ -424,7 +428,8 @@ class Client(BaseClient):
             NoAnswer: no server responded when the block was entered, or the client was closed.
             EtcdError: the server rejected the first write.
         """
-        from trioetcd.client.recipes.presence import open_presence
+        with delaying_forks():
+            from trioetcd.client.recipes.presence import open_presence
 
         what = f"the presence {shown(to_bytes(name))!r}"
         return RequiredBlock(what, lambda: open_presence(self, name, value, to_seconds(ttl)))
@@ -436,7 +441,8 @@ class Client(BaseClient):
             await client.put("schema", 7)
         await client.barrier("migration").wait()  # in other programs
         """
-        from trioetcd.client.recipes.barrier import Barrier
+        with delaying_forks():
+            from trioetcd.client.recipes.barrier import Barrier
 
         return Barrier(self, self._locks, name)
 
@@ -446,7 +452,8 @@ class Client(BaseClient):
         async with client.double_barrier("benchmark", 1).inside():
             print("all are there")
         """
-        from trioetcd.client.recipes.barrier import DoubleBarrier
+        with delaying_forks():
+            from trioetcd.client.recipes.barrier import DoubleBarrier
 
         return DoubleBarrier(self, self._locks, name, count)
 
@@ -478,8 +485,9 @@ class Client(BaseClient):
 
         The store does not record these arguments, so give all workers the same values.
         """
-        from trioetcd.client.recipes.queue.protocol.policy import RetryPolicy
-        from trioetcd.client.recipes.queue.queues import Queue
+        with delaying_forks():
+            from trioetcd.client.recipes.queue.protocol.policy import RetryPolicy
+            from trioetcd.client.recipes.queue.queues import Queue
 
         policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay, ordered, serial)
         return Queue(self, self._locks, name, self._endpoints.rng, policy, self._queue_memories)
@@ -501,8 +509,9 @@ class Client(BaseClient):
 
         The arguments are the same as for `queue`.
         """
-        from trioetcd.client.recipes.queue.protocol.policy import RetryPolicy
-        from trioetcd.client.recipes.queue.queues import PriorityQueue
+        with delaying_forks():
+            from trioetcd.client.recipes.queue.protocol.policy import RetryPolicy
+            from trioetcd.client.recipes.queue.queues import PriorityQueue
 
         policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay, ordered, serial)
         return PriorityQueue(
@@ -518,7 +527,8 @@ class Client(BaseClient):
         The call reads only keys that begin with `__`, in this client's namespace.  If a queue's
         items all come from plain puts or older releases, it is found only while it has workers.
         """
-        from trioetcd.client.recipes.queue.status import queue_names
+        with delaying_forks():
+            from trioetcd.client.recipes.queue.status import queue_names
 
         return await queue_names(self)
 
@@ -533,7 +543,8 @@ class Client(BaseClient):
         Raises:
             EtcdError: the copy can no longer be kept up to date.  The block was cancelled.
         """
-        from trioetcd.client.recipes.cache import open_cache
+        with delaying_forks():
+            from trioetcd.client.recipes.cache import open_cache
 
         return open_cache(self, prefix)
 
@@ -566,7 +577,8 @@ class Client(BaseClient):
                 `fallback`.
             EtcdError: the settings can no longer be kept up to date.  The block was cancelled.
         """
-        from trioetcd.client.recipes.settings import open_settings
+        with delaying_forks():
+            from trioetcd.client.recipes.settings import open_settings
 
         return open_settings(self, prefix, kind, wait=wait, fallback=fallback)
 
@@ -701,9 +713,11 @@ def endpoints_factory(tracing: bool | Tracing) -> Callable[..., Endpoints]:
             f"`tracing` must be True, False or a `trioetcd.client.Tracing`: {tracing!r}"
         )
     try:
-        from trioetcd.client.transport.spans import TracedEndpoints
+        with delaying_forks():
+            from trioetcd.client.transport.spans import TracedEndpoints
     except ImportError as error:
-        from trioetcd.wire.support.extras import install_command
+        with delaying_forks():
+            from trioetcd.wire.support.extras import install_command
 
         raise ImportError(f"`tracing` needs OpenTelemetry: {install_command('tracing')}") from error
     return partial(TracedEndpoints, Tracing() if tracing is True else tracing)

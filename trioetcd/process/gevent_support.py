@@ -7,7 +7,6 @@ through their hub.  gevent is never imported here: a patched process has loaded 
 
 from __future__ import annotations
 
-import _thread
 import select
 import sys
 from collections import deque
@@ -17,14 +16,11 @@ from math import inf
 from types import SimpleNamespace
 from typing import Any, Generic, TypeVar
 
+from trioetcd.wire.support.gevent_patches import is_patched as is_patched
+from trioetcd.wire.support.gevent_patches import native as native
+
 JOIN_POLL_SECONDS = 0.002
 T = TypeVar("T")
-
-
-def is_patched() -> bool:
-    """Whether gevent has patched this process, which may happen after trioetcd is imported."""
-    monkey = sys.modules.get("gevent.monkey")
-    return monkey is not None and bool(monkey.is_anything_patched())
 
 
 def refuse_eventlet() -> None:
@@ -48,13 +44,6 @@ def refuse_data_directory(data_dir: object) -> None:
 
 def current_greenlet() -> object:
     return sys.modules["gevent"].getcurrent()
-
-
-def native(name: str) -> Any:
-    """A function of the module `_thread`, as it was before any patch."""
-    if not is_patched():
-        return getattr(_thread, name)
-    return sys.modules["gevent.monkey"].get_original("_thread", name)
 
 
 def native_select() -> SimpleNamespace:

@@ -26,6 +26,7 @@ if sys.platform != "win32":
     import fcntl
     import posix
     import resource
+    import termios
 
 NAME = sys.platform
 EXT4_INTERNAL_BLOCKS = 4096  # at most; ext4 reports them as free, but not even root gets them
@@ -56,6 +57,12 @@ def after_fork(function: Callable[[], object]) -> None:
     """Call `function` in every child that this process forks."""
     if sys.platform != "win32":
         os.register_at_fork(after_in_child=function)
+
+
+def around_fork(before: Callable[[], object], after: Callable[[], object]) -> None:
+    """Call these functions in the parent, before and after every fork."""
+    if sys.platform != "win32":
+        os.register_at_fork(before=before, after_in_parent=after)
 
 
 def memory_wiped_on_fork() -> mmap.mmap:
@@ -457,8 +464,6 @@ def acknowledged_bytes(connected: Socket) -> int:
 def unacknowledged_bytes(connected: Socket) -> int:
     """How many bytes were written and are not acknowledged yet; only Linux tells."""
     if sys.platform == "linux":
-        import termios  # its TIOCOUTQ is SIOCOUTQ of tcp(7)
-
         found = fcntl.ioctl(connected.fileno(), termios.TIOCOUTQ, bytes(4))
         return int.from_bytes(found, sys.byteorder)
     raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
@@ -513,7 +518,6 @@ def single_keys(terminal: int) -> Iterator[None]:
     if sys.platform == "win32":
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
     else:
-        import termios
         import tty
 
         before = termios.tcgetattr(terminal)
@@ -567,8 +571,6 @@ if sys.platform == "win32":
 else:
 
     def _read_without_echo(terminal: BinaryIO, read_line: Callable[[], str]) -> str:
-        import termios
-
         before = termios.tcgetattr(terminal)
         silent = [*before]
         silent[3] &= ~termios.ECHO

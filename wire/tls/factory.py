@@ -16,6 +16,7 @@ import trio
 
 from trioetcd.wire.certificates.names import OwnerNames, is_host_name, printable
 from trioetcd.wire.net.network import lookup_addresses, reverse_lookup
+from trioetcd.wire.support.fork_guard import delaying_forks
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.errors import PeerRefused, TLSError
 from trioetcd.wire.tls.settings import TLSSettings, check_allowed, check_versions
@@ -59,7 +60,8 @@ class ServerTLS:
         self, settings: TLSSettings, log: Log, deprecations: DeprecationLog | None = None
     ) -> None:
         """Raises TLSError."""
-        from trioetcd.wire.tls.endpoint import Endpoint
+        with delaying_forks():
+            from trioetcd.wire.tls.endpoint import Endpoint
 
         check_versions(settings)
         self.settings = settings
@@ -127,7 +129,8 @@ class ClientTLS:
 
     @cached_property
     def _endpoint(self) -> Endpoint:
-        from trioetcd.wire.tls.endpoint import Endpoint
+        with delaying_forks():
+            from trioetcd.wire.tls.endpoint import Endpoint
 
         return Endpoint(
             self.settings,

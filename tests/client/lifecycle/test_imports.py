@@ -45,6 +45,24 @@ def test_clients_import_only_the_libraries_that_they_need(server):
     assert modules & unwanted == set()
 
 
+REPORTS_UNGUARDED_IMPORTS = """
+import asyncio, dataclasses, sys, trio
+from trioetcd.wire.support import fork_guard
+
+class Finder:
+    def find_spec(name, *_):
+        if not fork_guard._sections:
+            print(name)
+
+sys.meta_path.insert(0, Finder)
+"""
+
+
+@pytest.mark.slow
+def test_a_fork_waits_for_every_import_that_a_client_has_put_off(server):
+    assert output_of("-c", REPORTS_UNGUARDED_IMPORTS + USES_ALL_CLIENTS, server.url) == ""
+
+
 # Trio's own modules keep their references, so this hides the private modules only from trioetcd.
 WITHOUT_PRIVATE_MODULES = """
 import sys, trio

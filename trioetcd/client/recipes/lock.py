@@ -40,6 +40,7 @@ from trioetcd.client.values import Data, KeyValue, Value, prefix_range, to_bytes
 from trioetcd.client.watch import Watch, WatchRange
 from trioetcd.wire.errors import ElectionNotLeader, LeaseNotFound, NoAnswer
 from trioetcd.wire.grpc.client.errors import Unavailable
+from trioetcd.wire.support.fork_guard import delaying_forks
 
 DEFAULT_TTL = 60  # seconds, etcd's for a session
 ANSWER_SECONDS = 5.0  # for the server's answer, after the time in `wait`
@@ -194,13 +195,13 @@ class Locks:
             return
         self._warned.add(prefix)
         name, key = shown(prefix[:-1]), shown(before.key)
-        warnings.warn(
+        text = (
             f"the lock {name!r} is waiting for the key {key!r}, which was not created by a lock: "
             "every key under a lock's prefix counts as a holder.  Delete the key, and store other "
-            "data under a different prefix",
-            RuntimeWarning,
-            stacklevel=6,  # where the program enters the block
+            "data under a different prefix"
         )
+        with delaying_forks():
+            warnings.warn(text, RuntimeWarning, stacklevel=6)  # at the program's `with`
 
     async def _watch_own(
         self, key: bytes, token: int, lease: Lease, stop: trio.CancelScope

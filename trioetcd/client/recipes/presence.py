@@ -31,6 +31,7 @@ from trioetcd.client.watch import Batch, Watch, WatchRange
 from trioetcd.wire.errors import EtcdError, LeaseNotFound
 from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.grpc.client.failures import classify
+from trioetcd.wire.support.fork_guard import delaying_forks
 from trioetcd.wire.support.tasks import background_tasks
 
 
@@ -126,7 +127,8 @@ class Presence:
                 f"cannot register the presence key {shown(self.key)!r}, and will keep retrying: "
                 f"{error}"
             )
-            warnings.warn(text, RuntimeWarning, stacklevel=2)
+            with delaying_forks():
+                warnings.warn(text, RuntimeWarning, stacklevel=2)
         return self.ttl / KEEP_ALIVES
 
     async def _keep(self, lease: Lease) -> None:

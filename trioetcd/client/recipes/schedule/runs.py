@@ -75,6 +75,7 @@ from trioetcd.wire.errors import (
     PermissionDenied,
     QuotaExceeded,
 )
+from trioetcd.wire.support.fork_guard import delaying_forks
 
 MAX_SLEEP_SECONDS = 60.0  # then a worker looks again: its clock may have been set meanwhile
 CLOCK_TOLERANCE_SECONDS = 60.0  # by which the last run may lie in the future without a warning
@@ -346,14 +347,14 @@ class Schedule:
         ahead = (last_due - now) / MILLISECONDS
         if ahead > CLOCK_TOLERANCE_SECONDS and last_due != self._warned_of:
             self._warned_of = last_due
-            warnings.warn(
+            text = (
                 f"the last run of {self._name!r} is recorded {ahead:.0f} s in the future, so this "
                 "worker will not run the job until then: either this worker's clock is wrong, or "
                 "the previous worker's clock was.  Correct the clock; if it was the previous "
-                f"worker's, also delete {shown(self._keys.last)!r}",
-                RuntimeWarning,
-                stacklevel=2,
+                f"worker's, also delete {shown(self._keys.last)!r}"
             )
+            with delaying_forks():
+                warnings.warn(text, RuntimeWarning, stacklevel=2)
 
 
 @asynccontextmanager
