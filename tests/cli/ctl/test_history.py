@@ -216,13 +216,13 @@ async def test_only_the_requested_versions_are_transferred(kind, tmp_path):
         assert (await meter.read()).bytes < 5000
 
 
-@pytest.mark.parametrize("reports", [replay._Reports.NEVER, replay._Reports.AFTER_EVENTS])
+@pytest.mark.parametrize("is_reliable", [False, True])
 @pytest.mark.parametrize("seed", range(3))
-async def test_a_limit_gives_the_newest_versions(seed, reports, monkeypatch, autojump_clock):
-    async def reports_of(_):
-        return reports
+async def test_a_limit_gives_the_newest_versions(seed, is_reliable, monkeypatch, autojump_clock):
+    async def has_reliable_watches(_):
+        return is_reliable
 
-    monkeypatch.setattr(replay, "_reports_of", reports_of)
+    monkeypatch.setattr(replay, "has_reliable_watches", has_reliable_watches)
     monkeypatch.setattr(key_history, "SINGLE_READS", 2)
     rng, revisions = random.Random(seed), []
     async with open_terminal() as terminal, terminal.client() as client:
@@ -257,8 +257,8 @@ async def test_a_limit_gives_the_newest_versions(seed, reports, monkeypatch, aut
 async def test_a_quiet_watch_that_lacks_changes_is_not_taken_for_complete(
     line, monkeypatch, autojump_clock
 ):
-    async def reports_of(_):
-        return replay._Reports.NEVER
+    async def has_reliable_watches(_):
+        return False
 
     async def late(watch):
         await trio.sleep_until(due)
@@ -270,7 +270,7 @@ async def test_a_quiet_watch_that_lacks_changes_is_not_taken_for_complete(
         await client.put("other", "1")
         expected = await say(terminal, *line.split())
         next_batch, due = Watch.__anext__, trio.current_time() + 20
-        monkeypatch.setattr(replay, "_reports_of", reports_of)
+        monkeypatch.setattr(replay, "has_reliable_watches", has_reliable_watches)
         monkeypatch.setattr(Watch, "__anext__", late)
         done = await terminal.run(*line.split())
     assert done.out == expected

@@ -11,8 +11,10 @@ from tests.cli.ctl.terminal import Terminal, open_terminal, say
 from tests.cli.ctl.users import ROOT, enable_users
 from tests.client.conftest import SERVERS, open_server
 from tests.interop.proxy_process import running_proxy
+from tests.system.cluster import cluster_of
 from trioetcd import open_client
-from trioetcd.cli.ctl import replay
+from trioetcd.cli.ctl import reliable_watches, replay
+from trioetcd.cli.ctl.member_http import Page
 from trioetcd.client import delete, key, put
 from trioetcd.client.watch import WatchRange
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
@@ -72,11 +74,17 @@ async def test_silence_is_not_taken_for_the_end(kind, proxy, tmp_path, monkeypat
                     nursery.start_soon(check, min(count, 3), "history", name, "--limit=3")
 
 
-@pytest.mark.parametrize("is_large", [False, True])
-async def test_without_reports_a_range_is_exact_or_refused(is_large, monkeypatch, autojump_clock):
-    async def reports_of(_):
-        return replay._Reports.NEVER
+def distrust_watches(monkeypatch, *first_verdicts: bool) -> None:
+    verdicts = iter(first_verdicts)
 
+    async def has_reliable_watches(_):
+        return next(verdicts, False)
+
+    monkeypatch.setattr(replay, "has_reliable_watches", has_reliable_watches)
+
+
+@pytest.mark.parametrize("page_keys", [1, 9])
+async def test_without_reports_a_range_is_exact(page_keys, monkeypatch, autojump_clock):
     async def export(since: int, user: str):
         return await terminal.run("export", "app/", f"--since={since}", user)
 
@@ -88,14 +96,93 @@ async def test_without_reports_a_range_is_exact_or_refused(is_large, monkeypatch
             last = (await client.put("x", "")).revision
         await client.compact(3)
         await enable_users(client, {"alice": ["app/"]})
-        expected = {since: await export(since, ROOT) for since in range(1, last)}
-        monkeypatch.setattr(replay, "_reports_of", reports_of)
-        monkeypatch.setattr(replay, "COUNTED_KEYS", 1 if is_large else 9)
+        expected = {since: await export(since, ROOT) for since in (1, *range(3, last))}
+        distrust_watches(monkeypatch)
+        monkeypatch.setattr(replay, "PAGE_KEYS", page_keys)
         for since, printed in expected.items():
-            assert await export(since, ROOT) == printed
-            done = await export(since, ALICE)
-            assert "--endpoints" in done.err and done.status if is_large else done == printed
+            assert await export(since, ROOT) == await export(since, ALICE) == printed
         assert (await terminal.run("du", "app/", ALICE)).status == 0
+
+
+@pytest.mark.parametrize("is_reliable", [True, False])
+@pytest.mark.parametrize("release", ["3.4.0", "3.5.0", "3.5.16", "3.6.0", "3.7.0"])
+async def test_large_values_are_complete_with_any_reported_version(
+    release, is_reliable, monkeypatch, autojump_clock
+):
+    if is_reliable:
+        monkeypatch.delattr(replay, "PagedWatch")  # the slower way is not needed
+    else:
+        distrust_watches(monkeypatch)
+    async with open_terminal(release=release) as terminal, terminal.client() as client:
+        for number in range(60):
+            await client.put(f"app/{number}", "x" * 40_000)
+            await client.put("gone", "y" * 40_000)
+        await client.delete("gone")
+        await client.put("other", "")
+        assert len((await say(terminal, "export", "app/", "--since=1")).splitlines()) == 62
+        assert len((await say(terminal, "history", "gone")).splitlines()) == 61
+
+
+@pytest.mark.parametrize("kind", SERVERS)
+async def test_a_user_with_a_prefix_exports_the_changes_of_a_large_range(kind, tmp_path):
+    async with open_server(kind, tmp_path) as url, open_client(url) as client:
+        for first in range(0, 2500, 100):
+            await client.txn([], then=[put(f"app/{first + one}", "") for one in range(100)])
+        await client.put("app/brief", "")
+        await client.delete("app/brief")
+        for _ in range(60):
+            await client.put("other", "")
+        await enable_users(client, {"alice": ["app/"]})
+        out = await say(Terminal(None), "export", "app/", "--since=1", ALICE, f"--endpoints={url}")
+        assert len(out.splitlines()) == 2503
+
+
+@pytest.mark.parametrize("kind", SERVERS)
+async def test_a_deletion_at_the_compacted_revision_is_exported_or_refused(kind, tmp_path):
+    async def export(since: int):
+        return await Terminal(None).run("export", f"--since={since}", f"--endpoints={url}")
+
+    async with open_server(kind, tmp_path) as url, open_client(url) as client:
+        await client.put("gone", "")
+        await client.txn([], then=[delete("gone"), put("kept", "")])
+        await client.put("later", "")
+        await client.compact(3, physical=True)
+        done = await export(2)
+        if kind in ("3.4", "3.5"):
+            assert done.status == 1
+            assert "compacted up to revision 3" in done.err
+        else:
+            assert done.status == 0
+            assert '"gone"' in done.out
+        assert "1 key at revision 4" in (await export(3)).err
+
+
+@pytest.mark.realtime
+async def test_an_early_report_after_a_change_to_an_old_member_ends_nothing(tmp_path, monkeypatch):
+    async with open_server("3.5", tmp_path) as url, open_client(url) as client:
+        for name in ("app/a", "app/b", "other"):
+            await client.put(name, "")
+        distrust_watches(monkeypatch, True)
+        out = await say(Terminal(None), "export", "app/", "--since=1", f"--endpoints={url}")
+        assert len(out.splitlines()) == 4
+
+
+@pytest.mark.realtime
+async def test_a_load_balancer_may_send_the_watch_to_an_older_member(tmp_path, monkeypatch):
+    async def fetch_page(session, endpoint, target, **options):
+        if (endpoint, target) == (balancer, "/version"):
+            return Page(200, b'{"etcdserver":"3.6.0","etcdcluster":"3.5.0"}')
+        return await real(session, endpoint, target, **options)
+
+    real = reliable_watches.fetch_page
+    monkeypatch.setattr(reliable_watches, "fetch_page", fetch_page)
+    async with cluster_of("etcd-3.5.1", tmp_path) as cluster:
+        balancer = f"http://localhost:{(await cluster.leader()).client_port}"
+        async with open_client(balancer) as client:
+            for name in ("app/a", "app/b", "other"):
+                await client.put(name, "")
+        out = await say(Terminal(None), "export", "app/", "--since=1", f"--endpoints={balancer}")
+        assert len(out.splitlines()) == 4
 
 
 @pytest.mark.realtime

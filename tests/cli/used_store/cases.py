@@ -32,6 +32,8 @@ def about_one_key(line: str, shows: str, size: int = 20 * KB) -> Case:
 
 
 NO_QUOTAS, NOT_TRIOETCD = "quotas need trioetcd", "not trioetcd|is etcd"
+# The lines that replay keys whose last change is not known in advance.
+SEARCHING = r"history.*(deleted|mistyped|was-hot|sessions/)|export app/config --since"
 READING = [
     Case("get app/config", "value"),
     Case(f"get {POD} --rev {RECENT}", "k8s"),

@@ -25,7 +25,7 @@ from tests.cli.ctl.ui.pages import Asked, Browser, open_pages
 from tests.cli.ctl.users import ROOT
 from tests.cli.used_store import cases
 from tests.cli.used_store.cases import Case
-from tests.cli.used_store.contents import used_snapshot
+from tests.cli.used_store.contents import REVISIONS, used_snapshot
 from tests.cli.used_store.meter import Cost, Meter
 from tests.interop.etcd_programs import EXTRA, program
 from tests.interop.processes import GO, running
@@ -33,6 +33,7 @@ from tests.polling import until
 from trioetcd import Client, open_client
 from trioetcd.cli.ctl.command import all_commands
 from trioetcd.cli.ctl.commands.export_format import FileHeader, Item, tail
+from trioetcd.cli.ctl.replay import COUNTS_PER_CALL
 from trioetcd.cli.ctl.ui.server import CHANGES, READS, STREAMS
 from trioetcd.cli.util.command import CATALOG as UTIL
 from trioetcd.wire.net.network import RealNetwork
@@ -44,6 +45,8 @@ PEER_URL = "http://localhost:2380"  # the default of a restore; it is only adver
 PATIENT = ("--election-timeout=10000",)
 FIRST_OUTPUT_SECONDS = 120.0  # of a command that does not end
 WAITING_PER_SECOND = Cost(500, 4)  # for the probes of a command that waits for long work
+# Old releases of etcd are searched for the last change, with one count for each revision.
+SEARCH = Cost(16 * REVISIONS, REVISIONS // COUNTS_PER_CALL + 1)
 Outcome = tuple[bool, str]  # whether it has succeeded, and its output
 
 
@@ -80,7 +83,7 @@ def test_commands_and_views_stay_within_their_budgets(kind, snapshot, tmp_path):
         running(kind, tmp_path / "mirror") as mirror,
     ):
         words = {"FOLDER": str(tmp_path), "DATA": str(data), "MIRROR": mirror.client_url}
-        sweep = Sweep(server.client_url, words, is_etcd=kind in GO)
+        sweep = Sweep(server.client_url, words, kind)
         trio.run(sweep.run_online)
         server.stop()
     for line in cases.OFFLINE + ([] if kind in GO else cases.OFFLINE_OF_TRIOETCD):
@@ -97,11 +100,12 @@ def _write_export(path: Path, prefix: bytes) -> None:
 class Sweep:
     """Runs all cases on one server, and collects their faults."""
 
-    def __init__(self, url: str, words: dict[str, str], *, is_etcd: bool) -> None:
+    def __init__(self, url: str, words: dict[str, str], kind: str) -> None:
         self.faults: list[str] = []
         self._url = url
         self._words = words
-        self._is_etcd = is_etcd
+        self._is_etcd = kind in GO
+        self._is_searched = kind == "etcd-3.5.1"
         self._meter = Meter(RealNetwork(), url)
 
     async def run_online(self) -> None:
@@ -148,6 +152,8 @@ class Sweep:
         if not is_right:
             self.faults.append(f"{case.line}: unexpected output {output[-500:]!r}")
         bytes_, calls = (round(seconds * rate) for rate in WAITING_PER_SECOND)
+        if self._is_searched and re.search(cases.SEARCHING, case.line):
+            bytes_, calls = bytes_ + SEARCH.bytes, calls + SEARCH.calls
         if cost.bytes > case.bytes + bytes_ or cost.calls > case.calls + calls:
             self.faults.append(f"{case.line}: {cost}, above {case.bytes} and {case.calls}")
 

@@ -1,53 +1,38 @@
-"""Replays the past changes of a key or a range, with a watch of only those keys.
+"""Replays the past changes of a key or a range, with a watch.
 
-A watch does not end, so the difficulty is to know that it has caught up.  Silence is no evidence,
-since a server may read its history for any length of time.  Recent servers say so in response to a
-progress request, and older members of etcd reveal it to a `SentinelWatch`.  Elsewhere, as through
-etcd's gRPC proxy, reads find the last change first, and the watch ends with that change.
+A watch does not end, so the difficulty is to know that it has caught up.  Neither silence nor the
+size of a message is evidence.  A replay therefore ends in one of two ways:
+
+- A reliable watch, as `reliable_watches.py` defines it, reports its progress on request.
+- Any other watch ends with an event that is sure to come.  Reads find the last change of the keys
+  first.  For a large range it is quicker to watch all keys, since every revision changes some key.
 """
 
 from __future__ import annotations
 
-import json
 from collections.abc import AsyncGenerator, Sequence
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack, aclosing
 from dataclasses import dataclass
-from enum import Enum, auto
 from functools import partial
 
 import trio
 
-from trioetcd.actors.cluster.versions import parse_version
 from trioetcd.cli.ctl.batches import exceeds_limit
 from trioetcd.cli.ctl.long_work import long_work
-from trioetcd.cli.ctl.member_http import fetch_page
-from trioetcd.cli.ctl.paged_watch import PagedWatch, SentinelWatch
+from trioetcd.cli.ctl.paged_watch import PagedWatch
+from trioetcd.cli.ctl.reliable_watches import has_reliable_watches
 from trioetcd.cli.ctl.session import Session
-from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.progress import Progress
-from trioetcd.client import Event
+from trioetcd.client import Event, Listing
 from trioetcd.client.values import ALL
 from trioetcd.client.watch import Batch, Watch, WatchRange
 from trioetcd.wire.errors import Compacted, EtcdError, PermissionDenied
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.support.fan_out import ask_all
 
 QUIET_SECONDS = 0.5  # before the wait for a batch counts as long work
-COUNTED_KEYS = 1000  # a larger range takes too long to count at each revision
-COUNTS_PER_CALL = 128  # the default of --max-txn-ops
+PAGE_KEYS = 1000  # a range with more keys is large
+COUNTS_PER_CALL = 128  # for a range of up to one page; the default of --max-txn-ops
 WORK = "reading the history"
-
-
-class EndUnknown(CommandFailed):
-    """There is no way to tell whether a replay would be complete."""
-
-
-class _Reports(Enum):
-    """When the endpoints respond to a progress request."""
-
-    NEVER = auto()  # or it is unknown, or they differ
-    EARLY = auto()  # and they are members of etcd, without a proxy
-    AFTER_EVENTS = auto()
 
 
 @dataclass
@@ -60,55 +45,61 @@ class Replay:
     first: int
     last: int
     ends_with_change: bool = False  # `last` is known to have changed one of the keys
-    needs_puts: bool = True  # if not, recent servers leave them out
+    needs_puts: bool = True  # if not, reliable watches leave them out
+    # Fail if the store is compacted at `first`, and may have dropped that revision's deletions.
+    needs_all_deletions: bool = False
 
     async def events(self) -> AsyncGenerator[Event, None]:
-        """Raises WatchCompacted if `first` has been compacted, CommandFailed, or EtcdError."""
-        reports = await _reports_of(self.session)
-        watch, last = await self._plan(reports)
-        if last < self.first:
+        """Raises Compacted if `first` has been compacted, CommandFailed, or another EtcdError."""
+        async with aclosing(self._batches()) as batches:
+            async for batch in batches:
+                for event in batch.events:
+                    if event.revision <= self.last and self._has(event.key):
+                        yield event
+
+    def _has(self, key: bytes) -> bool:
+        return key == self.key or (key > self.key and (self.end == ALL or key < self.end))
+
+    async def _batches(self) -> AsyncGenerator[Batch, None]:
+        endpoints = (await self.session.client())._endpoints
+        wanted = WatchRange(self.key, self.end, self.first)
+        if await has_reliable_watches(self.session):
+            watch = Watch(endpoints, wanted._replace(puts=self.needs_puts))
+            async with aclosing(self._read(watch, self.last, asks=True)) as batches:
+                async for batch in batches:
+                    yield batch
+            # A report may come from an older member, to which a proxy has changed meanwhile.
+            if watch.next_revision > self.last or await has_reliable_watches(self.session):
+                return
+            wanted = wanted._replace(start_revision=watch.next_revision)
+        await self._require_all_deletions()
+        if (last := await self._last_change()) is None:
+            wanted, last = wanted._replace(key=ALL, range_end=ALL), self.last
+        async with aclosing(self._read(PagedWatch(endpoints, wanted), last, asks=False)) as batches:
+            async for batch in batches:
+                yield batch
+        await self._require_all_deletions()  # a compaction may have overtaken the watch
+
+    async def _require_all_deletions(self) -> None:
+        if self.needs_all_deletions:
+            await self._page(self.key, b"", self.first - 1)
+
+    async def _read(self, watch: Watch, last: int, *, asks: bool) -> AsyncGenerator[Batch, None]:
+        """The watch's batches until one reaches revision `last`; `asks` for reports of progress."""
+        if last < watch.next_revision:
             return
         async with AsyncExitStack() as stack:
             async with long_work(self.session, WORK):
                 await stack.enter_async_context(watch)
             progress = stack.enter_context(Progress(self.session.console))
-            asks = reports is _Reports.AFTER_EVENTS
             if asks:
                 watch.ask_progress()
             while True:
                 batch = await self._next(watch, asks=asks)
-                for event in batch.events:
-                    if event.revision <= last and self._has(event.key):
-                        yield event
+                yield batch
                 if batch.revision >= last:
                     return
                 progress.reach(WORK, batch.revision - self.first, last - self.first)
-
-    def _has(self, key: bytes) -> bool:
-        return key == self.key or (key > self.key and (self.end == ALL or key < self.end))
-
-    async def _plan(self, reports: _Reports) -> tuple[Watch, int]:
-        """A watch, and a revision that it is sure to report, after which nothing is missing."""
-        client = await self.session.client()
-        endpoints, wanted = client._endpoints, WatchRange(self.key, self.end, self.first)
-        if reports is _Reports.AFTER_EVENTS:
-            return Watch(endpoints, wanted._replace(puts=self.needs_puts)), self.last
-        if reports is _Reports.EARLY:
-            kind = Watch if self.ends_with_change else SentinelWatch
-            return kind(endpoints, wanted), self.last
-        with suppress(Compacted):  # a watch can begin one revision earlier than a read
-            if (last := await self._last_change()) is not None:
-                return PagedWatch(endpoints, wanted), last
-        try:
-            with suppress(Compacted), self.session.limit():
-                await client.range(ALL, ALL, limit=1, revision=1)  # no key is that old
-        except PermissionDenied as error:
-            raise EndUnknown(
-                "these endpoints cannot tell when the history is complete: give one member's own "
-                "address in --endpoints, or log in as a user who may read all keys"
-            ) from error
-        # Every revision changes some key.
-        return PagedWatch(endpoints, WatchRange(ALL, ALL, self.first)), self.last
 
     async def _next(self, watch: Watch, *, asks: bool) -> Batch:
         with trio.move_on_after(QUIET_SECONDS):
@@ -119,68 +110,68 @@ class Replay:
             return await anext(watch)
 
     async def _last_change(self) -> int | None:
-        """The revision of the last change, or one before `first`; None for a large range.
+        """The revision of the last change, or one before `first`; None to watch all keys instead.
 
         That change has either written a key that still exists, or lowered the number of keys.
         """
         if self.ends_with_change:
             return self.last
-        client = await self.session.client()
-        async with long_work(self.session, WORK):
-            kept = await client.range(
-                self.key, self.end, revision=self.last, limit=COUNTED_KEYS, keys_only=True
-            )
-            if kept.more:
-                return None
-            written = max((kv.mod_revision for kv in kept), default=0)
-            earlier = range(self.last - 1, max(written, self.first - 1, 1) - 1, -1)
-            size = COUNTS_PER_CALL
+        page = await self._page(self.key, self.end, self.last)
+        # A compaction at `first` may have left that revision without any event.
+        if page.more and self.last > self.first and await self._may_read_all_keys():
+            return None
+        count, written = len(page), _last_write(page)
+        while page.more:
+            page = await self._page(page[-1].key + b"\0", self.end, self.last)
+            count, written = count + len(page), max(written, _last_write(page))
+        return await self._last_deletion(max(written, self.first - 1, 1), count) or written
+
+    async def _last_deletion(self, after: int, count: int) -> int:
+        """The last revision that has lowered the number of keys to `count`; 0 if there is none.
+
+        A key can exist for a single revision, so no revision later than `after` can be skipped.
+        """
+        earlier = range(self.last - 1, after - 1, -1)
+        total, size = len(earlier), max(COUNTS_PER_CALL * PAGE_KEYS // max(count, PAGE_KEYS), 1)
+        with Progress(self.session.console) as progress:
             while revisions := earlier[:size]:
                 try:
                     counts = await self._counts(revisions)
                 except EtcdError as error:
+                    if isinstance(error, Compacted) and revisions[0] < self.first:
+                        break  # a watch can begin one revision earlier than a read
                     if size == 1 or not (exceeds_limit(error) or isinstance(error, Compacted)):
                         raise
                     size //= 2
                     continue
-                for revision, count in zip(revisions, counts, strict=True):
-                    if count != len(kept.items):
+                for revision, found in zip(revisions, counts, strict=True):
+                    if found != count:
                         return revision + 1
                 earlier = earlier[size:]
-        return written
+                progress.reach("searching for the last change", total - len(earlier), total)
+        return 0
+
+    async def _may_read_all_keys(self) -> bool:
+        try:
+            await self._page(ALL, ALL, 1)  # no key is that old
+        except (Compacted, PermissionDenied) as error:
+            return isinstance(error, Compacted)
+        return True
+
+    async def _page(self, key: bytes, end: bytes, revision: int) -> Listing:
+        client = await self.session.client()
+        async with long_work(self.session, WORK):
+            return await client.range(key, end, revision=revision, limit=PAGE_KEYS, keys_only=True)
 
     async def _counts(self, revisions: Sequence[int]) -> list[int]:
         read = partial(etcdserverpb.RangeRequest, key=self.key, range_end=self.end, count_only=True)
         request, client = etcdserverpb.TxnRequest(), await self.session.client()
         for revision in revisions:
             request.success.add(request_range=read(revision=revision))
-        found = await client.call("/etcdserverpb.KV/Txn", request, etcdserverpb.TxnResponse)
+        async with long_work(self.session, WORK):
+            found = await client.call("/etcdserverpb.KV/Txn", request, etcdserverpb.TxnResponse)
         return [one.response_range.count for one in found.responses]
 
 
-async def _reports_of(session: Session) -> _Reports:
-    """What all endpoints do, since the watch may go to any that responds."""
-    ask = partial(_reports_at, session)
-    found = set((await ask_all(session.endpoints, ask, ignoring=(CommandFailed,))).values())
-    return found.pop() if len(found) == 1 else _Reports.NEVER
-
-
-async def _reports_at(session: Session, endpoint: str) -> _Reports:
-    fetch = partial(fetch_page, session, endpoint, seconds=session.parsed.seconds("dial-timeout"))
-    page = await fetch("/version")
-    with suppress(ValueError, KeyError, TypeError):  # a proxy has no such page
-        is_early = _is_early(json.loads(page.body)["etcdserver"])
-        return _Reports.EARLY if is_early else _Reports.AFTER_EVENTS
-    # Only trioetcd's proxy forwards progress requests.
-    if b"trioetcd_grpc_proxy" in (await fetch("/proxy/metrics")).body:
-        request, kind = etcdserverpb.StatusRequest(), etcdserverpb.StatusResponse
-        with suppress(EtcdError, ValueError):
-            path = "/etcdserverpb.Maintenance/Status"
-            if not _is_early((await session.call_at(endpoint, path, request, kind)).version):
-                return _Reports.AFTER_EVENTS
-    return _Reports.NEVER
-
-
-def _is_early(release: str) -> bool:
-    version = parse_version(release)
-    return version < (3, 4, 31) or (3, 5, 0) <= version < (3, 5, 13)
+def _last_write(page: Listing) -> int:
+    return max((kv.mod_revision for kv in page), default=0)

@@ -40,6 +40,7 @@ from trioetcd.cli.ctl.commands.import_notes import (
 )
 from trioetcd.cli.ctl.commands.import_record import ImportRecord
 from trioetcd.cli.ctl.commands.keys import encoded
+from trioetcd.cli.ctl.key_history import KeyHistory
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.ctl.replay import Replay
 from trioetcd.cli.ctl.revisions import keys_at
@@ -49,9 +50,10 @@ from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.progress import Progress
 from trioetcd.cli.text_lines import TextLines
-from trioetcd.client import Client, KeyValue, WatchCompacted
+from trioetcd.client import Client, KeyValue
 from trioetcd.client.values import prefix_range
 from trioetcd.wire.errors import (
+    Compacted,
     DuplicateKey,
     EtcdError,
     LeaseExists,
@@ -115,7 +117,8 @@ async def _changes(
     last: dict[bytes, Item] = {}
     left = _TTLs(session, await session.client())
     if since < revision:
-        replay = Replay(session, *prefix_range(prefix), since + 1, revision)
+        start, end = prefix_range(prefix)
+        replay = Replay(session, start, end, since + 1, revision, needs_all_deletions=True)
         try:
             async for event in replay.events():
                 if not is_note(event.key):
@@ -125,11 +128,11 @@ async def _changes(
                         if event.is_delete
                         else await _exported(event.kv, left)
                     )
-        except WatchCompacted as error:
+        except Compacted as error:
+            compacted = await KeyHistory(session, start).first_readable(since, revision)
             raise CommandFailed(
                 f"cannot export the changes after revision {since}, because the history is "
-                f"compacted up to revision {error.compact_revision}; run a full export, without "
-                "--since"
+                f"compacted up to revision {compacted}; run a full export, without --since"
             ) from error
     for item in last.values():
         yield item

@@ -27,7 +27,7 @@ from trioetcd.actors.mvcc.usage import DatabaseFile, KeyUsage, Tally
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli.ctl.key_history import KeyHistory
 from trioetcd.cli.ctl.member_http import UserPages, unreachable_reason
-from trioetcd.cli.ctl.replay import EndUnknown, Replay
+from trioetcd.cli.ctl.replay import Replay
 from trioetcd.cli.ctl.session import Session, error_text
 from trioetcd.cli.du.ledger import NoLedger, open_ledger
 from trioetcd.cli.du.report import Measurement
@@ -133,7 +133,7 @@ class _Meter:
                 return Measurement(self.tally, database)
         except (Compacted, WatchCompacted):
             why = "it was compacted while it was being read"
-        except (NoLedger, EndUnknown) as error:
+        except NoLedger as error:
             why = error.text
         self.tally.clear()
         async for page in self._listing(0):

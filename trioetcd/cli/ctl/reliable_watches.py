@@ -1,0 +1,83 @@
+"""Finds out whether the watches of a session's endpoints are reliable.
+
+A reliable watch responds to a progress request, and only after all earlier events.  It also has the
+deletions of the revision at which the store was compacted.  trioetcd does both, whichever version
+it reports, and etcd does from 3.4.34 and 3.5.16 on.  etcd's gRPC proxy ignores progress requests.
+Source: etcd's pull requests 17566, 17612 and 18474.
+"""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from enum import IntEnum, auto
+from functools import partial
+
+from trioetcd.actors.cluster.versions import parse_version
+from trioetcd.cli.ctl.member_http import fetch_page
+from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.fan_out import ask_all
+
+
+class _Reliable(IntEnum):
+    """Which watches are known to be reliable, from the responses of one endpoint."""
+
+    NONE = auto()
+    # Those of the member that has responded.  A load balancer may send the watch to another one.
+    MEMBER = auto()
+    ALL = auto()
+
+
+async def has_reliable_watches(session: Session) -> bool:
+    """Whether that is known for each server that a new watch may reach."""
+    ask = partial(_reliable_at, session)
+    found = await ask_all(session.endpoints, ask, ignoring=(CommandFailed,))
+    least = min(found.values(), default=_Reliable.NONE)
+    if least is _Reliable.MEMBER:
+        return await _are_members_reliable(session)
+    return least is _Reliable.ALL
+
+
+async def _are_members_reliable(session: Session) -> bool:
+    request, kind = etcdserverpb.MemberListRequest(), etcdserverpb.MemberListResponse
+    try:
+        listed = await session.call("/etcdserverpb.Cluster/MemberList", request, kind)
+    except EtcdError:
+        return False
+    urls = [member.clientURLs[0] for member in listed.members if member.clientURLs]
+    if len(urls) == 1:
+        return True
+    found = await ask_all(urls, partial(_reliable_at, session), ignoring=(CommandFailed,))
+    return len(found) == len(urls) and _Reliable.NONE not in found.values()
+
+
+async def _reliable_at(session: Session, endpoint: str) -> _Reliable:
+    fetch = partial(fetch_page, session, endpoint, seconds=session.parsed.seconds("dial-timeout"))
+    page = await fetch("/version")
+    with suppress(ValueError, KeyError, TypeError):  # a gRPC proxy has no such page
+        versions = json.loads(page.body)
+        if _is_recent(versions["etcdcluster"]):  # no member is older than the cluster's version
+            return _Reliable.ALL
+        if _is_recent(versions["etcdserver"]):
+            return _Reliable.MEMBER
+        is_trioetcd = b'"watch-hub"' in (await fetch("/debug/actors")).body
+        return _Reliable.MEMBER if is_trioetcd else _Reliable.NONE
+    # trioetcd's proxy sends all calls to one member, until that member fails.
+    if b"trioetcd_grpc_proxy" in (await fetch("/proxy/metrics")).body:
+        request, kind = etcdserverpb.StatusRequest(), etcdserverpb.StatusResponse
+        with suppress(EtcdError):
+            path = "/etcdserverpb.Maintenance/Status"
+            if _is_recent((await session.call_at(endpoint, path, request, kind)).version):
+                return _Reliable.ALL
+    return _Reliable.NONE
+
+
+def _is_recent(release: str) -> bool:
+    try:
+        version = parse_version(release)
+    except ValueError:  # a new cluster's version is "not_decided"
+        return False
+    return version >= (3, 5, 16) or (3, 4, 34) <= version < (3, 5, 0)
