@@ -64,7 +64,8 @@ def serve_command(kind: str) -> list[str]:
 def prepare_for(kind: str, data_dir: Path) -> None:
     """Remove the link that releases up to 0.8.0 refuse, as the manual says for going back."""
     snap = data_dir / "member" / "snap"
-    if kind.startswith("trioetcd:") and (snap / "db.lmdb").exists():
+    knows_link = Path(kind.partition(":")[2], "actors/backend/database_link.py").exists()
+    if kind.startswith("trioetcd:") and not knows_link and (snap / "db.lmdb").exists():
         (snap / "db").unlink(missing_ok=True)
 
 

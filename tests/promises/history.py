@@ -8,7 +8,7 @@ from pathlib import Path
 from tests.architecture.source import ROOT
 from tests.prerequisites import missing, require_program
 
-# 0.1.0 to 0.8.0
+# 0.1.0 to 0.9.0
 RELEASES = (
     "61845ce",
     "b1729a42",
@@ -18,6 +18,7 @@ RELEASES = (
     "868cae57",
     "0629bc0c",
     "d3fb55cd",
+    "0ae74e2e",
 )
 
 

@@ -30,48 +30,24 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 # Internal names that the tests use and that have changed since, as replacements of text.  Prefer
 # this list to the next one, because the tests keep running.
 RENAMED = {
-    'compaction, as etcd does."""': 'compaction, as etcd does."""\n    has_own_limit = True',
-    "export_import import IMPORTED, RECORD": "import_notes import IMPORTED, RECORD",
-    "await prefixes.largest_lines(session)": "(await prefixes.contents_of(session)).lines",
-    'blocking.client, "_start_lock"': 'blocking.reopening, "switch_lock"',
-    "recipes.queue.producer import READ_AHEAD": "value_stream import PART_VALUES as READ_AHEAD",
-    'patch("trioetcd.server.node.seams.CPULoad.is_busy", lambda _: False)': "patch.dict({})",
+    'replay, "_reports_of"': 'replay, "has_reliable_watches"',
+    "replay._Reports.AFTER_EVENTS": "True",
+    "replay._Reports.NEVER": "False",
 }
 # Setups that depend on chance, also with the release itself, as replacements of text.  They must
 # leave the assertions as they are.
-STEADIED = {
-    # A child can inherit the lock of standard error's buffer from a thread that logs.
-    '"-c", FORKS + program': '"-u", "-c", FORKS + program',
-    # Free pages can fill etcd's quota more than once.
-    '        await fill(client, "/large/events/more/{}")\n': (
-        '        while (await here.run("--endpoints", url, "reclaim")).status == 0:\n'
-        '            await client.put(f"/large/events/{trio.current_time()}", VALUE)\n'
-        '            await fill(client, f"/large/events/{trio.current_time()}/{{}}")\n'
-    ),
-}
+STEADIED: dict[str, str] = {}
 # Tests of internals, by the beginning of their IDs.
 INTERNAL = {
     "tests/cli/ctl/doctor/advice/test_coverage.py": "compares the source with the tests",
-    "tests/client/bridge/test_proxy_decorators.py": "inspects annotations and private decorators",
     "tests/client/contract/test_planted.py": "edits the source",
     "tests/client/lifecycle/test_planted.py": "edits the source",
     "tests/client/recipes/queue/exploration": "drives the queue's private state machine",
 }
 # Wrong results, and the tests that expect them.  The changelog announces each correction.
-_SETTINGS = "tests/server/config/test_node_settings.py::test_a_"
-_HISTORIES = "tests/cli/ctl/doctor/advice/test_histories.py::test_a_"
 CORRECTED = {
-    "NodeSettings refused values with which 0.7.0 ran": [
-        *(f"{_SETTINGS}wrong_time_is_refused_with_its_unit[times{case}]" for case in range(3)),
-        f"{_SETTINGS}value_of_the_wrong_type_is_refused_with_its_field[NodeSettings-name-None]",
-    ],
-    "put_many wrote while it read a short generator, and so could skip values": [
-        "tests/blocking/test_callers_thread.py::test_put_many_streams_a_cursor",
-        "tests/client/recipes/queue/test_put_many.py::test_a_generator_is_written_while_it_is_read",
-    ],
-    "a member forgot the evidence of another history once that history's machines were silent": [
-        f"{_HISTORIES}member_that_has_bootstrapped_again_keeps_either_history",
-        f"{_HISTORIES}copy_from_before_the_growth_serves_alone_or_gives_way",
+    "export --since could miss deletions after a compaction, and refused a large prefix": [
+        "tests/cli/ctl/test_replay.py::test_without_reports_a_range_is_exact_or_refused",
     ],
 }
 EXPLAINED = [*INTERNAL, *chain(*CORRECTED.values())]

@@ -1,10 +1,6 @@
 """Programs and scripts written against an earlier release keep working.
 
-`interface-1.json` is the public interface of 0.1.0 (commit 61845ce), `interface-2.json` that of
-commit b1729a42, `interface-3.json` that of 0.3.0 (5515ef75), `interface-4.json` that of 0.4.0
-(dc8c2036), `interface-5.json` that of 0.5.0 (a2ae131c), `interface-6.json` that of 0.6.0
-(868cae57), `interface-7.json` that of 0.7.0 (0629bc0c), and `interface-8.json` that of 0.8.0
-(d3fb55cd).
+`interface-N.json` is the public interface of release 0.N.0, whose commit `history.py` names.
 """
 
 from __future__ import annotations
