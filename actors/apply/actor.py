@@ -37,6 +37,7 @@ from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CONF_STATE, META
 from trioetcd.actors.cluster.member import conf_state_json
+from trioetcd.actors.cluster.origin import FIRST_TERM
 from trioetcd.actors.kernel import ActorStopped, Call, Continuation, Inbox, Notice, Reply
 from trioetcd.actors.lease.table import LeaseChanges
 from trioetcd.actors.mvcc.compaction import BackgroundCompaction, CompactionTimes
@@ -272,6 +273,10 @@ class _Mvcc:
         self._compaction = BackgroundCompaction(
             self._store, handle.compactions, self._now, handle.log
         )
+        # Restored members recognize each other by the checksums of their rows (`Origin.seed`), also
+        # after a restart.  So a compaction that the restore has left waits for a leader's entry.
+        is_restored = self._rows.applied_term == FIRST_TERM
+        self._restored_index = self._rows.applied_index if is_restored else None
         self._compact_at = -math.inf  # the earliest time for the next step of a compaction
         self._compaction_waiters: list[WaitCompacted | WaitCompactionIdle] = []
         self.deadline = math.inf
@@ -473,14 +478,17 @@ class _Mvcc:
 
         While a long reader has pinned an older revision, every step finds nothing to do yet.
         """
-        if self._store.is_compaction_due and (began := self._now()) >= self._compact_at:
+        if self._may_compact() and (began := self._now()) >= self._compact_at:
             if self._compaction.step(self._handle.compacted_keys):
                 self._backend.changed()
                 self._long_steps.ended("compaction", began)
             self._compact_at = self._now() + self._handle.compaction_pause
         if self._compaction_waiters and not self._compaction.is_running:
             self._answer_compaction_waiters()
-        return self._compact_at if self._store.is_compaction_due else math.inf
+        return self._compact_at if self._may_compact() else math.inf
+
+    def _may_compact(self) -> bool:
+        return self._store.is_compaction_due and self._rows.applied_index != self._restored_index
 
     def _refuse_hash_requests(self) -> None:
         """A peer that compares hashes at its startup must not wait for the end of a repair."""
