@@ -67,6 +67,21 @@ async def wipe(machine: Machine) -> None:
     await roll_back({machine: Image({}, None)})
 
 
+async def rebuild(operator: Operator, site: Site, added: int) -> tuple[Site, list[Machine]]:
+    """Grow a single member to three, and then begin anew on it with `added` new machines.
+
+    Returns the new cluster, and the two old machines, which are stopped.
+    """
+    [first], old = site.voters, await grow(operator, site, 2)
+    await stop(*old)
+    await wipe(first)
+    first.start()
+    rebuilt = Site("rebuilt", site.cluster, [first])
+    await rebuilt.check()
+    await grow(operator, rebuilt, added)
+    return rebuilt, old
+
+
 async def expect_no_write(site: Site, machine: Machine, loss: type[Violation]) -> None:
     await trio.sleep(15)
     site.attempted.add(b"apart")  # a put that times out may be applied later

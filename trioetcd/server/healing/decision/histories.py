@@ -83,14 +83,31 @@ def _against_rival(own: Own, peer: Peer) -> Verdict:
     verdict = Verdict(Action.KEEP_APART, "other-history", reason, ForeignHistory())
     if peer.view is None:
         return replace(verdict, question=Question.VIEW)
-    # A restore or a force is the usual answer to the loss of the older cluster's majority.
-    is_superseded = own.was_restored_or_forced and not peer.has_leader
-    is_minority = is_minority_of(own, [voter.peer_urls for voter in peer.view.voters])
-    if is_superseded or not (is_minority and _is_own_cluster(own, peer, peer.view)):
+    older = {voter.id: voter.peer_urls for voter in peer.view.voters}
+    is_superseded = supersedes(own, older)
+    if is_superseded and not peer.has_leader:
         return verdict
-    lasting = why_newer_history_refuses(peer.id, peer.shown_urls)
-    reason = _OLDER if own.was_restored_or_forced else lasting
+    if not (is_minority_of(own, list(older.values())) and _is_own_cluster(own, peer, peer.view)):
+        return verdict
+    reason = _OLDER if is_superseded else why_newer_history_refuses(peer.id, peer.shown_urls)
     return replace(verdict, action=Action.STOP_SERVING, rule="older-history", reason=reason)
+
+
+def supersedes(own: Own, older: Mapping[NodeID, Sequence[str]]) -> bool:
+    """Whether this history takes the place of an older cluster, unless that one has a leader.
+
+    `older` has that cluster's voters, with their peer URLs.
+
+    A restore or a force is the usual answer to the loss of the older cluster's majority.  So is a
+    new installation with new voters.  These have never run in the older cluster, so they accept
+    writes whatever this member does, and its refusal would save none.  That does not hold while
+    this side waits for one of the older voters, whose call stops all members (`_is_own_cluster`).
+    """
+    voters = own.membership.voters
+    has_new_voter = any(one.has_published and one.id not in (own.id, *older) for one in voters)
+    awaited = [url for one in voters if not one.has_published for url in one.peer_urls]
+    awaits_older_voter = any(share_url(urls, awaited) for urls in older.values())
+    return own.was_restored_or_forced or (has_new_voter and not awaits_older_voter)
 
 
 def why_newer_history_refuses(witness: NodeID, urls: Sequence[str]) -> str:

@@ -87,9 +87,11 @@ def why_not_to_serve(own: Own) -> str:
 
 
 def _still_counts(own: Own, real: RealCluster) -> bool:
-    """It does not once the operator has brought most of its voters over to this side."""
+    """It does not once the operator has replaced it, or brought most of its voters over."""
     if real.rule == "outgrown":
         theirs = frozenset(real.voters)
         return own.misses_any(theirs) and voters.is_minority_of(own, theirs)
-    is_chosen = own.was_restored_or_forced or not histories.counts_as_rival(own, real.witness)
-    return not is_chosen and histories.is_minority_of(own, list(real.voters.values()))
+    if histories.supersedes(own, real.voters):
+        return False
+    is_rival = histories.counts_as_rival(own, real.witness)
+    return is_rival and histories.is_minority_of(own, list(real.voters.values()))
