@@ -64,7 +64,8 @@ def code_with(bug: str) -> CodeType:
     source = textwrap.dedent(inspect.getsource(function))
     assert source.count(old) == 1
     module = compile(source.replace(old, new), bug, "exec")
-    return next(one for one in module.co_consts if isinstance(one, CodeType))
+    # From Python 3.14 on, the code of the annotations comes before that of the function.
+    return [one for one in module.co_consts if isinstance(one, CodeType)][-1]
 
 
 def violations(error: BaseException) -> list[str]:

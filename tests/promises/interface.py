@@ -10,6 +10,7 @@ from __future__ import annotations
 import inspect
 import json
 import sys
+from enum import EnumType
 from importlib import import_module
 from pathlib import Path
 
@@ -45,6 +46,8 @@ def _parameters(thing: object) -> list[str] | None:
     """Each as it is written in a definition: `a`, `b=`, `*`, `c=`, `**d`."""
     if not callable(thing):
         return None
+    if isinstance(thing, EnumType):  # from Python 3.12 on, it reports only `*values`
+        thing = type(thing).__call__.__get__(thing)
     try:
         parameters = inspect.signature(thing).parameters.values()
     except (TypeError, ValueError):
