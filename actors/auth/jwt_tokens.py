@@ -39,6 +39,7 @@ _KINDS: dict[str, tuple[type, type]] = {  # by the method's first letters: priva
     "ES": (ec.EllipticCurvePrivateKey, ec.EllipticCurvePublicKey),
     "Ed": (ed25519.Ed25519PrivateKey, ed25519.Ed25519PublicKey),
 }
+_CURVES = {"ES256": "secp256r1", "ES384": "secp384r1", "ES512": "secp521r1"}  # RFC 7518 §3.4
 METHODS = (
     *(f"{family}{bits}" for family in ("HS", "RS", "PS", "ES") for bits in (256, 384, 512)),
     "EdDSA",
@@ -70,6 +71,9 @@ class JWTTokens(StatelessTokens):
         A key may have another curve, or be too short for the method.
         """
         method, key = self._method, self._signing_key
+        curve = _CURVES.get(method)
+        if curve and self._checking_key.curve.name != curve:  # PyJWT checks this only from 2.11 on
+            raise BadTokenOptions(f"auth: invalid key: {method} needs a key on the curve {curve}")
         try:
             if key is None:
                 self._jws.get_algorithm_by_name(method).prepare_key(self._checking_key)

@@ -221,13 +221,14 @@ def _new_client() -> Any:
     from botocore.config import Config
     from botocore.session import Session
 
+    # Google and other stores reject Amazon's newer checksums; see `_body`.  Before 1.36, botocore
+    # does not send them, and lacks these options.
+    checksums = "request_checksum_calculation", "response_checksum_validation"
     config = Config(
         connect_timeout=CONNECT_SECONDS,
         read_timeout=READ_SECONDS,
         retries={"mode": "standard", "total_max_attempts": 1},
-        # Google and other stores reject Amazon's newer checksums; see `_body`.
-        request_checksum_calculation="when_required",
-        response_checksum_validation="when_required",
+        **{name: "when_required" for name in checksums if name in Config.OPTION_DEFAULTS},
     )
     session = Session()
     session.register_component("data_loader", _loader())

@@ -13,11 +13,11 @@ from shutil import which
 
 REQUIREMENTS = {  # as in pyproject.toml; a source tree has no metadata to read them from
     "tracing": [
-        "opentelemetry-api>=1.46,<2",
-        "opentelemetry-exporter-otlp-proto-grpc>=1.46,<2",
-        "opentelemetry-sdk>=1.46,<2",
+        "opentelemetry-api>=1.30,<2",
+        "opentelemetry-exporter-otlp-proto-grpc>=1.30,<2",
+        "opentelemetry-sdk>=1.30,<2",
     ],
-    "s3": ["boto3>=1.36,<2"],
+    "s3": ["boto3>=1.35.99,<2"],
 }
 
 

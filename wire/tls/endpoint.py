@@ -277,11 +277,11 @@ def _use_key_pair(context: SSL.Context, key_pair: KeyPair, *, is_server: bool) -
     )
     if is_server and _is_ecdsa_without_digital_signature(key_pair):
         _add_decoy_certificate(context)
-    with _allowing_x509_objects():
+    with _allowing_pyopenssl_objects():
         context.use_certificate(own)
         for intermediate in intermediates:
             context.add_extra_chain_cert(intermediate)
-    context.use_privatekey(key_pair.key)
+        context.use_privatekey(crypto.PKey.from_cryptography_key(key_pair.key))
     context.check_privatekey()
 
 
@@ -304,8 +304,9 @@ def _add_decoy_certificate(context: SSL.Context) -> None:
     name = x509.Name.from_rfc4514_string("CN=not meant to be seen")
     validity = datetime.datetime(2000, 1, 1), datetime.datetime(2049, 12, 31)
     builder = x509.CertificateBuilder(name, name, key.public_key(), 1, *validity)
-    context.use_certificate(builder.sign(key, None))
-    context.use_privatekey(key)
+    with _allowing_pyopenssl_objects():
+        context.use_certificate(crypto.X509.from_cryptography(builder.sign(key, None)))
+        context.use_privatekey(crypto.PKey.from_cryptography_key(key))
 
 
 def _name_acceptable_cas(context: SSL.Context, roots: Roots) -> None:
@@ -313,17 +314,20 @@ def _name_acceptable_cas(context: SSL.Context, roots: Roots) -> None:
     cas = roots.one_per_name()
     if sum(2 + len(ca.subject) for ca in cas) > MAX_CA_NAME_BYTES:
         return  # without a list, clients may send any certificate
-    with _allowing_x509_objects():
+    with _allowing_pyopenssl_objects():
         for ca in cas:
             with suppress(crypto.Error):  # OpenSSL cannot parse it
                 context.add_client_ca(crypto.load_certificate(crypto.FILETYPE_ASN1, ca.der))
 
 
 @contextmanager
-def _allowing_x509_objects() -> Iterator[None]:
-    """pyOpenSSL prefers `cryptography`'s certificates, whose parser rejects some of etcd's."""
+def _allowing_pyopenssl_objects() -> Iterator[None]:
+    """Silence pyOpenSSL's advice to pass `cryptography`'s certificates and keys.
+
+    Its releases before 24.3 accept neither, and `cryptography` rejects some of etcd's certificates.
+    """
     with warnings.catch_warnings():
-        warnings.filterwarnings("ignore", "Passing pyOpenSSL X509", DeprecationWarning)
+        warnings.filterwarnings("ignore", "Passing pyOpenSSL (X509|PKey)", DeprecationWarning)
         yield
 
 

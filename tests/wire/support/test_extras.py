@@ -30,4 +30,4 @@ def test_the_command_installs_into_the_running_environment(has_pip, has_uv, star
     monkeypatch.setattr(extras, "find_spec", lambda name: has_pip or None)
     monkeypatch.setattr(extras, "which", lambda name: has_uv or None)
     words = [word.replace("PYTHON", sys.executable) for word in start.split()]
-    assert shlex.split(extras.install_command("s3")) == [*words, "boto3>=1.36,<2"]
+    assert shlex.split(extras.install_command("s3")) == [*words, "boto3>=1.35.99,<2"]
