@@ -13,6 +13,7 @@ import lmdb
 import pytest
 
 from trioetcd.actors.backend.buckets import ALL, AUTH_USERS, CONSISTENT_INDEX, KEY, LEASE, META
+from trioetcd.actors.backend.checksums import checksum_of
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine, check_file
@@ -63,6 +64,21 @@ def read_snapshot(engine: Engine) -> None:
     with closing(engine.snapshot()) as snapshot:
         for bucket in ALL:
             list(snapshot.rows(bucket))
+
+
+@pytest.mark.parametrize("ending", ["commit", "abort"])
+@pytest.mark.parametrize("is_in_memory", [False, True])
+def test_the_visible_checksum_fits_what_reads_see_at_each_step(is_in_memory, ending, tmp_path):
+    with closing(MemoryEngine() if is_in_memory else filled(tmp_path)) as engine:
+        for step in (
+            engine.begin,
+            lambda: engine.append(KEY, [(row(400), b"new")]),
+            lambda: engine.write(KEY, [(row(1), None)]),
+            getattr(engine, ending),
+            engine.renew,
+        ):
+            step()
+            assert engine.visible_checksum(KEY) == checksum_of(all_rows(engine)[KEY])
 
 
 DETECTORS = {

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from functools import partial
+from itertools import permutations
+
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
@@ -94,6 +97,24 @@ async def test_without_a_leader_all_reads_share_one_request_after_a_pause(reques
         request.answer(node.parts.rows.applied_index)
         await wait_all_tasks_blocked()
         assert all(read.done for read in reads)
+
+
+@pytest.mark.parametrize("is_refusal_first", [True, False])
+@pytest.mark.parametrize(("answered", "refused"), list(permutations(range(3), 2)))
+async def test_a_refused_request_leaves_its_reads_to_no_earlier_request(
+    answered, refused, is_refusal_first, requests, autojump_clock
+):
+    async with open_node() as node:
+        reads = [await begin_read(node) for _ in range(3)]
+        responses = [
+            partial(requests[refused].refuse, NoLeader()),
+            partial(requests[answered].answer, node.parts.rows.applied_index),
+        ]
+        for respond in responses if is_refusal_first else reversed(responses):
+            respond()
+            await wait_all_tasks_blocked()
+            reads.append(await begin_read(node))
+        assert [read.done for read in reads] == [at <= answered for at in range(5)]
 
 
 async def test_a_read_waits_until_its_index_is_applied(requests, autojump_clock):
