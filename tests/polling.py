@@ -43,6 +43,15 @@ def assert_in_time(is_in_time: bool, what: object) -> None:
         raise NotInTime(what)
 
 
+@contextmanager
+def late_means(violation: type[Violation]) -> Iterator[None]:
+    """For a wait whose timeout cannot be told from a loss, and so must not earn a second run."""
+    try:
+        yield
+    except NotInTime as error:
+        raise violation(str(error)) from error
+
+
 async def until(
     condition: Callable[[], object],
     seconds: float = TIMEOUT_SECONDS,

@@ -55,7 +55,7 @@ def _is_timeout(error: BaseException | None) -> bool:
 def _is_timeout_of_call(error: BaseException | None) -> bool:
     # Imported here, so that not every run of pytest has to load all clients.
     from trioetcd.client.errors import MaybeApplied, NotApplied
-    from trioetcd.compat.etcd3.exceptions import ConnectionTimeoutError, WatchTimedOut
+    from trioetcd.compat.etcd3.exceptions import ConnectionTimeoutError
     from trioetcd.wire import errors
 
     if isinstance(error, MaybeApplied | NotApplied):  # the client's errors for any unanswered write
@@ -68,7 +68,6 @@ def _is_timeout_of_call(error: BaseException | None) -> bool:
         errors.TimeoutLeaderTransfer,
         errors.TimeoutWaitAppliedIndex,
         ConnectionTimeoutError,
-        WatchTimedOut,
     )
     return isinstance(error, timeouts)
 

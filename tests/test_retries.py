@@ -1,7 +1,9 @@
 """Only a missed deadline earns a second run. `test_ci_scripts.py` shows the second run itself."""
 
 import asyncio
+import inspect
 import subprocess
+from itertools import repeat
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -9,12 +11,20 @@ import trio
 
 from tests import retries
 from tests.interop.etcd_programs import EtcdFailed, EtcdLate
-from tests.polling import NotInTime, retry, until
+from tests.interop.processes import DIFFERENT_DATA
+from tests.polling import NotInTime, late_means, retry, until
 from tests.retries import ONLY_DEADLINES_MISSED, is_missed_deadline
-from tests.sim.checks.violations import Divergence, LostWrite
-from tests.system.cluster import Cluster
+from tests.sim.checks.final_checks import Findings
+from tests.sim.checks.history import WatchRecord
+from tests.sim.checks.serializability import log_of
+from tests.sim.checks.violations import Divergence, LostWrite, MissedEvent
+from tests.sim.workloads.client import UNRECORDED, event_of
+from tests.system.cluster import Cluster, cluster_of
+from tests.system.load import Load
 from trioetcd import errors, open_client
+from trioetcd.server.node.duties import comparison
 from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.pb import mvccpb
 
 
 def group(*members: Exception) -> Exception:
@@ -85,11 +95,45 @@ def test_a_timeout_of_asyncio_is_a_missed_deadline():
     assert is_missed_deadline(raised.value)
 
 
-@pytest.mark.parametrize(("revision", "error"), [(4, NotInTime), (5, Divergence)])
-async def test_members_that_differ_at_one_revision_are_not_late(revision, error, autojump_clock):
-    members = [Mock(hash=AsyncMock(return_value=one)) for one in [(5, 111), (revision, 222)]]
+@pytest.mark.parametrize(
+    ("response", "error"),
+    [((4, 222), Divergence), ((5, 222), Divergence), (errors.RequestTimeout(), NotInTime)],
+)
+async def test_members_that_never_agree_are_not_late(response, error, autojump_clock):
+    members = [Mock(hash=AsyncMock(side_effect=repeat(one))) for one in [(5, 111), response]]
     with pytest.raises(error):
         await Cluster.alike(Mock(running=members), 1)
+
+
+async def test_a_watch_that_lacks_its_last_event_is_not_late(autojump_clock):
+    load = Load(Mock(alike=AsyncMock()), seed=1)
+    load.notes.watches.append(WatchRecord(1, UNRECORDED, UNRECORDED + b"z"))
+    put = mvccpb.KeyValue(key=UNRECORDED, value=b"v", mod_revision=2, create_revision=2, version=1)
+    events = [event_of(mvccpb.Event(kv=put))]
+    findings = Findings(load.notes, log_of(events), [events], [(2, -1, 111)])
+    load._gather = AsyncMock(return_value=findings)
+    with pytest.raises(MissedEvent):
+        await load.judge()
+
+
+async def test_a_wait_can_declare_its_timeout_a_loss(autojump_clock):
+    with pytest.raises(LostWrite) as raised, late_means(LostWrite):
+        await until(lambda: False)
+    assert not is_missed_deadline(raised.value)
+
+
+async def test_a_report_of_different_data_outweighs_a_timeout(tmp_path):
+    async def run() -> None:
+        async with cluster_of("trioetcd", tmp_path, size=0) as cluster:
+            member = await cluster.add("m")
+            member.process = Mock()
+            member.home.mkdir()
+            (member.home / "log").write_text(f'{{"msg":"{DIFFERENT_DATA}"}}')
+            raise NotInTime
+
+    assert f'"{DIFFERENT_DATA}"' in inspect.getsource(comparison)
+    with pytest.RaisesGroup(Divergence):
+        await run()
 
 
 SUITE = """

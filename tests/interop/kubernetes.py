@@ -35,6 +35,8 @@ from tests.interop.kubernetes_nodes import run_nodes
 from tests.interop.misfortunes import NotGotOver, until
 from tests.interop.processes import KINDS, Server
 from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads
+from tests.polling import late_means
+from tests.sim.checks.violations import MissedEvent
 
 STEP_SECONDS = 180.0
 PAGE = 7  # pods
@@ -232,7 +234,8 @@ class Play:
                 if not following:
                     return held == paged == self._versions(f"{PODS}?resourceVersion=0")
 
-        self._plane.until("the API server's cache is what etcd holds", is_same)
+        with late_means(MissedEvent):
+            self._plane.until("the API server's cache is what etcd holds", is_same)
 
     def _roll_out(self) -> None:
         """Every pod is replaced by one of the next release."""

@@ -24,7 +24,8 @@ import trioetcd.blocking
 from tests.free_port import free_port
 from tests.interop.peer_cut import PeerCut
 from tests.interop.processes import GO, Server
-from tests.polling import assert_in_time, retry
+from tests.polling import assert_in_time, late_means, retry
+from tests.sim.checks.violations import Divergence
 from trioetcd import op
 from trioetcd.errors import EtcdError
 
@@ -207,8 +208,9 @@ class MovingCluster:
             shown = self.etcdctl("endpoint", "hashkv", at, limit, "-w", "json", server=server)
             hashes[name] = json.loads(shown)[0]["HashKV"]["hash"]
 
-        for name, server in self.members.items():
-            self._until(lambda name=name, server=server: ask(name, server))
+        with late_means(Divergence):  # a member that has lost a write never reaches the revision
+            for name, server in self.members.items():
+                self._until(lambda name=name, server=server: ask(name, server))
         assert len(set(hashes.values())) == 1, f"at revision {revision}: {hashes}"
         return revision
 

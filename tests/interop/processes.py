@@ -30,6 +30,7 @@ import trio
 
 from tests.free_port import free_port
 from tests.interop.etcd_programs import EXTRA, ROOT, EtcdFailed, EtcdLate, minor_version, program
+from tests.sim.checks.violations import Divergence
 
 # The kinds of Go's etcd, each with its minor version.
 GO = {f"etcd-{one}": minor_version(one) for one in ("3.4.23", "3.5.1", *EXTRA)}
@@ -40,6 +41,7 @@ STOP_SECONDS = 20.0  # from SIGTERM to the end
 LOG_LINES = 200  # kept, to be shown when something fails
 PORT_TRIES = 5  # another process may take a free port before the server does
 BUSY = "address already in use"
+DIFFERENT_DATA = "members have different data"
 # With these flags, a single member elects itself five times as fast as by default.
 FAST_ELECTION = ("--heartbeat-interval=20", "--election-timeout=200")
 
@@ -67,6 +69,13 @@ def prepare_for(kind: str, data_dir: Path) -> None:
     knows_link = Path(kind.partition(":")[2], "actors/backend/database_link.py").exists()
     if kind.startswith("trioetcd:") and not knows_link and (snap / "db.lmdb").exists():
         (snap / "db").unlink(missing_ok=True)
+
+
+def check_log(log: str) -> None:
+    """Raise Divergence if a leader has reported that the members' data differ."""
+    for line in log.splitlines():
+        if DIFFERENT_DATA in line:
+            raise Divergence(line)
 
 
 def clean_environment(**extra: str) -> dict[str, str]:
@@ -205,13 +214,18 @@ class Server:
         return spawn(self._command(), self.home, subprocess.PIPE, self._environment)
 
     def _read_log(self, process: subprocess.Popen[bytes], settled: threading.Event) -> None:
+        """Runs on a thread, whose error fails the test."""
         assert process.stderr is not None
+        report = ""
         with process.stderr:
             for line in process.stderr:
                 self.log.append(line.decode("utf-8", "replace").rstrip("\n"))
                 if self.ready_line in self.log[-1]:
                     settled.set()
+                elif DIFFERENT_DATA in self.log[-1]:
+                    report = self.log[-1]
         settled.set()
+        check_log(report)
 
     def kill_while_starting(self, after_lines: int) -> bool:
         """Start it, and kill it when its log has so many lines; False if it was ready before."""

@@ -17,7 +17,7 @@ import trio
 
 from tests.free_port import free_port
 from tests.interop.etcd_programs import program
-from tests.interop.processes import GO, STOP_SECONDS, clean_environment, serve_command
+from tests.interop.processes import GO, STOP_SECONDS, check_log, clean_environment, serve_command
 from tests.managers.cluster import Cluster
 from tests.managers.machines import Driver, Flags, Machine, command_line
 from tests.managers.scenarios import Scenario
@@ -43,6 +43,8 @@ async def replay(scenario: Scenario, kind: str, scheme: str, home: Path, certs: 
         with trio.CancelScope(shield=True):
             for machine in driver.machines:
                 await machine.kill()
+        for machine in driver.machines:
+            check_log(machine.log)
 
 
 def create_certs(folder: Path) -> Path:
@@ -141,8 +143,12 @@ class _ProcessMachine(Machine):
         async with open_channel(RealNetwork(), address, rng, options=PATIENT) as channel:
             yield Connection(channel)
 
+    @property
+    def log(self) -> str:
+        return self._log.read_text(errors="replace")
+
     def end_of_log(self) -> str:
-        lines = self._log.read_text(errors="replace").splitlines()[-LOG_LINES:]
+        lines = self.log.splitlines()[-LOG_LINES:]
         return "\n".join([f"The log of {self._home.name} ({self.name}) ends:", *lines])
 
 

@@ -7,9 +7,10 @@ import pytest
 
 from tests.interop.processes import running
 from tests.interop.snapshots import PEER_URL, restored, save
-from tests.polling import until
+from tests.polling import late_means, until
 from tests.promises.history import RELEASES
 from tests.promises.members import PATIENCE, client_of, replace, said
+from tests.sim.checks.violations import Divergence
 from tests.system.cluster import cluster_of
 from trioetcd import open_client
 from trioetcd.errors import EtcdError, QuotaExceeded
@@ -104,5 +105,6 @@ async def test_a_member_without_quotas_joins_only_after_they_are_removed(kind, s
             status = await late.status()
             return status is not None and status.header.revision >= revision
 
-        await until(has_caught_up, PATIENCE, "the late member has caught up")
+        with late_means(Divergence):
+            await until(has_caught_up, PATIENCE, "the late member has caught up")
         assert (await late.status()).header.revision == revision

@@ -14,7 +14,7 @@ from pathlib import Path
 import trio
 
 from tests.free_port import free_port
-from tests.interop.processes import clean_environment, prepare_for, serve_command, spawn
+from tests.interop.processes import check_log, clean_environment, prepare_for, serve_command, spawn
 from tests.polling import NotInTime, until
 from tests.sim.checks.violations import Divergence
 from tests.system.proxy import Network
@@ -145,6 +145,7 @@ class Cluster:
         self._processes: list[Member] = []  # also those that were removed
         self.network = Network(self.pids)
         self.members: dict[str, Member] = {}
+        self.has_failed_check = False  # the test has been given a violation already
         self._nursery = nursery
 
     async def add(self, name: str, proxy_port: int | None = None) -> Member:
@@ -195,8 +196,8 @@ class Cluster:
         """Until all members that run have the same revision and hash.
 
         Raises:
-            Divergence: members have stayed at one revision with different hashes.
-            NotInTime: a member lags, or does not respond.
+            Divergence: they respond, but never agree.  A lost write looks just like a lag.
+            NotInTime: a member does not respond.
         """
         seen: list[tuple[int, int]] = []
 
@@ -210,8 +211,8 @@ class Cluster:
         try:
             await until(same, within, lambda: f"the members hold the same: {seen}")
         except NotInTime:
-            if len(set(seen)) > len({revision for revision, _ in seen}):
-                raise Divergence(f"members differ at one revision: {seen}") from None
+            if seen:
+                raise Divergence(f"revisions and hashes still differ: {seen}") from None
             raise
         return seen[0]
 
@@ -220,6 +221,12 @@ class Cluster:
             if one.is_running:
                 one.send(signal.SIGCONT)
                 await one.end()
+
+    def check_logs(self) -> None:
+        """Raises Divergence."""
+        for one in self._processes:
+            if one.process is not None:
+                check_log(one.log)
 
 
 @asynccontextmanager
@@ -241,3 +248,5 @@ async def cluster_of(
             with trio.CancelScope(shield=True):
                 await cluster.stop()
             nursery.cancel_scope.cancel()
+            if not cluster.has_failed_check:
+                cluster.check_logs()

@@ -13,12 +13,12 @@ from tests.polling import NotInTime, until
 from tests.sim.checks.final_checks import (
     Findings,
     check_findings,
-    check_operations,
     final_events,
     hashes,
 )
 from tests.sim.checks.history import Operation, WatchRecord, WriteResult
 from tests.sim.checks.serializability import log_of
+from tests.sim.checks.violations import Violation
 from tests.sim.workloads.client import LEASED, Client, ClientRecords, open_client
 from tests.system.cluster import PATIENCE, Cluster
 from trioetcd.testing.trace import Trace
@@ -80,6 +80,14 @@ class Load:
         """
         for worker in self._workers:
             worker.cancel()
+        try:
+            check_findings(await self._final_findings())
+            self._cluster.check_logs()
+        except Violation:
+            self._cluster.has_failed_check = True
+            raise
+
+    async def _final_findings(self) -> Findings:
         findings: Findings | None = None
 
         async def final() -> bool:
@@ -95,12 +103,11 @@ class Load:
         try:
             await until(final, TOLD_SECONDS, "every lease expires, and every watch has all events")
         except NotInTime:
-            # A lost write also keeps the watches from agreeing with the members.
-            if findings is not None and max(findings.log, default=1) >= findings.revision:
-                check_operations(self.notes, findings.log)
-            raise
+            # What is still missing now counts as lost, since a second run would hide a loss.
+            await self._cluster.alike()
+            findings = await self._gather()
         assert findings is not None
-        check_findings(findings)
+        return findings
 
     async def _gather(self) -> Findings:
         events, found = [], []
