@@ -76,7 +76,7 @@ class Console:
     stdout: BinaryIO = field(default_factory=lambda: sys.stdout.buffer)
     stderr: BinaryIO = field(default_factory=lambda: sys.stderr.buffer)
     environ: Mapping[str, str] = field(default_factory=lambda: os.environ)
-    logs_progress: bool = True  # `Progress` also writes to a standard error that is no terminal
+    logs_progress: bool = True  # `Progress` may write to a standard error that is no terminal
 
     @cached_property
     def text(self) -> TextLines:
@@ -164,7 +164,6 @@ class Colours:
 
 
 REDRAW_SECONDS = 0.1
-LOGGED_SECONDS = 5.0  # between lines about the progress, if they do not go to a terminal
 WIDTH = 40  # characters of the bar
 
 
@@ -178,16 +177,12 @@ class ProgressBar:
         *,
         show: Callable[[int], str] = str,
         on_stderr: bool = False,
-        logged_as: str = "",
     ) -> None:
         """`total` is 0 while it is unknown.
 
         With `on_stderr` the bar goes to standard error, and only if standard output is no
-        terminal.  `logged_as` names the work in lines to a standard error that is no terminal.
+        terminal.
         """
-        self._console = console
-        self._logged_as = "" if console.stderr.isatty() else logged_as
-        self._logged_at = trio.current_time()
         self._show = show
         self._stream = console.stderr if on_stderr else console.stdout
         self._is_drawn = self._stream.isatty() and not (on_stderr and console.is_terminal)
@@ -201,12 +196,8 @@ class ProgressBar:
 
     def advance(self) -> None:
         self._done += 1
-        now = trio.current_time()
-        if now - self._drawn_at >= REDRAW_SECONDS:
+        if trio.current_time() - self._drawn_at >= REDRAW_SECONDS:
             self._draw()
-        if self._logged_as and self._total and now - self._logged_at >= LOGGED_SECONDS:
-            self._logged_at = now
-            self._console.complain(f"{self._logged_as}: {100 * self._done // self._total} %")
 
     def reach(self, done: int, total: int) -> None:
         """Set how much is done, and the total."""

@@ -7,20 +7,25 @@ from typing import Self
 
 import trio
 
-from trioetcd.cli.console import LOGGED_SECONDS, REDRAW_SECONDS, REST_OF_LINE, Console
+from trioetcd.cli.console import REDRAW_SECONDS, REST_OF_LINE, Console
 from trioetcd.cli.formatting import one_line
 
 QUIET_SECONDS = 0.5  # before any progress is shown on a terminal
+LOGGED_SECONDS = 5.0  # between lines about the progress, if they do not go to a terminal
 
 
 class Progress:
-    """Shows progress on standard error: in one line of a terminal, or else in a line at times.
+    """Shows progress in one line of standard error, if that is a terminal.
 
-    Short work shows nothing.  The end of a `with` block clears the terminal's line.
+    Short work shows nothing.  The end of a `with` block clears the line.  A file or a pipe gets a
+    line at times only with `is_logged`, because cron mails whatever a job prints.
     """
 
-    def __init__(self, console: Console, quiet_seconds: float = QUIET_SECONDS) -> None:
+    def __init__(
+        self, console: Console, quiet_seconds: float = QUIET_SECONDS, *, is_logged: bool = False
+    ) -> None:
         self._console = console
+        self._is_logged = is_logged and console.logs_progress
         self._is_terminal = console.stderr.isatty()
         self._due = trio.current_time() + (quiet_seconds if self._is_terminal else LOGGED_SECONDS)
         self._is_drawn = False
@@ -42,7 +47,7 @@ class Progress:
         self._due = now + (REDRAW_SECONDS if self._is_terminal else LOGGED_SECONDS)
         if self._is_terminal:
             self._draw(one_line(text))
-        elif self._console.logs_progress:
+        elif self._is_logged:
             self._console.complain(text)
 
     def clear(self) -> None:

@@ -141,17 +141,6 @@ async def test_a_long_queue_is_counted(monkeypatch, autojump_clock):
     assert (done.status, done.err.splitlines()[0]) == (0, 'counting the items of "mails": 6 s')
 
 
-async def test_work_in_many_calls_logs_its_share(monkeypatch, autojump_clock):
-    async with open_terminal() as terminal:
-        await terminal.run("put", "a", "1")
-        exported = await terminal.run("export")
-        await terminal.run("del", "a")
-        delay(monkeypatch, "Txn", 3)
-        done = await terminal.run("import", "-", stdin=exported.out.encode())
-    assert "%" not in exported.err
-    assert done.err == "importing: 100 %\n"
-
-
 @pytest.mark.parametrize("flags", [(), ("--since=1",)])
 @pytest.mark.parametrize("is_terminal", [False, True])
 async def test_export_shows_progress_only_on_a_terminal(

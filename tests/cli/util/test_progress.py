@@ -1,4 +1,4 @@
-"""Commands that read a whole data directory show their progress, but only if they take long."""
+"""Commands that read a whole data directory show the progress of long work on a terminal."""
 
 from __future__ import annotations
 
@@ -36,8 +36,11 @@ async def test_only_long_work_shows_steps(command, steps, is_terminal, data_dir,
     let_each_step_take(10, monkeypatch)
     long = run(command, data_dir)
     assert (long.status, long.out) == (0, short.out)
-    assert [step for step in steps if step not in long.err] == []
-    assert long.err.endswith(REST_OF_LINE if is_terminal else "\n")
+    if is_terminal:
+        assert [step for step in steps if step not in long.err] == []
+        assert long.err.endswith(REST_OF_LINE)
+    else:
+        assert long.err == ""
 
 
 async def test_progress_that_nobody_reads_does_not_stop_the_work(data_dir, run, monkeypatch):
@@ -45,5 +48,6 @@ async def test_progress_that_nobody_reads_does_not_stop_the_work(data_dir, run, 
         raise OSError(errno.EPIPE, "Broken pipe")
 
     monkeypatch.setattr(sys.stderr, "write", write)
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
     let_each_step_take(10, monkeypatch)
     assert run("verify", data_dir).out.endswith("is whole\n")

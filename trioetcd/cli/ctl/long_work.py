@@ -95,7 +95,10 @@ async def long_work(
 
     try:
         with session.limit(0 if session.has_own_limit else max_seconds, endpoint) as limit:
-            async with elapsed_time(session, what), background_tasks(probe):
+            async with (
+                elapsed_time(session, what, is_logged=not session.has_own_limit),
+                background_tasks(probe),
+            ):
                 yield
     except (CommandFailed, MaybeApplied) as error:
         if not (is_write and has_responded):
@@ -105,7 +108,9 @@ async def long_work(
 
 
 @asynccontextmanager
-async def elapsed_time(session: Session, what: str) -> AsyncIterator[None]:
+async def elapsed_time(
+    session: Session, what: str, *, is_logged: bool = False
+) -> AsyncIterator[None]:
     """Show for how long the block has been running, for work that cannot tell how far it is."""
 
     async def count() -> None:
@@ -114,7 +119,7 @@ async def elapsed_time(session: Session, what: str) -> AsyncIterator[None]:
             await trio.sleep(TICK_SECONDS)
             progress.show(f"{what}: {trio.current_time() - began:.0f} s")
 
-    with Progress(session.console) as progress:
+    with Progress(session.console, is_logged=is_logged) as progress:
         async with background_tasks(count):
             yield
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from contextlib import suppress
+from math import inf
 from time import monotonic
 
 from trioetcd.cli.formatting import one_line, printable
@@ -16,9 +17,11 @@ class StepProgress:
     """Shows on standard error what is being done: in one line on a terminal, else line by line."""
 
     def __init__(self, *, only_if_long: bool = False) -> None:
+        """With `only_if_long`, short work shows no steps, and neither does a file or a pipe."""
         self._is_terminal = sys.stderr.isatty()
         self._pause = REDRAW_SECONDS if self._is_terminal else LINE_SECONDS
-        self._quiet_until = monotonic() + (self._pause if only_if_long else 0)
+        quiet_seconds = REDRAW_SECONDS if self._is_terminal else inf
+        self._quiet_until = monotonic() + (quiet_seconds if only_if_long else 0)
         self._shown = ""
         self._next_at = 0.0
 

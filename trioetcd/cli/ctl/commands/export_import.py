@@ -208,8 +208,7 @@ async def _import(invocation: Invocation, path: str, lines: _Lines) -> None:
 
     async def write_all(mode: _Mode) -> _Writer:
         writer = _Writer(session, notes.record, mode, is_forced=is_forced)
-        what = "importing" if mode is _Mode.WRITE else "comparing"
-        with ProgressBar(session.console, count, logged_as=what) as bar:
+        with ProgressBar(session.console, count) as bar:
             await writer.write_all(_items(lines), bar)
         return writer
 

@@ -49,7 +49,7 @@ async def save(invocation: Invocation) -> None:
         limit = trio.move_on_after(session.parsed.seconds("command-timeout"))
     version = ""
     try:
-        with ProgressBar(session.console, 0, show=show_size, logged_as="saving") as bar, limit:
+        with ProgressBar(session.console, 0, show=show_size) as bar, limit:
             version = (await client.maintenance.save_snapshot(path, progress=bar.reach)).version
     except EtcdError as error:
         raise CommandFailed(error_text(error), Exit.INTERRUPTED) from error

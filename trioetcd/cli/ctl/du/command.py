@@ -53,7 +53,7 @@ async def _measure(invocation: Invocation, prefix: str) -> Measurement:
         what = f"{total} keys" if unit == "keys" else "a snapshot"
         progress.reach(f"reading {what}", done, total)
 
-    with Progress(invocation.session.console, QUIET_SECONDS) as progress:
+    with Progress(invocation.session.console, QUIET_SECONDS, is_logged=True) as progress:
         return await measure(invocation.session, tally, reach)
 
 

@@ -193,9 +193,7 @@ async def _write(session: Session, plan: Plan) -> None:
     session.console.complain(f"if this is interrupted, repeat it with --to {plan.revision}")
     try:
         with ProgressBar(
-            session.console,
-            len(due) if session.style.format == "simple" else 0,
-            logged_as="writing",
+            session.console, len(due) if session.style.format == "simple" else 0
         ) as bar:
             await plan.write(bar.advance)
     finally:
