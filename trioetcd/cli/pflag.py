@@ -112,6 +112,7 @@ class Parsed:
     arguments: Sequence[str]
     given: frozenset[str] = frozenset()  # names of flags that were typed
     after_dashes: Sequence[str] | None = None  # arguments after `--`; None: there was no `--`
+    configured: frozenset[str] = frozenset()  # names of flags that a variable or a profile has set
 
     @property
     def all_arguments(self) -> list[str]:

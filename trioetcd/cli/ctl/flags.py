@@ -108,7 +108,7 @@ def with_environment(parsed: Parsed, environ: Mapping[str, str]) -> tuple[Parsed
     Raises:
         CommandFailed: a flag is given along with its variable, or a variable has a wrong value.
     """
-    values: dict[str, Any] = dict(parsed.values)
+    values: dict[str, Value] = {}
     named = {variable(name): name for name in GLOBAL}
     unknown = []
     for key, text in environ.items():
@@ -127,7 +127,12 @@ def with_environment(parsed: Parsed, environ: Mapping[str, str]) -> tuple[Parsed
                 values[name] = GLOBAL[name].parse(text)
             except BadValue as error:
                 raise CommandFailed(f'invalid value "{text}" for {key}: {error}') from error
-    return replace(parsed, values=values), unknown
+    return _with_values(parsed, values), unknown
+
+
+def _with_values(parsed: Parsed, values: Mapping[str, Value]) -> Parsed:
+    configured = parsed.configured.union(values)
+    return replace(parsed, values={**parsed.values, **values}, configured=configured)
 
 
 # Profiles
@@ -168,7 +173,7 @@ def with_profile(parsed: Parsed, environ: Mapping[str, str]) -> tuple[Parsed, Ma
     # A flag together with its variable is refused, as without a profile.
     ignored = {variable(name) for name in _CLUSTER if name not in parsed.given}
     left = {name: text for name, text in environ.items() if name not in ignored}
-    return replace(parsed, values={**parsed.values, **settings}), left
+    return _with_values(parsed, settings), left
 
 
 def read_profile(name: str, environ: Mapping[str, str]) -> dict[str, Value]:

@@ -95,7 +95,8 @@ class Replay:
             if asks:
                 watch.ask_progress()
             while True:
-                batch = await self._next(watch, asks=asks)
+                with self.session.own_limit():
+                    batch = await self._next(watch, asks=asks)
                 yield batch
                 if batch.revision >= last:
                     return

@@ -9,9 +9,11 @@ import os
 import re
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import (
+    AbstractContextManager,
     AsyncExitStack,
     asynccontextmanager,
     contextmanager,
+    nullcontext,
 )
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -21,7 +23,7 @@ from typing import TYPE_CHECKING, TypeVar
 import trio
 
 from trioetcd.cli.console import Console
-from trioetcd.cli.ctl.flags import GLOBAL, LAYOUTS
+from trioetcd.cli.ctl.flags import LAYOUTS
 from trioetcd.cli.ctl.output.answer import Answer, Style
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import FORMATS
@@ -170,8 +172,7 @@ class Session:
     @property
     def has_own_limit(self) -> bool:
         """Whether a flag, a variable or a profile has set --command-timeout."""
-        name = "command-timeout"
-        return name in self.parsed.given or self.parsed.seconds(name) != GLOBAL[name].default
+        return "command-timeout" in self.parsed.given | self.parsed.configured
 
     @property
     def lookup_seconds(self) -> float:
@@ -271,6 +272,10 @@ class Session:
         except trio.TooSlowError as error:
             self.silent |= dict.fromkeys([endpoint] if endpoint else self.endpoints)
             raise CommandFailed(TIMED_OUT) from error
+
+    def own_limit(self) -> AbstractContextManager[object]:
+        """Like `limit`, but only if the user has set --command-timeout."""
+        return self.limit() if self.has_own_limit else nullcontext()
 
     async def each(self, source: AsyncIterator[T]) -> AsyncIterator[T]:
         """Yield all items of a stream; the time limit applies to each of them."""

@@ -42,10 +42,12 @@ async def history(invocation: Invocation) -> None:
     found: list[Version] = []
     if not parsed.text("history"):  # that may be another cluster's, with other revisions
         in_store = KeyHistory(session, key)
-        if limit:
-            found = await in_store.newest(limit, first, last)
-        else:
-            found = [version async for version in in_store.versions(first, last)]
+        await session.client()  # it has to be opened outside of any cancel scope
+        with session.own_limit():
+            if limit:
+                found = await in_store.newest(limit, first, last)
+            else:
+                found = [version async for version in in_store.versions(first, last)]
     if not (parsed.is_on("who") or parsed.text("from")):
         text = "".join(f"{one.revision:>10}  {_what(one)}\n" for one in found)
         session.show(own_answer(text, lambda: [_version_json(one) for one in found]))

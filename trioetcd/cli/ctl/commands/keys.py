@@ -261,7 +261,7 @@ async def compaction(invocation: Invocation) -> None:
         revision=revision, physical=invocation.parsed.is_on("physical")
     )
     path, kind = f"{_KV}/Compact", etcdserverpb.CompactionResponse
-    if request.physical and "command-timeout" not in invocation.parsed.given:
+    if request.physical and not session.has_own_limit:
         await session.client()
         async with elapsed_time(session, "compacting"):
             await session.call(path, request, kind, is_write=True, seconds=inf)

@@ -33,7 +33,7 @@ _COLUMNS = ("hash", "revision", "total keys", "total size")  # as in etcdctl up 
 
 
 async def save(invocation: Invocation) -> None:
-    """Save a snapshot; there is no time limit unless --command-timeout is given."""
+    """Save a snapshot; there is no time limit unless the user has set one."""
     session = invocation.session
     named = "" if session.style.layout == "3.5" else " <filename>"
     path = invocation.only_argument(f"snapshot save expects one argument{named}")
@@ -45,8 +45,8 @@ async def save(invocation: Invocation) -> None:
         )
     client = await session.client()
     limit = trio.CancelScope()
-    if "command-timeout" in session.parsed.given:
-        limit = trio.move_on_after(session.parsed.seconds("command-timeout"))
+    if session.has_own_limit:
+        limit = trio.move_on_after(max(session.parsed.seconds("command-timeout"), 0))
     version = ""
     try:
         with ProgressBar(session.console, 0, show=show_size) as bar, limit:

@@ -102,7 +102,7 @@ class _Meter:
         last: list[KeyUsage] = []  # the next page may have further rows of this key
         while place:
             target = f"/debug/usage?key={place[0]}&first={place[1]}&end={end.hex()}"
-            page = await pages.fetch(target, PAGE_SECONDS)
+            page = await pages.fetch(target, 0 if self.session.has_own_limit else PAGE_SECONDS)
             if page.status != HTTPStatus.OK:
                 return None
             head, *lines = page.text.splitlines()
