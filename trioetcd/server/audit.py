@@ -14,7 +14,7 @@ from __future__ import annotations
 import datetime
 import json
 import os.path
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing, suppress
 from typing import NamedTuple
 
@@ -25,6 +25,7 @@ from trioetcd.actors.kernel import Executor
 from trioetcd.actors.wal.disk import Disk, WritableFile
 from trioetcd.server.api.observe.interceptors import Ended
 from trioetcd.server.api.observe.request_summary import request_of, summarize_message
+from trioetcd.server.api.observe.txn_branches import Branch, branch_of
 from trioetcd.server.api.pipeline.permissions import NotYetApplied, Permissions
 from trioetcd.wire.errors import EtcdError, code_name
 from trioetcd.wire.grpc.health_probe import is_probe
@@ -62,13 +63,14 @@ class Audit:
             return ""  # an invalid token: the result says so
 
     def ended(self, call: Ended) -> None:
-        method, context, payload, _, status, message, error, caller = call
+        method, context, payload, _, status, message, error, caller, rest = call
         if method.path == WATCH and not error:
             return  # each of its watches has a line
         if is_probe(method.path, payload, context.metadata):
             return  # idle clients send one every few seconds
         caller = caller or self.caller(context)
-        self._add(method, context, caller, payload, code_name(status), error, message)
+        branch = branch_of((message, *rest)) if method.path == _TXN and message else None
+        self._add(method, context, caller, payload, code_name(status), error, message, branch)
 
     def received(self, method: Method, context: Context, message: bytes) -> None:
         if method.path == WATCH and message[:1] == CREATE:
@@ -83,6 +85,7 @@ class Audit:
         result: str,
         error: str,
         message: bytes,
+        branch: Branch | None = None,
     ) -> None:
         now = datetime.datetime.fromtimestamp(self._unix_seconds(), datetime.UTC)
         time = now.replace(tzinfo=None).isoformat(timespec="microseconds") + "Z"
@@ -96,6 +99,7 @@ class Audit:
                 result,
                 error,
                 message[:HEADER_BYTES],
+                branch,
             )
         )
         if len(self.records) == 1:
@@ -248,6 +252,7 @@ class Record(NamedTuple):
     result: str  # the status's name, or what happened
     error: str
     message: bytes  # the response, for its revision
+    branch: Branch | None = None  # of a transaction that has a response
 
 
 def line_of(record: Record) -> str:
@@ -256,7 +261,7 @@ def line_of(record: Record) -> str:
         "user": record.user,
         "address": record.peer.address,
         "method": record.path,
-        **_request_fields(record.path, record.payload),
+        **_request_fields(record.path, record.payload, record.branch),
     }
     if record.peer.common_name:
         shown["common-name"] = record.peer.common_name
@@ -280,7 +285,7 @@ def revision_of(message: bytes) -> int:
     return header.revision
 
 
-def _request_fields(path: str, payload: bytes) -> dict[str, object]:
+def _request_fields(path: str, payload: bytes, branch: Branch | None) -> dict[str, object]:
     if path == WATCH:
         return _watch(payload)
     request = request_of(path, payload)
@@ -289,7 +294,7 @@ def _request_fields(path: str, payload: bytes) -> dict[str, object]:
     if path in _WITH_KEYS:
         return _keys(request)
     if isinstance(request, etcdserverpb.TxnRequest):
-        return _transaction(request)
+        return _transaction(request, branch)
     words = summarize_message(request)
     return {"request": words} if words else {}
 
@@ -308,25 +313,29 @@ def _keys(request: object) -> dict[str, object]:
     return shown | text_of("range-end", range_end) if range_end else shown
 
 
-def _transaction(request: etcdserverpb.TxnRequest) -> dict[str, object]:
-    """A transaction's comparisons, and the operations of both branches."""
+def _transaction(request: etcdserverpb.TxnRequest, taken: Branch | None) -> dict[str, object]:
+    """A transaction's comparisons, the operations of both branches, and which branch ran."""
     shown: dict[str, object] = {"compare": [_keys(one) for one in request.compare]}
     for branch in ("success", "failure"):
         operations = getattr(request, branch)
-        shown[branch] = _operations(operations[:MAX_OPERATIONS])
+        nested = taken.nested if taken and taken.succeeded == (branch == "success") else {}
+        shown[branch] = _operations(operations[:MAX_OPERATIONS], nested)
         if len(operations) > MAX_OPERATIONS:
             shown[f"{branch}-more"] = len(operations) - MAX_OPERATIONS
-    return {name: value for name, value in shown.items() if value}
+    outcome = {"succeeded": taken.succeeded} if taken else {}
+    return {name: value for name, value in shown.items() if value} | outcome
 
 
-def _operations(operations: Iterable[etcdserverpb.RequestOp]) -> list[dict[str, object]]:
+def _operations(
+    operations: Iterable[etcdserverpb.RequestOp], nested: Mapping[int, Branch]
+) -> list[dict[str, object]]:
     found: list[dict[str, object]] = []
-    for operation in operations:
+    for position, operation in enumerate(operations):
         kind = operation.WhichOneof("request")
         if kind is None:
             continue
         inner = getattr(operation, kind)
-        what = _transaction(inner) if kind == "request_txn" else _keys(inner)
+        what = _transaction(inner, nested.get(position)) if kind == "request_txn" else _keys(inner)
         found.append({"operation": kind.removeprefix("request_"), **what})
     return found
 

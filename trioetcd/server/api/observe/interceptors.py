@@ -36,6 +36,7 @@ class Ended(NamedTuple):
     message: bytes  # the response, or its first piece, which has the header
     error: str  # the error's message
     caller: str = ""  # the result of `Observer.caller` before the call
+    rest: Sequence[bytes] = ()  # the further pieces of the response
 
 
 class Observer(Protocol):
@@ -208,7 +209,7 @@ class _ObservedResponder:
         self._connection.answer(call, message)
 
     def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None:
-        self._ended(call, Status.OK, pieces[0], "")
+        self._ended(call, Status.OK, pieces[0], "", pieces[1:])
         self._connection.answer_in_pieces(call, pieces)
 
     def refuse(self, call: UnaryCall, error: EtcdError) -> None:
@@ -219,10 +220,19 @@ class _ObservedResponder:
         self._ended(call, Status.CANCELLED, b"", "")  # a write may be applied all the same
         self._connection.cancelled(call)
 
-    def _ended(self, call: UnaryCall, status: Status, message: bytes, error: str) -> None:
+    def _ended(
+        self,
+        call: UnaryCall,
+        status: Status,
+        message: bytes,
+        error: str,
+        rest: Sequence[bytes] = (),
+    ) -> None:
         took, caller = trio.current_time() - self._began, self.callers.pop(call)
         self._observer.ended(
-            Ended(call.method, call.context, call.payload, took, status, message, error, caller)
+            Ended(
+                call.method, call.context, call.payload, took, status, message, error, caller, rest
+            )
         )
 
 
