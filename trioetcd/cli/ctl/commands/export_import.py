@@ -58,6 +58,7 @@ from trioetcd.wire.errors import (
     EtcdError,
     LeaseExists,
     LeaseTTLTooLarge,
+    NoSpace,
     PermissionDenied,
 )
 from trioetcd.wire.net.network import reason
@@ -205,9 +206,10 @@ async def _import(invocation: Invocation, path: str, lines: _Lines) -> None:
     existing = 0
     with suppress(*([PermissionDenied] if is_forced else [])):  # then only the summary needs it
         existing = await _count(session, head.prefix)
+    trial = _Trial(session)
 
     async def write_all(mode: _Mode) -> _Writer:
-        writer = _Writer(session, notes.record, mode, is_forced=is_forced)
+        writer = _Writer(session, notes.record, trial, mode, is_forced=is_forced)
         with ProgressBar(session.console, count) as bar:
             await writer.write_all(_items(lines), bar)
         return writer
@@ -218,6 +220,7 @@ async def _import(invocation: Invocation, path: str, lines: _Lines) -> None:
         conflict = writer.conflict(count)
     if is_dry:
         if not conflict:  # or else the real run would not get as far as a write
+            await trial.try_notes(notes)
             writer = await write_all(_Mode.TRY)
             conflict = "" if is_forced else writer.conflict(count)
     elif conflict:
@@ -229,13 +232,13 @@ async def _import(invocation: Invocation, path: str, lines: _Lines) -> None:
             writer = await write_all(_Mode.WRITE)
     tally = writer.tally
     if invocation.parsed.is_on("prune"):
-        send = _try if is_dry else _write
+        send = trial.try_batch if is_dry else partial(_write_batch, session)
         tally["deleted"] += await _prune(session, head.prefix, lines, None if conflict else send)
     elif not head.since:
         tally["others"] = max(existing - tally["existing"], 0)
     if not is_dry:
         await notes.save_revision(head.revision)
-    _show(invocation, path, head, count, tally, conflict)
+    _show(invocation, path, head, count, tally, conflict, conflict or trial.refusal)
 
 
 def _validate(path: str, lines: _Lines) -> tuple[FileHeader, int, Item | None]:
@@ -337,11 +340,40 @@ class _Mode(Enum):
 
 
 @dataclass
+class _Trial:
+    """The writes of a dry run, up to the first one that a permission or an alarm forbids."""
+
+    session: Session
+    refusal: str = ""  # the error with which the real run would stop
+
+    async def try_notes(self, notes: ImportNotes) -> None:
+        """The real run writes its notes even if no key differs."""
+        try:
+            await notes.try_saving()
+        except NoSpace as error:
+            self.refusal = error_text(error)
+
+    async def try_batch(self, items: Sequence[Item]) -> None:
+        if self.refusal:
+            return
+        try:
+            await send_batch(items, self._try, _describe, _ABOUT_ONE_KEY)
+        except CommandFailed as failure:
+            if not isinstance(failure.__cause__, PermissionDenied | NoSpace):
+                raise
+            self.refusal = self.refusal or failure.text
+
+    async def _try(self, items: Sequence[Item]) -> None:
+        await try_writes(self.session, [(item.key, item.value is None) for item in items])
+
+
+@dataclass
 class _Writer:
     """One pass over a file.  Keys that have the same value and lease already are left alone."""
 
     session: Session
     record: ImportRecord
+    trial: _Trial
     mode: _Mode
     is_forced: bool
     tally: Tally = field(default_factory=Tally)
@@ -361,10 +393,10 @@ class _Writer:
         async def write_batch(batch: list[Item]) -> None:
             due: dict[Item, int] = {}
             await send_batch(batch, partial(self._compare, due), _describe, _ABOUT_ONE_KEY)
-            if due and self.mode is not _Mode.COMPARE:
-                is_real = self.mode is _Mode.WRITE
-                send = partial(self._write, due) if is_real else partial(_try, self.session)
-                await send_batch(list(due), send, _describe, _ABOUT_ONE_KEY)
+            if due and self.mode is _Mode.TRY:
+                await self.trial.try_batch(list(due))
+            elif due and self.mode is _Mode.WRITE:
+                await send_batch(list(due), partial(self._write, due), _describe, _ABOUT_ONE_KEY)
             for _ in batch:
                 bar.advance()
 
@@ -455,8 +487,8 @@ async def _write(
     return done.header.revision
 
 
-async def _try(session: Session, items: Sequence[Item]) -> None:
-    await try_writes(session, [(item.key, item.value is None) for item in items])
+async def _write_batch(session: Session, items: Sequence[Item]) -> None:
+    await send_batch(items, partial(_write, session), _describe, _ABOUT_ONE_KEY)
 
 
 def _request(items: Sequence[Item]) -> etcdserverpb.PutRequest | etcdserverpb.TxnRequest:
@@ -482,7 +514,7 @@ async def _prune(
     session: Session,
     prefix: bytes,
     lines: _Lines,
-    send: Callable[[Session, Sequence[Item]], Awaitable[object]] | None,
+    send: Callable[[Sequence[Item]], Awaitable[None]] | None,
 ) -> int:
     """Count the keys that are not in the file, and pass their deletions to `send`, if any."""
     kept = {item.key for item in _items(lines)}
@@ -491,7 +523,7 @@ async def _prune(
     async def send_deletions(batch: list[Item]) -> None:
         progress.show(f"pruning {len(deletions)} keys: at {_describe(batch[0])}")
         if send:
-            await send_batch(batch, partial(send, session), _describe, _ABOUT_ONE_KEY)
+            await send(batch)
 
     with Progress(session.console) as progress:
         async for kv in keys_at(session, *prefix_range(prefix), 0, keys_only=True):
@@ -514,7 +546,13 @@ async def _count(session: Session, prefix: bytes) -> int:
 
 
 def _show(
-    invocation: Invocation, path: str, head: FileHeader, count: int, tally: Tally, conflict: str
+    invocation: Invocation,
+    path: str,
+    head: FileHeader,
+    count: int,
+    tally: Tally,
+    conflict: str,
+    refusal: str,
 ) -> None:
     keys = f"{count} key{'s' * (count != 1)}"
     begin = f"{path} is whole: {keys}" if invocation.parsed.is_on("dry-run") else f"{keys} imported"
@@ -529,11 +567,11 @@ def _show(
         text += "without --force, the import would be refused, and change and delete nothing\n"
     numbers = {what: tally[what] for what in ("new", "changed", "deleted", "same", "others")}
     found = {"keys": count, "revision": head.revision, **numbers}
-    if conflict:
+    if refusal:
         found["refused"] = True
     invocation.session.show(own_answer(text, lambda: found))
-    if conflict:
-        invocation.session.console.complain(f"warning: the import would be refused: {conflict}")
+    if refusal:
+        invocation.session.console.complain(f"warning: the import would be refused: {refusal}")
 
 
 # The file

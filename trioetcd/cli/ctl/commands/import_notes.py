@@ -14,6 +14,7 @@ from itertools import pairwise
 from trioetcd.cli.ctl.commands.import_record import ImportRecord, Range
 from trioetcd.cli.ctl.key_history import KeyHistory
 from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.ctl.trial_writes import try_writes
 from trioetcd.client import KeyValue
 from trioetcd.wire.errors import PermissionDenied
 
@@ -43,6 +44,12 @@ class ImportNotes:
     async def save_record(self) -> bool:
         """False if the user may not."""
         return await self._put(OLD_RECORD if self.has_old_names else RECORD, self.record.encode())
+
+    async def try_saving(self) -> None:
+        """Raise what `save_record` would raise, without changing a key."""
+        name = OLD_RECORD if self.has_old_names else RECORD
+        with suppress(PermissionDenied):
+            await try_writes(self.session, [(name + self.record.prefix, False)])
 
     async def _put(self, name: bytes, value: bytes) -> bool:
         client = await self.session.client()
