@@ -47,7 +47,7 @@ def test_every_dependency_is_locked_at_one_version_within_its_bounds():
         ("h2", "4.2.0"),  # watches break
         ("protobuf", "6.30.2"),  # CVE-2025-4565, for which 6.30 has no patch
         ("protobuf", "5.29.5"),  # CVE-2026-0994 is fixed in 5.29.6
-        ("PyJWT", "2.10.1"),  # accepts a P-384 key for ES256
+        ("PyJWT", "2.10.0"),  # CVE-2024-53861 is fixed in 2.10.1
         ("h11", "0.14.0"),  # CVE-2025-43859
         ("dnspython", "2.6.0"),  # CVE-2023-29483 is fixed in 2.6.1
     ],
