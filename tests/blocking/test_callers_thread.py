@@ -5,11 +5,12 @@ from __future__ import annotations
 import os
 import sqlite3
 import threading
+import time
 
 import pytest
 
 from trioetcd import blocking, op
-from trioetcd.client import value_stream
+from trioetcd.client.value_stream import PART_VALUES, WHOLE_SECONDS
 from trioetcd.testing import serve
 
 pytestmark = pytest.mark.slow
@@ -42,18 +43,19 @@ class LazyPath(Spy, os.PathLike):
 
 
 @pytest.mark.parametrize("kind", ["queue", "priority_queue"])
-def test_put_many_streams_a_cursor_that_only_its_own_thread_may_use(etcd_client, kind, monkeypatch):
+def test_put_many_streams_a_cursor_that_only_its_own_thread_may_use(etcd_client, kind):
     def values():
         for (number,) in database.execute("select value from json_each(?)", [str(numbers)]):
+            if number == PART_VALUES - 1:  # the database is slow
+                time.sleep(WHOLE_SECONDS)
             yield number
         lengths.append(queue.length())
 
     queue, database = getattr(etcd_client, kind)("jobs"), sqlite3.connect(":memory:")
-    monkeypatch.setattr(value_stream, "WHOLE_BYTES", 3 * value_stream.OVERHEAD_BYTES)
-    numbers, lengths = list(range(8)), []
+    numbers, lengths = list(range(PART_VALUES + 5)), []
     assert queue.put_many(values()) == len(numbers)
     database.close()
-    assert lengths == [3]
+    assert lengths == [PART_VALUES]
     assert [int(kv.value) for kv in etcd_client.get_prefix("jobs/") if kv.value] == numbers
 
 

@@ -1,26 +1,33 @@
 """Reads the iterable of a `put_many`, and tells each error how far the call has got.
 
 A generator such as `(f(x) for x in items)` skips values if another task changes `items` while it is
-suspended.  So it is read whole before the call first waits, in the caller's own task or thread.
-Only what exceeds `WHOLE_BYTES` is read between the writes, which bounds the memory.
+suspended.  So it is read ahead before the call first waits, in the caller's own task or thread.
+
+But reading takes memory, keeps the workers waiting, and blocks the event loop that renews the
+caller's leases.  It is therefore bounded by size and time, and the rest is read between the writes.
+A fast generator gets more time, since it is the kind that reads a collection in memory.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping, Sized
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sized
 from contextlib import contextmanager
 from dataclasses import dataclass
-from math import inf
 
 from trioetcd.client.transport.callers import on_callers_thread
 from trioetcd.client.values import Value, value_bytes
 from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.support.portability import steady_seconds
 
 WHOLE_BYTES = 64 << 20  # of a generator's values that are read before any is written
+WHOLE_SECONDS = 1.0  # of reading before any value is written
+FAST_WHOLE_SECONDS = 3.0  # the same for a fast generator
+FAST_VALUES_PER_SECOND = 10_000
 OVERHEAD_BYTES = 48  # that a value needs in memory besides its length, even if it is empty
 PART_VALUES = 1200  # in a part; a multiple of the items in one transaction
 PART_BYTES = 8 << 20  # of a part that is read between the writes
+PART_SECONDS = 0.25  # for reading such a part
 
 
 @dataclass(slots=True)
@@ -45,28 +52,37 @@ class ValueStream:
         self.has_more = True  # to read
         self._unread = iter(values)
         self._ready = deque[bytes]()
-        self._read(inf, inf if isinstance(values, Sized) else WHOLE_BYTES)
+        self._read((lambda *_: False) if isinstance(values, Sized) else _has_read_ahead)
 
     async def next_part(self) -> list[bytes]:
         """The next values to write.  The list is empty at the end."""
         if self.has_more and not self._ready:
             try:
-                await on_callers_thread(self._read, PART_VALUES, PART_BYTES)
+                await on_callers_thread(self._read, _has_read_part)
             except Exception as error:
                 error.add_note(f"`put_many` had already added the first {self.count} items")
                 raise
         return [self._ready.popleft() for _ in range(min(len(self._ready), PART_VALUES))]
 
-    def _read(self, max_values: float, max_bytes: float) -> None:
-        size = 0
+    def _read(self, is_enough: Callable[[int, int, float], bool]) -> None:
+        size, began = 0, steady_seconds()
         for value in map(value_bytes, self._unread):
             self._ready.append(value)
             size += len(value) + OVERHEAD_BYTES
-            if len(self._ready) >= max_values or size > max_bytes:
+            if is_enough(len(self._ready), size, steady_seconds() - began):
                 break
         else:
             self.has_more = False
         self.count += len(self._ready)
+
+
+def _has_read_ahead(count: int, size: int, seconds: float) -> bool:
+    is_fast = count >= seconds * FAST_VALUES_PER_SECOND
+    return size > WHOLE_BYTES or seconds >= (FAST_WHOLE_SECONDS if is_fast else WHOLE_SECONDS)
+
+
+def _has_read_part(count: int, size: int, seconds: float) -> bool:
+    return count >= PART_VALUES or size > PART_BYTES or seconds >= PART_SECONDS
 
 
 @contextmanager

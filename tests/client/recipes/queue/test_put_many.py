@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import pickle
+import time
 from collections import deque
 from contextlib import suppress
 from itertools import count
@@ -12,7 +13,7 @@ import pytest
 import trio
 
 from tests.client.recipes.queue.conftest import both_kinds
-from trioetcd import LeaseLost, MaybeApplied, NotApplied, aio, blocking
+from trioetcd import LeaseLost, MaybeApplied, NotApplied, aio, blocking, open_client
 from trioetcd.client import value_stream
 from trioetcd.errors import EtcdError, QuotaExceeded
 from trioetcd.wire.errors import Status
@@ -67,12 +68,27 @@ async def test_an_outage_says_which_items_are_in_doubt(
 
 @pytest.fixture
 def _short_parts(monkeypatch):
+    take_time(monkeypatch, 0)
     monkeypatch.setattr(value_stream, "WHOLE_BYTES", 3 * value_stream.OVERHEAD_BYTES)
     monkeypatch.setattr(value_stream, "PART_VALUES", 3)
 
 
-@pytest.mark.usefixtures("_short_parts")
-async def test_a_long_generator_is_written_while_it_is_read(local, autojump_clock):
+def take_time(monkeypatch, seconds):
+    """Let every value seem to take so long."""
+    monkeypatch.setattr(value_stream, "steady_seconds", count(step=seconds).__next__)
+
+
+@pytest.fixture(params=["long", "slow"])
+def _streamed(request, monkeypatch):
+    if request.param == "long":
+        request.getfixturevalue("_short_parts")
+    else:
+        monkeypatch.setattr(value_stream, "PART_SECONDS", value_stream.WHOLE_SECONDS)
+        take_time(monkeypatch, 0.4)
+
+
+@pytest.mark.usefixtures("_streamed")
+async def test_a_generator_is_written_while_it_is_read(local, autojump_clock):
     queue = local.queue("jobs")
     assert await queue.put_many(iter(range(6))) == 6
     with pytest.raises(TypeError, match="had already added the first 3 items"):
@@ -132,7 +148,7 @@ def test_other_tasks_cannot_change_the_values(etcd, monkeypatch, kind, view):
     assert etcd.run(stored) == 2 * list(range(10))
 
 
-@pytest.mark.usefixtures("_short_parts")
+@pytest.mark.usefixtures("_streamed")
 @pytest.mark.parametrize(("good", "added"), [(2, 0), (7, 6)])
 @pytest.mark.parametrize("kind", [TypeError, MaybeApplied])
 def test_an_error_from_the_values_says_how_many_were_added(etcd, good, added, kind):
@@ -177,3 +193,34 @@ def test_an_interrupted_blocking_call_says_how_many_were_added(etcd, kind):
     error = caught.value
     assert 6 <= error.added <= etcd.client.count("jobs/") <= error.added + error.in_doubt
     assert refused.value.added == 0
+
+
+@pytest.mark.parametrize(("per_second", "read_ahead"), [(8, 8), (8192, 8192), (16_384, 49_152)])
+def test_a_fast_generator_is_read_ahead_for_longer(monkeypatch, per_second, read_ahead):
+    take_time(monkeypatch, 1 / per_second)
+    with value_stream.open_values(count()) as stream:
+        assert stream.count == read_ahead
+
+
+@pytest.mark.realtime
+@pytest.mark.parametrize("library", ["trio", "asyncio"])
+def test_a_slow_generator_does_not_cost_the_callers_lock(etcd, library):
+    def values():
+        for number in range(65):
+            time.sleep(0.1)
+            yield number
+
+    async def put(client):
+        async with client.lock("producer", ttl=6):
+            await client.queue("jobs").put_many(values())
+
+    async def in_asyncio():
+        async with aio.open_client(etcd.url) as client:
+            await put(client)
+
+    async def in_trio():
+        async with open_client(etcd.url) as client:
+            await put(client)
+
+    trio.run(in_trio) if library == "trio" else asyncio.run(in_asyncio())
+    assert etcd.run(stored) == list(range(65))

@@ -320,8 +320,9 @@ class Queue(_Queue):
         begin before the call returns, and other producers' items can come between them.
 
         The values are read and checked before the call first waits, so other tasks cannot change
-        them.  Only a generator of more than 64 MiB is streamed: the rest of it is read in parts,
-        each after the previous values have been written.
+        them.  A generator is read ahead for at most 64 MiB and one second, or three seconds if it
+        yields 10,000 values a second.  The rest is read between the writes, so its collection must
+        stay unchanged, and its failure leaves the earlier items in the queue.
 
         Raises:
             EtcdError: as in `put`, with two more attributes.  The first `error.added` values were
