@@ -105,17 +105,19 @@ class Opened(Proxy):
         name = to_bytes(prefix)
         return type(self)(lambda: self._portal, view=lambda: self._target.namespace(name))
 
-    def with_timeout(self, seconds: float | None) -> Self:
+    def with_timeout(self, seconds: float | timedelta | None) -> Self:
         """A client with another `timeout`, or with none.  It shares this client's connections."""
         trio_client.timeout_seconds(seconds)
         return type(self)(lambda: self._portal, view=lambda: self._target.with_timeout(seconds))
 
-    def lock(self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf) -> Lock:
+    def lock(
+        self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float | timedelta = inf
+    ) -> Lock:
         """A lock, for `with` or for `acquire` and `release`.  See `trioetcd.Client.lock`."""
         return self.leadership(name, ttl=ttl, wait=wait)
 
     def read_lock(
-        self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
+        self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float | timedelta = inf
     ) -> Lock:
         """The shared side of a read-write lock.  See `trioetcd.Client.read_lock`."""
         return self._lock(
@@ -123,13 +125,18 @@ class Opened(Proxy):
         )
 
     def write_lock(
-        self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
+        self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float | timedelta = inf
     ) -> Lock:
         """The exclusive side of a read-write lock.  See `trioetcd.Client.write_lock`."""
         return self._lock(lambda wait: self._target.write_lock(name, ttl=ttl, wait=wait), wait)
 
     def semaphore(
-        self, name: Data, size: int, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
+        self,
+        name: Data,
+        size: int,
+        *,
+        ttl: float | timedelta = DEFAULT_TTL,
+        wait: float | timedelta = inf,
     ) -> Lock:
         """A lock for up to `size` holders at a time.  See `trioetcd.Client.semaphore`."""
         role = semaphore_role(size)  # raises ValueError
@@ -143,15 +150,20 @@ class Opened(Proxy):
         value: Value = b"",
         *,
         ttl: float | timedelta = DEFAULT_TTL,
-        wait: float = inf,
+        wait: float | timedelta = inf,
     ) -> Lock:
         """A lock whose `value` others can see.  See `trioetcd.Client.leadership`."""
         return self._lock(
             lambda wait: self._target.leadership(name, value, ttl=ttl, wait=wait), wait
         )
 
-    def _lock(self, new_manager: Callable[[float], Any], wait: float, role: Role = LOCK) -> Lock:
-        def block(wait: float) -> Block:
+    def _lock(
+        self,
+        new_manager: Callable[[float | timedelta], Any],
+        wait: float | timedelta,
+        role: Role = LOCK,
+    ) -> Lock:
+        def block(wait: float | timedelta) -> Block:
             manager = new_manager(wait)
             manager.mark_used()  # `Lock` is entering it, even if a signal comes first
             return Block(blocking, self._portal, manager)

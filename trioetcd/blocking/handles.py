@@ -20,6 +20,8 @@ from trioetcd.process import forks
 from trioetcd.process.statements import Statement, calling_frame, tracked_exit
 
 if TYPE_CHECKING:
+    from datetime import timedelta
+
     from trioetcd.blocking.interface import Hold, Lease, Watch
     from trioetcd.blocking.proxy import Proxy
     from trioetcd.client.bridge.thread import Portal
@@ -61,7 +63,12 @@ class Lock:
     `threading.Semaphore`, such a thread may still `release` what another has got from `acquire`.
     """
 
-    def __init__(self, block: Callable[[float], Block], wait: float, role: Role = LOCK) -> None:
+    def __init__(
+        self,
+        block: Callable[[float | timedelta], Block],
+        wait: float | timedelta,
+        role: Role = LOCK,
+    ) -> None:
         self._block = block
         self._is_semaphore = role.kind == "semaphore"
         self._is_shared = self._is_semaphore or role == READER
@@ -69,7 +76,7 @@ class Lock:
         # Even an exclusive lock has several, if a caller has lost it and not released it yet.
         self._acquired: dict[Block, _Acquired] = {}
 
-    def acquire(self, timeout: float | None = None, *, blocking: bool = True) -> bool:
+    def acquire(self, timeout: float | timedelta | None = None, *, blocking: bool = True) -> bool:
         """Wait for the lock, and return whether it was acquired.
 
         `timeout` limits the wait in seconds, and overrides the `wait` argument of `client.lock`.
@@ -155,7 +162,7 @@ class Lock:
                 self._abandon(acquired.block, raised)
             raise
 
-    def _enter(self, wait: float, statement: Statement, *, is_in_with: bool) -> Hold:
+    def _enter(self, wait: float | timedelta, statement: Statement, *, is_in_with: bool) -> Hold:
         block, frame = self._block(wait), calling_frame()
         hold: Hold = block._enter(statement)
         try:

@@ -120,7 +120,7 @@ class Client(BaseClient):
         """
         return self._view(to_bytes(prefix), self._endpoints.timeout)
 
-    def with_timeout(self, seconds: float | None) -> Client:
+    def with_timeout(self, seconds: float | timedelta | None) -> Client:
         """Return a client with a different `timeout`.  None means that there is no limit.
 
             await client.with_timeout(600).maintenance.defragment()
@@ -154,7 +154,7 @@ class Client(BaseClient):
         await self._endpoints.metadata()
 
     def lock(
-        self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
+        self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float | timedelta = inf
     ) -> AbstractAsyncContextManager[Hold]:
         """Acquire a lock, and hold it for the duration of the `async with` block.
 
@@ -175,7 +175,7 @@ class Client(BaseClient):
         return self._locks.hold(name, b"", to_seconds(ttl), wait)
 
     def read_lock(
-        self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
+        self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float | timedelta = inf
     ) -> AbstractAsyncContextManager[Hold]:
         """Hold a read-write lock together with other readers, during the `async with` block.
 
@@ -187,7 +187,7 @@ class Client(BaseClient):
         return self._locks.hold(name, b"", to_seconds(ttl), wait, READER)
 
     def write_lock(
-        self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
+        self, name: Data, *, ttl: float | timedelta = DEFAULT_TTL, wait: float | timedelta = inf
     ) -> AbstractAsyncContextManager[Hold]:
         """Hold a read-write lock alone, during the `async with` block.
 
@@ -199,7 +199,12 @@ class Client(BaseClient):
         return self._locks.hold(name, b"", to_seconds(ttl), wait, WRITER)
 
     def semaphore(
-        self, name: Data, size: int, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
+        self,
+        name: Data,
+        size: int,
+        *,
+        ttl: float | timedelta = DEFAULT_TTL,
+        wait: float | timedelta = inf,
     ) -> AbstractAsyncContextManager[Hold]:
         """Hold one of a semaphore's `size` slots, during the `async with` block.
 
@@ -221,7 +226,7 @@ class Client(BaseClient):
         value: Value = b"",
         *,
         ttl: float | timedelta = DEFAULT_TTL,
-        wait: float = inf,
+        wait: float | timedelta = inf,
     ) -> AbstractAsyncContextManager[Hold]:
         """Wait to be elected, and remain the leader for the duration of the `async with` block.
 
@@ -616,10 +621,11 @@ def with_process(options: ChannelOptions) -> ChannelOptions:
     return replace(options, user_agent=f"{options.user_agent} ({host}; pid {os.getpid()})")
 
 
-def timeout_seconds(timeout: float | None) -> float:
+def timeout_seconds(timeout: float | timedelta | None) -> float:
     """Validate a client's timeout; `inf` for None.  Raises ValueError."""
     if timeout is None:
         return inf
+    timeout = to_seconds(timeout)
     if isinstance(timeout, bool) or not isinstance(timeout, int | float) or not timeout > 0:
         raise ValueError(f"a timeout is a number of seconds above 0, or None, not {timeout!r}")
     return timeout
@@ -633,7 +639,7 @@ async def open_client(
     token: str = "",
     tls: TLSSettings | None = None,
     allow_plain: bool = False,
-    timeout: float | None = None,  # noqa: ASYNC109 - for each later call, not for this one
+    timeout: float | timedelta | None = None,  # noqa: ASYNC109 - for each later call
     network: Network | None = None,
     retry: Retry | None = None,
     options: ChannelOptions | None = None,

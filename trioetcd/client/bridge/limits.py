@@ -16,12 +16,16 @@ from contextlib import contextmanager
 from contextvars import Context, ContextVar, copy_context
 from math import inf, isnan
 from threading import current_thread
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import trio
 
+from trioetcd.client.values import to_seconds
 from trioetcd.process import gevent_support
 from trioetcd.wire.support.portability import steady_seconds
+
+if TYPE_CHECKING:
+    from datetime import timedelta
 
 
 class Cancellable(Protocol):
@@ -129,15 +133,16 @@ class _Timeout(Limit):
 
 
 @contextmanager
-def timeout(seconds: float) -> Iterator[None]:
+def timeout(seconds: float | timedelta) -> Iterator[None]:
     """Limit the total time of the calls that any blocking client makes in the `with` block.
 
     When the time is up, the current call and all later calls in the block raise TimeoutError.  A
     write that is interrupted in this way may still be applied.
 
     Raises:
-        ValueError: `seconds` is not a number.
+        ValueError: `seconds` is neither a number nor a timedelta.
     """
+    seconds = to_seconds(seconds)
     if not isinstance(seconds, int | float) or isnan(seconds):
         raise ValueError(f"a timeout is a number of seconds, not {seconds!r}")
     limit = _Timeout(seconds)

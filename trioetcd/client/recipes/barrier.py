@@ -135,7 +135,7 @@ class DoubleBarrier:
         self._read_state = [get_prefix(self._waiters), get(self._ready)]
 
     def inside(
-        self, *, ttl: float | timedelta = DEFAULT_TTL, wait: float = inf
+        self, *, ttl: float | timedelta = DEFAULT_TTL, wait: float | timedelta = inf
     ) -> AbstractAsyncContextManager[Lease]:
         """Enter the `async with` block together with the other programs, and leave it together.
 
@@ -151,7 +151,9 @@ class DoubleBarrier:
         return RequiredBlock(f"the barrier {shown(self._name)!r}", lambda: self._inside(ttl, wait))
 
     @asynccontextmanager
-    async def _inside(self, ttl: float | timedelta, wait: float) -> AsyncIterator[Lease]:
+    async def _inside(
+        self, ttl: float | timedelta, wait: float | timedelta
+    ) -> AsyncIterator[Lease]:
         deadline = until(wait)
         async with self._client.lease(ttl) as lease:
             own = self._waiters + b"%x" % lease.id

@@ -20,7 +20,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
 from math import inf
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 import trio
 
@@ -36,11 +36,14 @@ from trioetcd.client.recipes.line import LOCK, Role, role_in_line
 from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.client.transport.nursery import IsolatingNursery
-from trioetcd.client.values import Data, KeyValue, Value, prefix_range, to_bytes
+from trioetcd.client.values import Data, KeyValue, Value, prefix_range, to_bytes, to_seconds
 from trioetcd.client.watch import Watch, WatchRange
 from trioetcd.wire.errors import ElectionNotLeader, LeaseNotFound, NoAnswer
 from trioetcd.wire.grpc.client.errors import Unavailable
 from trioetcd.wire.support.fork_guard import delaying_forks
+
+if TYPE_CHECKING:
+    from datetime import timedelta
 
 DEFAULT_TTL = 60  # seconds, etcd's for a session
 ANSWER_SECONDS = 5.0  # for the server's answer, after the time in `wait`
@@ -85,8 +88,9 @@ class Hold:
             raise ElectionNotLeader
 
 
-def until(wait: float) -> float:
+def until(wait: float | timedelta) -> float:
     """The time after so many seconds, in Trio's clock.  Raises ValueError."""
+    wait = to_seconds(wait)
     if not isinstance(wait, int | float) or not wait >= 0:
         raise ValueError(f"`wait` must be a number of seconds, 0 or more, not {wait!r}")
     if wait is True:
@@ -117,7 +121,7 @@ class Locks:
         self._warned: set[bytes] = set()  # prefixes with a warning
 
     def hold(
-        self, name: Data, value: Value, ttl: float, wait: float = inf, role: Role = LOCK
+        self, name: Data, value: Value, ttl: float, wait: float | timedelta = inf, role: Role = LOCK
     ) -> AbstractAsyncContextManager[Hold]:
         """Wait until the lock is held, then run the block.
 
@@ -132,7 +136,7 @@ class Locks:
 
     @asynccontextmanager
     async def _hold(
-        self, name: Data, value: Value, ttl: float, wait: float, role: Role
+        self, name: Data, value: Value, ttl: float, wait: float | timedelta, role: Role
     ) -> AsyncIterator[Hold]:
         prefix, deadline = to_bytes(name) + b"/", until(wait)
         asker = asking_task.get(trio.lowlevel.current_task())

@@ -117,7 +117,7 @@ class _Queue:
             NotAcquired: no item became available within `wait` seconds.
             MaybeApplied: no server responded.  An item may have been removed, and is then lost.
         """
-        consumer = self._consumer(Kind.GET, deadline=until(to_seconds(wait)))
+        consumer = self._consumer(Kind.GET, deadline=until(wait))
         return await remove_next(self._client, consumer)
 
     def take(
