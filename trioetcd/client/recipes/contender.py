@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
+from typing import NamedTuple
 
 import trio
 
@@ -18,9 +19,19 @@ from trioetcd.client.recipes.settle import settle
 from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.values import KeyValue, Listing, Value, prefix_range
 from trioetcd.client.watch import Watch, WatchRange
-from trioetcd.wire.errors import EtcdError, NoSpace, QuotaExceeded
+from trioetcd.wire.errors import EtcdError, NoSpace, QuotaExceeded, TooManyOperations
 
 HANDOVER_SECONDS = 0.5  # by which marking the next holder may delay the end of a block
+LEAVE_SECONDS = 1.0  # for which a line that keeps moving may delay a refusal
+MAX_COMPARED_HOLDERS = 120  # of the 128 comparisons that etcd allows
+
+
+class _Standing(NamedTuple):
+    """What a transaction has found in the line."""
+
+    own: KeyValue | None
+    blockers: Sequence[KeyValue]  # see `Role.blockers`
+    revision: int
 
 
 class Contender:
@@ -66,14 +77,83 @@ class Contender:
                 with trio.CancelScope(deadline=deadline):
                     await self._sleep(wakeup, ahead.revision)
                     continue
-                raise NotAcquired(self._prefix[:-1], f"{shown(ahead[0].key)} is ahead in the queue")
+                raise self._refusal(ahead[0])
         own = await retry_forever(self._endpoints, lambda: self._kv.get(self.key))
         if own is None:
             raise LeaseLost(self._lease.id, KEY_IS_GONE, self.key)
+        await self._occupy(own, has_waited=True)
+
+    async def try_once(
+        self, value: Value, deadline: float, on_refusal: Callable[[KeyValue], None]
+    ) -> None:
+        """Like `join` and `wait_for_turn`, for a contender that will not wait."""
+        role, prefix = self._role, self._prefix
+        found = await self._join_unless(role.rivals(prefix), value, deadline)
+        if found.own is None and not found.blockers:  # a semaphore that is partly in use
+            found = await self._join_unless(role.conflicts(prefix), value, deadline)
+        # If this is cut short, the key leaves with its lease.
+        with trio.move_on_after(LEAVE_SECONDS), suppress(TooManyOperations):
+            while found.own is not None and found.blockers:
+                found = await self._leave_if_blocked(found)
+        if found.own is None or found.blockers:
+            on_refusal(found.blockers[-1])
+            raise self._refusal(found.blockers[-1])
+        self.token = found.own.create_revision
+        await self._occupy(found.own, has_waited=found.revision > self.token)
+
+    async def _join_unless(
+        self, ranges: list[KeyRange], value: Value, deadline: float
+    ) -> _Standing:
+        """Create the key unless one of these ranges has a key.  Raises as `join` does."""
+        conflicts = [txn.get_range(*keys, limit=1) for keys in self._role.conflicts(self._prefix)]
+        with reporting_loss(self._lease, self.key):
+            done, _ = await settle(
+                self._kv,
+                when=[txn.key(self.key).is_absent, *(txn.Key(*keys).is_absent for keys in ranges)],
+                then=[txn.put(self.key, value, lease=self._lease), *self._reads()],
+                otherwise=[*self._reads(), txn.txn(then=conflicts)],
+                deadline=deadline,
+            )
+        found = self._standing(done)
+        if found.own is None and (others := [kv for one in done.txns[0].listings for kv in one]):
+            raise self._mismatch(others[0])
+        return found
+
+    async def _leave_if_blocked(self, before: _Standing) -> _Standing:
+        """Delete the key, unless a holder has left.  In that case no late copy can succeed."""
+        holders = before.blockers[:MAX_COMPARED_HOLDERS]
+        done, _ = await settle(
+            self._kv,
+            when=[txn.key(kv.key).create_revision == kv.create_revision for kv in holders],
+            then=[txn.delete(self.key)],
+            otherwise=self._reads(),
+        )
+        return before._replace(own=None) if done.get(self.key) is None else self._standing(done)
+
+    def _reads(self) -> list[txn.Operation]:
+        """The operations whose results `_standing` needs.
+
+        They read a semaphore's holders.  With a size of 1, the key never joins behind a rival, and
+        a refusal names the nearest rival, as it does after a wait.
+        """
+        size = self._role.size
+        read = partial(txn.get_range, limit=size, order_by="create", descending=size == 1)
+        return [txn.get(self.key), *(read(*keys) for keys in self._role.rivals(self._prefix))]
+
+    def _standing(self, done: txn.Txn) -> _Standing:
+        own, rivals = done.get(self.key), [kv for one in done.listings[1:] for kv in one]
+        return _Standing(own, self._role.blockers(rivals, own), done.revision)
+
+    def _refusal(self, rival: KeyValue) -> NotAcquired:
+        return NotAcquired(self._prefix[:-1], f"{shown(rival.key)} is ahead in the queue")
+
+    async def _occupy(self, own: KeyValue, *, has_waited: bool) -> None:
+        """Begin to hold.  No waiter watches for the mark of a key that has held from the start."""
         if self._role.uses_marks:
             self._lease._after_revoke = self._hand_over
-            with reporting_loss(self._lease, self.key):
-                await self._mark(own)
+            if has_waited:
+                with reporting_loss(self._lease, self.key):
+                    await self._mark(own)
 
     async def _ahead(self, rivals: KeyRange) -> Listing:
         async def read() -> Listing:  # not `keys_only`, with which etcd 3.7 omits the lease

@@ -18,6 +18,12 @@ waiter watches the key before its own, which is *marked*, by a second put, when 
 release thus wakes two waiters: the new holder, and the new first waiter.  The new holder and the
 leaving holder both try to write the mark, since either of them may be paused or dead.
 
+A contender that will not wait must not be refused because of others that are being refused.  So it
+joins only if it finds a free slot.  With a size of 1, one transaction checks that and joins.  A
+transaction cannot compare a count, so several contenders may join for a semaphore's last slot.  A
+loser then leaves by a transaction which requires that all holders are still there.  Thus a key that
+has got a slot uses it, and `size` keys in the line are a true reason to refuse.
+
 Pure: `contender.py` makes the requests.
 Source: etcd client/v3/concurrency/mutex.go, client/v3/experimental/recipes/rwmutex.go.
 """
@@ -76,6 +82,11 @@ class Role(NamedTuple):
         if len(ahead) == self.size:
             return Wakeup([rival.key for rival in ahead])
         return Wakeup([ahead[0].key], on_mark=True)
+
+    def blockers(self, rivals: Sequence[KeyValue], own: KeyValue | None) -> Sequence[KeyValue]:
+        """Those of the rivals that are ahead of `own`, or nothing if they leave it a slot."""
+        ahead = [kv for kv in rivals if own is None or kv.create_revision < own.create_revision]
+        return ahead if len(ahead) >= self.size else []
 
 
 LOCK = Role("lock")

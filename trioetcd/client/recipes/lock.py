@@ -147,8 +147,12 @@ class Locks:
             span.enter_context(self._endpoints.tracer.wait(role.kind, full_name))
             async with self._leases.lease(ttl) as lease:
                 contender = Contender(self._kv, prefix, role, lease)
-                await contender.join(value, asking.deadline)
-                await contender.wait_for_turn(deadline, partial(self._warn_of, prefix))
+                warn = partial(self._warn_of, prefix)
+                if trio.current_time() >= deadline:
+                    await contender.try_once(value, asking.deadline, warn)
+                else:
+                    await contender.join(value, asking.deadline)
+                    await contender.wait_for_turn(deadline, warn)
                 asking.deadline = inf
                 span.close()
                 async with self.guard(contender.key, contender.token, lease):
