@@ -13,6 +13,7 @@ from trioetcd.blocking.blocks import Block
 from trioetcd.client.background.caller import OrdinaryErrors
 from trioetcd.client.bridge import limits
 from trioetcd.client.errors import NotAcquired, log
+from trioetcd.client.recipes.causes import log_failure
 from trioetcd.client.recipes.line import LOCK, READER, Role
 from trioetcd.client.values import Data, Value
 from trioetcd.client.watch import Batch
@@ -282,9 +283,10 @@ class CallbackWatch:
         try:
             if self._on_error is None:
                 raise error
-            self._on_error(error)
+            with OrdinaryErrors(of="`on_error`"):
+                self._on_error(error)
         except Exception:
-            log.exception(message)
+            log_failure(log, message)
 
 
 def start_thread(name: str, function: Callable[..., object], *arguments: object) -> None:

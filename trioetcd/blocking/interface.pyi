@@ -314,7 +314,12 @@ class Client:
     def leader(self, name: Data) -> KeyValue | None:
         """Return the key and value of an election's current leader, or None if there is none."""
     def leadership(
-        self, name: Data, value: Value = b"", *, ttl: float | timedelta = 60, wait: float = ...
+        self,
+        name: Data,
+        value: Value = b"",
+        *,
+        ttl: float | timedelta = 60,
+        wait: float | timedelta = ...,
     ) -> Lock:
         """A lock whose `value` others can see.  See `trioetcd.Client.leadership`."""
     def lease(self, ttl: float | timedelta) -> AbstractContextManager[Lease]:
@@ -333,7 +338,9 @@ class Client:
         """
     def leases(self) -> list[int]:
         """Return the ids of all leases."""
-    def lock(self, name: Data, *, ttl: float | timedelta = 60, wait: float = ...) -> Lock:
+    def lock(
+        self, name: Data, *, ttl: float | timedelta = 60, wait: float | timedelta = ...
+    ) -> Lock:
         """A lock, for `with` or for `acquire` and `release`.  See `trioetcd.Client.lock`."""
     def log_in(self) -> None:
         """Authenticate now, instead of with the first call.
@@ -489,7 +496,9 @@ class Client:
         keys by revision, and 0 means no bound.  The result's `count` includes the keys that were
         filtered out.
         """
-    def read_lock(self, name: Data, *, ttl: float | timedelta = 60, wait: float = ...) -> Lock:
+    def read_lock(
+        self, name: Data, *, ttl: float | timedelta = 60, wait: float | timedelta = ...
+    ) -> Lock:
         """The shared side of a read-write lock.  See `trioetcd.Client.read_lock`."""
     def revoke_lease(self, lease_id: AnyLease) -> None:
         """Revoke a lease, which deletes its keys.  Raises LeaseNotFound if it does not exist."""
@@ -592,7 +601,7 @@ class Client:
         list omits the schedules that this user may not read.
         """
     def semaphore(
-        self, name: Data, size: int, *, ttl: float | timedelta = 60, wait: float = ...
+        self, name: Data, size: int, *, ttl: float | timedelta = 60, wait: float | timedelta = ...
     ) -> Lock:
         """A lock for up to `size` holders at a time.  See `trioetcd.Client.semaphore`."""
     def settings(
@@ -713,9 +722,11 @@ class Client:
         """
     def watch_responses(self, wanted: WatchRange) -> WatchResponses:
         """The same as `watch`, but the items are the server's messages."""
-    def with_timeout(self, seconds: float | None) -> Self:
+    def with_timeout(self, seconds: float | timedelta | None) -> Self:
         """A client with another `timeout`, or with none.  It shares this client's connections."""
-    def write_lock(self, name: Data, *, ttl: float | timedelta = 60, wait: float = ...) -> Lock:
+    def write_lock(
+        self, name: Data, *, ttl: float | timedelta = 60, wait: float | timedelta = ...
+    ) -> Lock:
         """The exclusive side of a read-write lock.  See `trioetcd.Client.write_lock`."""
     def __enter__(self) -> Self: ...
     def __exit__(
@@ -775,7 +786,7 @@ class Cluster:
 class DoubleBarrier:
     """A barrier that `count` programs enter together and leave together."""
     def inside(
-        self, *, ttl: float | timedelta = 30, wait: float = ...
+        self, *, ttl: float | timedelta = 30, wait: float | timedelta = ...
     ) -> AbstractContextManager[Lease]:
         """Enter the `with` block together with the other programs, and leave it together.
 
@@ -1215,8 +1226,9 @@ class Queue:
         begin before the call returns, and other producers' items can come between them.
 
         The values are read and checked before the call first waits, so other tasks cannot change
-        them.  Only a generator of more than 64 MiB is streamed: the rest of it is read in parts,
-        each after the previous values have been written.
+        them.  A generator is read ahead for at most 64 MiB and one second, or three seconds if it
+        yields 10,000 values a second.  The rest is read between the writes, so its collection must
+        stay unchanged, and its failure leaves the earlier items in the queue.
 
         Raises:
             EtcdError: as in `put`, with two more attributes.  The first `error.added` values were
@@ -1483,7 +1495,7 @@ def open_client(
     token: str = "",
     tls: TLSSettings | None = None,
     allow_plain: bool = False,
-    timeout: float | None = None,
+    timeout: float | timedelta | None = None,
     network: Network | None = None,
     retry: Retry | None = None,
     options: ChannelOptions | None = None,

@@ -25,6 +25,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from trioetcd.client.durations import stored_seconds
+from trioetcd.client.values import to_seconds
 from trioetcd.wire import errors as wire_errors
 from trioetcd.wire.errors import (
     BadURL,
@@ -146,17 +147,38 @@ class InvalidSettings(ValueError):
 class RetryLater(Exception):
     """Raise this in a queue's job to have the item tried again after `delay` seconds.
 
-    The delay replaces the queue's `retry_delay`, and may exceed its `max_retry_delay`.  The attempt
-    counts towards `max_attempts`.  The `reason` appears in the log and in a dead letter.
+    The delay replaces the queue's `retry_delay`, and may exceed its `max_retry_delay`.  The
+    `reason` appears in the log and in a dead letter.
+
+    The attempt counts towards `max_attempts`.  With `count_attempt=False` it does not, and it
+    changes neither `Job.attempt` nor the delay after a later failure.
+
+    A subclass may set `delay` and `count_attempt` itself.  Without a valid `delay`, the job fails
+    as with any other exception.
     """
 
-    def __init__(self, delay: float | timedelta, reason: str = "") -> None:
+    count_attempt: bool = True
+
+    def __init__(
+        self, delay: float | timedelta, reason: str = "", *, count_attempt: bool = True
+    ) -> None:
         super().__init__(delay, reason)
         self.delay: float = stored_seconds("delay", delay)  # In seconds.
         self.reason = reason
+        if not count_attempt:
+            self.count_attempt = False
 
     def __str__(self) -> str:
-        return f"retry in {self.delay:g} s" + (f": {self.reason}" if self.reason else "")
+        try:
+            text = f"retry in {retry_seconds(self):g} s"
+        except Exception as error:
+            text = f"{super().__str__()} (its `delay` is invalid: {error})".lstrip()
+        return f"{text}: {reason}" if (reason := getattr(self, "reason", "")) else text
+
+
+def retry_seconds(request: RetryLater) -> float:
+    """Validate the `delay` again, since a subclass may have skipped the constructor."""
+    return stored_seconds("delay", float(to_seconds(request.delay)))
 
 
 class DoNotRetry(Exception):

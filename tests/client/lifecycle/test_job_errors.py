@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.client.lifecycle.guarantees import RUN, check_job_errors
-from tests.client.lifecycle.process import CLIENTS, output_of
+from tests.client.lifecycle.process import CLIENTS, PROGRAMS, output_of
 from tests.prerequisites import require_module
 
 pytestmark = pytest.mark.realtime
@@ -30,6 +30,17 @@ jobs, is_done = [query], lambda: len(runs) >= 5
 @pytest.mark.parametrize("kind", CLIENTS)
 def test_any_exception_fails_only_its_run(server, kind):
     check_job_errors(server, kind)
+
+
+CALLERS = [*(f"{kind} {{}} plain" for kind in CLIENTS), "trio {} async", "asyncio {} async"]
+USES = [caller.format(recipe) for caller in CALLERS for recipe in ("queue", "schedule")]
+
+
+@pytest.mark.sweep("queue async", "blocking")
+@pytest.mark.parametrize("use", [*USES, "blocking watch plain", "blocking watch on_error"])
+def test_no_odd_exception_or_result_stops_the_work(server, use):
+    output = output_of(PROGRAMS / "odd_jobs.py", server.url, *use.split())
+    assert output.splitlines()[-1] == "0 cases remain"
 
 
 @pytest.mark.parametrize("kind", ["trio", "blocking"])

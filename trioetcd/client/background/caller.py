@@ -60,8 +60,13 @@ class JobCaller:
         """Free the caller's resources after its last call."""
 
     async def _await(self, function: Callable[[], Awaitable[object]], argument: Any) -> None:
-        with django_connections.on_this_thread():
-            await await_job(function, trio.Cancelled)
+        try:
+            with django_connections.on_this_thread():
+                await await_job(function, trio.Cancelled)
+        except (trio.Cancelled, BaseExceptionGroup) as error:
+            if isinstance(error, Exception) or trio.current_effective_deadline() == -inf:
+                raise
+            raise RuntimeError("the job raised the cancellation of another task") from error
 
     def _call_on_thread(self, argument: Any) -> object:
         with OrdinaryErrors(), django_connections.on_this_thread():

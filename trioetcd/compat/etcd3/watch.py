@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
 from weakref import WeakSet
 
 from trioetcd.client.errors import CallTimeout, WatchCompacted
+from trioetcd.client.recipes.causes import log_failure
 from trioetcd.client.values import Data
 from trioetcd.client.watch import WatchRange
 from trioetcd.compat.etcd3.endpoints import Connections, was_unreachable
@@ -241,7 +242,7 @@ class Watcher:
             if watch_id in self._active:
                 callback(item)
         except BaseException:  # even `sys.exit` must not end the thread, which others need
-            log.exception("a watch's callback failed")
+            log_failure(log, "a watch's callback failed")
         if isinstance(item, Exception):
             self.cancel(watch_id)
 

@@ -20,7 +20,7 @@ from trioetcd.client.recipes.queue.protocol.actions import Action, Now, Reply, R
 from trioetcd.client.recipes.queue.protocol.claims import Claim
 from trioetcd.client.recipes.queue.protocol.consumer import CLEANUP_SECONDS, Consumer, Ending
 from trioetcd.client.recipes.queue.protocol.line import LINE_TTL
-from trioetcd.client.recipes.queue.protocol.policy import requested_delay
+from trioetcd.client.recipes.queue.protocol.policy import request_of
 from trioetcd.client.recipes.queue.protocol.refusals import explained, explanation
 from trioetcd.client.recipes.queue.search import QueueSearch
 from trioetcd.client.watch import WatchRange
@@ -115,7 +115,9 @@ class Driver:
     ) -> None:
         self._poll()
         text = "" if error is None else describe_failure(error)
-        self.consumer.end_job(claim, ending, _now(), seconds, text, requested_delay(error))
+        request = request_of(error)
+        ending = ending if request.counts else Ending.DEFERRED
+        self.consumer.end_job(claim, ending, _now(), seconds, text, request.delay)
         self.wake()
 
     def wake(self) -> None:

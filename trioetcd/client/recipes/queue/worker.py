@@ -14,17 +14,18 @@ import trio
 
 from trioetcd.client.background.work import BackgroundJob, CutOff, Work
 from trioetcd.client.base import BaseClient
-from trioetcd.client.errors import LeaseLost, RetryLater, log, shown
+from trioetcd.client.errors import LeaseLost, log, shown
 from trioetcd.client.lease import Lease
-from trioetcd.client.recipes.causes import describe_failure
+from trioetcd.client.recipes.causes import describe_failure, log_failure
 from trioetcd.client.recipes.leased_keys import until_deleted
 from trioetcd.client.recipes.queue.driver import Driver
 from trioetcd.client.recipes.queue.protocol.actions import DropLease, Finish, NeedLease, Start
 from trioetcd.client.recipes.queue.protocol.claims import Claim, Job
 from trioetcd.client.recipes.queue.protocol.consumer import Consumer, Ending
 from trioetcd.client.recipes.queue.protocol.keys import claim_key
+from trioetcd.client.recipes.queue.protocol.policy import request_of
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.support.tasks import background_tasks, split
+from trioetcd.wire.support.tasks import background_tasks
 
 RETRY_SECONDS = 1.0  # after an error that was reported
 GUARD_SECONDS = 0.5  # before the claim of a running job is watched
@@ -158,11 +159,11 @@ class JobRunner:
     def _log_failure(self, label: str, error: Exception) -> None:
         """A job that only asks for a later retry has no bug to report."""
         queue = shown(self._consumer.keys.name)
-        if split(error, RetryLater)[1] is None:
+        if not request_of(error).is_bug:
             why = describe_failure(error)
             log.info("a job of the queue %r has asked for a retry (%s): %s", queue, label, why)
         else:
-            log.error("a job of the queue %r has failed (%s)", queue, label, exc_info=error)
+            log_failure(log, "a job of the queue %r has failed (%s)", queue, label)
 
     def _report(self, error: Exception) -> None:
         now = trio.current_time()

@@ -12,6 +12,7 @@ import trio
 from trioetcd.client.background.caller import JobFunction
 from trioetcd.client.background.work import BackgroundJob, BackgroundJobs, CutOff, Work
 from trioetcd.client.errors import log
+from trioetcd.client.recipes.causes import log_failure
 
 if TYPE_CHECKING:
     from datetime import timedelta
@@ -55,7 +56,7 @@ async def _run_all(schedule: Schedule, work: Work) -> None:
         except (_Stopped, CutOff):
             return
         except Exception:
-            log.exception("%s has failed", work.name)
+            log_failure(log, "%s has failed", work.name)
 
 
 async def _next_run(schedule: Schedule, work: Work, stack: AsyncExitStack) -> Run:

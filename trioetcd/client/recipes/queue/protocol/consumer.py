@@ -131,6 +131,7 @@ class Ending(Enum):
 
     SUCCEEDED = auto()
     FAILED = auto()
+    DEFERRED = auto()  # it has asked for a retry that spends no attempt
     CUT_OFF = auto()  # by a shutdown, or before its start, which is not the item's fault
     ABANDONED = auto()  # the attempt is left to count as a crash
 
@@ -208,6 +209,9 @@ class Consumer:
         elif ending is Ending.FAILED and is_held:
             ended = self._policy.failed(claim.attempt, now.wall, error, delay)
             self._settle(claim, ended, is_own=True)
+        elif ending is Ending.DEFERRED and is_held:
+            assert delay is not None
+            self._settle(claim, self._policy.deferred(claim.attempt, now.wall, delay), is_own=True)
 
     def lose_lease(self) -> None:
         """Give up a lease that may expire.  After an outage, its claims can stay for a TTL."""

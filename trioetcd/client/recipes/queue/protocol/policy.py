@@ -2,29 +2,48 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import timedelta
 from math import inf
+from typing import NamedTuple
 
 from trioetcd.client.durations import duration_seconds
-from trioetcd.client.errors import DoNotRetry, RetryLater
-from trioetcd.client.recipes.causes import CRASHED
+from trioetcd.client.errors import DoNotRetry, RetryLater, retry_seconds
+from trioetcd.client.recipes.causes import CRASHED, causes_of
 from trioetcd.client.recipes.queue.protocol.keys import Attempt
 
 MAX_DOUBLINGS = 64  # of the delay, so that the number cannot overflow
+MIN_DEFERRAL_SECONDS = 0.002  # so that the item's next retry key differs from its last
 NEVER = inf  # the delay that a job requests with `DoNotRetry`
 
 
-def requested_delay(error: BaseException | None) -> float | None:
-    """The seconds after which a failed job wants its retry, or None if the policy decides.
+class Request(NamedTuple):
+    """What a job has asked for with its exception."""
 
-    If several of the job's tasks have made a request, the longest delay wins.
-    """
-    if isinstance(error, BaseExceptionGroup):
-        delays = map(requested_delay, error.exceptions)
-        return max((delay for delay in delays if delay is not None), default=None)
+    delay: float | None = None  # seconds until the retry, or None if the policy decides
+    is_bug: bool = True  # it has raised more than a valid `RetryLater`
+    counts: bool = True  # as an attempt
+
+
+def request_of(error: BaseException | None) -> Request:
+    """If several of the job's tasks have made a request, the longest delay wins.  Never raises."""
+    with suppress(Exception):
+        if requests := [_single_request(one) for one in causes_of(error)]:
+            return Request(
+                max((one.delay for one in requests if one.delay is not None), default=None),
+                any(one.is_bug for one in requests),
+                any(one.counts for one in requests),
+            )
+    return Request()
+
+
+def _single_request(error: Exception) -> Request:
     if isinstance(error, DoNotRetry):
-        return NEVER
-    return error.delay if isinstance(error, RetryLater) else None
+        return Request(NEVER)
+    if isinstance(error, RetryLater):
+        with suppress(Exception):  # a subclass may have any attributes, or none
+            return Request(retry_seconds(error), is_bug=False, counts=bool(error.count_attempt))
+    return Request()
 
 
 class RetryPolicy:
@@ -54,7 +73,7 @@ class RetryPolicy:
     def failed(
         self, attempt: Attempt, at: float, error: str, requested: float | None = None
     ) -> Attempt:
-        """The record of an attempt that has failed at this time.  See `requested_delay`."""
+        """The record of an attempt that has failed at this time.  See `Request.delay`."""
         number, is_final = attempt.number, requested == NEVER
         delay = min(self._first * 2.0 ** min(number - 1, MAX_DOUBLINGS), self._longest)
         is_dead = is_final or number >= (self._max_attempts or inf)
@@ -69,6 +88,11 @@ class RetryPolicy:
             fatal_error=error if is_dead else "",
             is_final=is_final,
         )
+
+    def deferred(self, attempt: Attempt, at: float, delay: float) -> Attempt:
+        """The record of an attempt that does not count."""
+        due = at + max(delay, MIN_DEFERRAL_SECONDS)
+        return Attempt(attempt.number - 1, attempt.started, is_settled=True, due=due)
 
     def crashed(self, attempt: Attempt) -> Attempt:
         """Like `failed`.  The wait for the lease to expire counts towards the delay.
