@@ -8,6 +8,7 @@ import pytest
 
 from tests.architecture.source import ROOT
 from tests.client.lifecycle.process import output_of
+from tests.prerequisites import require_module
 from trioetcd.process.trio_internals import NEWEST_TESTED
 
 USES_ALL_CLIENTS = """
@@ -61,6 +62,34 @@ sys.meta_path.insert(0, Finder)
 @pytest.mark.slow
 def test_a_fork_waits_for_every_import_that_a_client_has_put_off(server):
     assert output_of("-c", REPORTS_UNGUARDED_IMPORTS + USES_ALL_CLIENTS, server.url) == ""
+
+
+FIRST_SETTINGS = """
+import dataclasses, datetime, decimal, freezegun, sys, trioetcd
+from pyfakefs.fake_filesystem_unittest import Patcher
+fields = dict(day=datetime.date, moment=datetime.datetime, price=decimal.Decimal)
+Config = dataclasses.make_dataclass("Config", fields.items())
+client = trioetcd.blocking.open_client(sys.argv[1])
+for name, value in zip(fields, ["2030-01-02", "2030-01-02T03:04:05Z", "1.50"]):
+    client.put(f"config/{name}", value)
+assert "trioetcd.client.recipes.settings_parser" not in sys.modules
+
+def show():
+    with client.settings("config/", Config) as config:
+        print(*vars(config.current).values())
+
+with Patcher() if sys.argv[2] == "pyfakefs" else freezegun.freeze_time("2020-01-01"):
+    show()
+show()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("tool", ["pyfakefs", "freezegun"])
+def test_the_parser_of_settings_is_put_off_and_can_be_imported_under_a_test_tool(server, tool):
+    require_module("pyfakefs")
+    lines = output_of("-c", FIRST_SETTINGS, server.url, tool).splitlines()
+    assert lines == 2 * ["2030-01-02 2030-01-02 03:04:05+00:00 1.50"]
 
 
 # Trio's own modules keep their references, so this hides the private modules only from trioetcd.
