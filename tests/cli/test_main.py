@@ -124,7 +124,7 @@ def test_words_are_utf8_in_any_locale():
 def test_streams_that_are_full_or_closed_leave_no_traceback(
     command: str, redirected: str, status: int, said: bytes
 ):
-    line = f"{sys.executable} -m trioetcd {command} {redirected}"
+    line = f'"{sys.executable}" -m trioetcd {command} {redirected}'
     done = subprocess.run(line, shell=True, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
     assert (done.returncode, done.stderr) == (status, said)
 

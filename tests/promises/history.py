@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 from pathlib import Path
 
 from tests.architecture.source import ROOT
-from tests.prerequisites import missing, require_program
+from tests.prerequisites import missing
 
 # 0.1.0 to 0.9.0
 RELEASES = (
@@ -23,9 +24,8 @@ RELEASES = (
 
 
 def unpack(commit: str, folder: Path, *paths: str) -> None:
-    archive = subprocess.run(
-        [require_program("git"), "archive", commit, *paths], cwd=ROOT, capture_output=True
-    )
+    git = shutil.which("git") or missing(f"git, and its history with commit {commit}")
+    archive = subprocess.run([git, "archive", commit, *paths], cwd=ROOT, capture_output=True)
     if archive.returncode:
         missing(f"commit {commit}; fetch the whole history: {archive.stderr.decode()}")
     folder.mkdir(exist_ok=True)

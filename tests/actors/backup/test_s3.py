@@ -171,7 +171,7 @@ def test_renewed_credentials_are_used_without_a_failure(store, source, monkeypat
         script.write_text(f"print({json.dumps(fields)!r})")
         settings = {
             "file": f"aws_access_key_id = {key}\naws_secret_access_key = secret",
-            "process": f"credential_process = {sys.executable} {script}",
+            "process": f'credential_process = "{sys.executable}" {script}',
         }
         (tmp_path / "file").write_text(f"[default]\n{settings[source]}\n")
 

@@ -230,7 +230,7 @@ def test_a_program_that_its_name_does_not_find_is_named_by_its_path(monkeypatch,
     for started, name in (
         ("found/trioetcd", "trioetcd"),
         ("not found/trioetcd", f"'{tmp_path}/not found/trioetcd'"),
-        ("trioetcd/__main__.py", f"{sys.executable} -m trioetcd"),
+        ("trioetcd/__main__.py", f"{shlex.quote(sys.executable)} -m trioetcd"),
     ):
         monkeypatch.setattr(sys, "argv", [str(tmp_path / started), "ctl", "doctor"])
         assert program_name() == name
