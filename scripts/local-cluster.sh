@@ -11,28 +11,26 @@
 # This part only prepares the environment, with what bash 3.2 and BSD tools have (macOS).
 set -eu
 cd "$(dirname "$0")/.."
+source scripts/environment.sh
 
-PYTHON=${PYTHON:-python3}
+PYTHON=${PYTHON:-}
 VENV=.venv
 
 case ${PYTHON##*/} in
 pypy*)
     VENV=.venv-pypy
-    PYTHON=python3 ./scripts/pypy.sh
+    PYTHON='' ./scripts/pypy.sh
     export PYPY_GC_NURSERY="${PYPY_GC_NURSERY:-64M}" # see docs/reference/platforms.md
     ;;
 *)
-    if [ ! -x $VENV/bin/trioetcd ]; then
-        if [ ! -x $VENV/bin/python ]; then
-            "$PYTHON" -c 'import sys; sys.exit(sys.version_info < (3, 11))' || {
-                echo "trioetcd needs Python 3.11 or newer: set PYTHON, as in PYTHON=python3.13 $0" >&2
-                exit 1
-            }
-            "$PYTHON" -m venv $VENV
-        fi
+    # The command also fails if an update of the clone has brought a new dependency.
+    if was_interrupted || ! $VENV/bin/trioetcd serve --version >/dev/null 2>&1; then
+        begin_installation
         echo "installing trioetcd in $VENV ..."
-        $VENV/bin/python -m pip install -q --upgrade pip
-        $VENV/bin/python -m pip install -q -e .
+        # With the tests' versions, test.sh replaces no package under the running cluster.
+        $VENV/bin/python -m pip install -q --disable-pip-version-check ${reinstall:+--ignore-installed} \
+            -c scripts/requirements.txt -e .
+        end_installation
     fi
     ;;
 esac

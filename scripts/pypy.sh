@@ -8,8 +8,8 @@
 # in .venv-pypy, together with the C library that it needs.  LMDB is compiled, which takes a minute.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source scripts/environment.sh
 
-PYTHON=${PYTHON:-python3}
 VENV=.venv-pypy
 LOCK=scripts/requirements.txt
 TOOLS=(pytest pytest-trio pytest-timeout pytest-xdist 'hypothesis<6.156') # newer: not on 7.3.19
@@ -46,8 +46,8 @@ unpack_debian() {
     rm -r "$home/packages" "$home/usr/bin/pypy3"
     cat >"$home/usr/bin/pypy3" <<LAUNCHER
 #!/bin/sh
-exec $(echo "$home"/usr/lib/*/ld-linux-*.so.*) --argv0 "\$0" \\
-    --library-path $(echo "$home"/usr/lib/*-linux-gnu*) $home/usr/bin/pypy3.11 "\$@"
+exec "$(echo "$home"/usr/lib/*/ld-linux-*.so.*)" --argv0 "\$0" \\
+    --library-path "$(echo "$home"/usr/lib/*-linux-gnu*)" "$home/usr/bin/pypy3.11" "\$@"
 LAUNCHER
     chmod +x "$home/usr/bin/pypy3"
 }
@@ -62,7 +62,7 @@ if ! is_suitable $VENV/bin/python; then
 fi
 
 if ! cat pyproject.toml $LOCK | cmp -s - $VENV/.made-from; then
-    [ -x .venv/bin/python ] || "$PYTHON" -m venv .venv
+    provide_venv
     .venv/bin/python -m pip install -q "$(grep '^uv==' $LOCK)"
     # The same versions as on CPython, where PyPy has them.
     .venv/bin/uv pip install -q --python $VENV/bin/python -e . "${TOOLS[@]}" \

@@ -9,34 +9,20 @@
 # Without --all it needs only Python and PyPI, and installs nothing outside the clone.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source scripts/environment.sh
 
 # Without bytecode, each of the tests' many processes would compile all modules again.
 unset PYTHONDONTWRITEBYTECODE
 
-# A Python that pyenv has compiled is not optimized. The system's Python of the same version
-# usually is, and runs the tests considerably faster.
-default_python() {
-    local version='import ensurepip, sys; print(sys.version_info[:2])'
-    if [ "$(python3 -c "$version" 2>&1)" = "$(/usr/bin/python3 -c "$version" 2>/dev/null)" ]; then
-        echo /usr/bin/python3
-    else
-        echo python3
-    fi
-}
-
 LOCK=scripts/requirements.txt # exact versions; ./scripts/lock.sh renews them
 
-if [ ! -x .venv/bin/pip ]; then
-    PYTHON=${PYTHON:-$(default_python)}
-    "$PYTHON" -c 'import sys; sys.exit(sys.version_info < (3, 11))' || {
-        echo "trioetcd needs Python 3.11 or newer: set PYTHON, as in PYTHON=python3.13 $0" >&2
-        exit 1
-    }
-    echo "== Installing into .venv, with $PYTHON"
-    "$PYTHON" -m venv .venv
+if was_interrupted || ! .venv/bin/uv pip install -q --python .venv --offline --check -r $LOCK 2>/dev/null; then
+    begin_installation
+    echo "== Installing the tests' packages into .venv"
+    .venv/bin/python -m pip install -q --disable-pip-version-check ${reinstall:+--ignore-installed} "$(grep '^uv==' $LOCK)"
+    .venv/bin/uv pip install -q --python .venv ${reinstall:+--reinstall} -r $LOCK
+    end_installation
 fi
-.venv/bin/pip install -q --disable-pip-version-check "$(grep '^uv==' $LOCK)"
-.venv/bin/uv pip install -q --python .venv -r $LOCK
 .venv/bin/uv pip install -q --python .venv --no-deps --no-build-isolation -e .
 
 if [ $# -gt 0 ] && [ "$*" != --all ]; then
@@ -48,7 +34,7 @@ echo "== Lint"
 .venv/bin/ruff format --check .
 
 # mypy and codespell use only one core, so they run concurrently with the tests, and report after them.
-echo "== Quick tests, types and spelling"
+echo "== Quick tests, types and spelling, on $(.venv/bin/python --version)"
 report=$(mktemp)
 trap 'rm -f "$report"' EXIT
 {
