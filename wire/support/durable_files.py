@@ -267,18 +267,35 @@ def copy_access(source: StrPath, target: StrPath) -> None:
                 portability.change_owner(target, -1, wanted.st_gid)
             except PermissionError:
                 mode &= ~_GROUP
+        else:
+            _sync_metadata(target)  # else a power cut could leave it to root, under its new name
     if stat.S_IMODE(found.st_mode) != mode:
         os.chmod(target, mode)
 
 
 def copy_owner(source: StrPath, directory: StrPath) -> None:
-    """As root, change the owner of a directory and its contents to that of `source`."""
+    """As root, change the owner of a directory and its contents to that of `source`, durably."""
     if not portability.is_root():
         return
     owner = os.stat(source)
     for folder, _, files in os.walk(directory, onerror=_raise):
         for path in (folder, *(os.path.join(folder, name) for name in files)):
-            portability.change_owner(path, owner.st_uid, owner.st_gid)
+            found = os.stat(path)
+            if (found.st_uid, found.st_gid) != (owner.st_uid, owner.st_gid):
+                portability.change_owner(path, owner.st_uid, owner.st_gid)
+                _sync_metadata(path)
+
+
+def _sync_metadata(path: StrPath) -> None:
+    """A sync of its directory does not include the owner of a file."""
+    if os.path.isdir(path):
+        sync_directory(path)
+        return
+    descriptor = portability.open_file(path, os.O_RDONLY)
+    try:
+        sync_file(descriptor)
+    finally:
+        os.close(descriptor)
 
 
 def _raise(error: OSError) -> None:
