@@ -97,7 +97,6 @@ def create(directory: Path, log: Log, *, is_damaged: bool = False) -> None:
     Not durable before the directory is synced.  Raises OSError.
     """
     disk, link, database = RealDisk(), directory / LINK_NAME, directory / FILE_NAME
-    (directory / _TEMPORARY_NAME).unlink(missing_ok=True)  # a crash may have left a whole database
     if not is_damaged and _is_same_file(link, database):
         return
     if _head(disk, str(link)) not in (b"", PLACEHOLDER, _head(disk, str(database))):
@@ -162,6 +161,14 @@ def follow(database: Path, successor: Path | None, log: Log) -> None:
             _point(link, successor)
         except NotLinked as error:  # the next startup tries again
             log.warning(MISSING_WARNING, error=f"{link}: {error.strerror}")
+
+
+def delete_leftover(file: Path) -> None:
+    """Delete a file, and take the link back if it has followed to that file.  Raises OSError."""
+    link, database = file.with_name(LINK_NAME), file.with_name(FILE_NAME)
+    if file.name != _TEMPORARY_NAME and _is_same_file(link, file) and database.exists():
+        _point(link, database)
+    file.unlink(missing_ok=True)
 
 
 def _point(link: Path, database: Path | None) -> None:

@@ -136,11 +136,8 @@ class LMDBEngine:
         self._map_bytes = map_bytes or FIRST_MAP_BYTES
         self._checked: dict[Path, Sums] = {}  # the kept database that was checked last
         self._retired: list[Closeable] = []  # files and copies to close on the executor
-        remove(self._defragmented)
-        self._copy.unlink(missing_ok=True)
-        if name == FILE_NAME:  # an unfinished database may occupy all free disk space
-            remove(directory / INCOMING_NAME)
-            remove(directory / REBUILT_NAME)
+        # Received before a crash.  After the startup, nothing waits to install these.
+        self._abandoned = set(directory.glob("*" + KEPT_SUFFIX))
         try:
             self._use(self._open())
         except DatabaseDamaged as error:
@@ -513,7 +510,10 @@ class LMDBEngine:
         except OSError:
             self.discard(received)
             raise
+        self._abandoned.discard(self._kept(index))
         sync_directory(self._path.parent)
+        while self._abandoned:
+            remove(self._abandoned.pop())
 
     def open_kept(self, index: int) -> LMDBEngine | None:
         kept = self._kept(index)
@@ -541,7 +541,7 @@ class LMDBEngine:
         return True
 
     def _kept(self, index: int) -> Path:
-        return self._path.parent / f"{index:016x}{KEPT_SUFFIX}"
+        return self._path.parent / kept_name(index)
 
     def close(self) -> None:
         """Close the database.  Its snapshots must have been closed."""
@@ -618,6 +618,11 @@ def has_database(directory: Path) -> bool:
     """Whether a directory holds a database, also one that was received or quarantined."""
     files = (*directory.glob("*.lmdb"), *directory.glob("*" + DAMAGED_SUFFIX))
     return any(path.stat().st_size for path in files)
+
+
+def kept_name(index: int) -> str:
+    """The name of a received database that ends with this log entry."""
+    return f"{index:016x}{KEPT_SUFFIX}"
 
 
 def lock_of(path: Path) -> Path:

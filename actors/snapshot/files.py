@@ -81,10 +81,7 @@ def newest_first(disk: Disk, directory: str) -> Iterator[Snapshot]:
 
 
 def tidy(disk: Disk, directory: str) -> list[SnapshotMetadata]:
-    """Remove unfinished files, rename damaged ones to `.broken`, and list the intact ones."""
-    for name in disk.list(directory):
-        if name.endswith(".snap" + _SCRATCH):
-            disk.unlink(f"{directory}/{name}")
+    """Rename damaged files to `.broken`, and list the intact ones."""
     intact = []
     for path in (f"{directory}/{name}" for name in _names(disk, directory)):
         try:

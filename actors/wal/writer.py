@@ -120,9 +120,6 @@ class LogWriter:
         Raises:
             LogCorrupt: the last segment differs from what was read.
         """
-        for name in disk.list(directory):
-            if name.endswith(".tmp"):
-                disk.unlink(f"{directory}/{name}")  # a segment that was not finished
         rewrite_tail(disk, directory, contents)
         if contents.cut_off:
             kept = f"{directory}/{TORN_END}"

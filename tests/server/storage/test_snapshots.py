@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -100,15 +101,16 @@ def test_an_aborted_transfer_frees_its_disk_space(tmp_path: Path):
     engine.close()
 
 
-def test_a_partly_received_database_is_removed_at_startup(tmp_path: Path):
-    """If it has filled the disk, the member could not start with it."""
-    engine = LMDBEngine(tmp_path)
-    before = set(tmp_path.iterdir())
-    engine.receive(0).close()
-    engine.close()
-    assert set(tmp_path.iterdir()) > before
-    LMDBEngine(tmp_path).close()
-    assert set(tmp_path.iterdir()) == before
+def test_a_database_that_was_received_before_a_crash_goes_once_another_is_whole(tmp_path: Path):
+    with closing(LMDBEngine(tmp_path)) as engine:
+        for index in (50, 60):
+            arriving(Backend(engine), index).finish()
+    with closing(LMDBEngine(tmp_path)) as engine:
+        incoming = arriving(Backend(engine), 60)
+        assert len(list(tmp_path.glob("*" + KEPT_SUFFIX))) == 2
+        incoming.finish()
+        assert not engine.adopt(50)
+        assert engine.adopt(60)
 
 
 def test_a_snapshot_can_be_read_before_it_is_installed(engine: Engine, tmp_path: Path):

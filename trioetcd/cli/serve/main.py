@@ -129,6 +129,7 @@ def _is_new(settings: NodeSettings) -> bool:
     """Whether the member has no data, so that the flags about the initial cluster count."""
     disk = RealDisk(fsync=settings.fsync)
     with closing(DataDirectory(settings, disk, real_databases(settings))) as directory:
+        directory.cleanup.refuse_unfinished()  # before --auto-tls or discovery write anything
         return directory.is_empty()
 
 

@@ -19,6 +19,7 @@ from trioetcd.actors.bolt.snapshot_contents import buckets_of
 from trioetcd.actors.bolt.writer import BoltWriter
 from trioetcd.actors.wal.disk import DataDirLocked, Disk, RealDisk
 from trioetcd.cli.errors import CommandFailed
+from trioetcd.server.storage.cleanup import Cleanup
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.version import STORAGE_VERSION
 
@@ -75,6 +76,7 @@ def opened(disk: Disk, data_dir: str, wal_dir: str = "") -> Iterator[DataDir]:
     with locked(disk, f"{data_dir}/member/lock", data_dir):
         if not Path(snap, FILE_NAME).stat().st_size:  # the engine would create a new database
             raise CommandFailed(f"{snap}/{FILE_NAME} is empty{spare_hint(disk, snap)}")
+        Cleanup(disk, data_dir, wal).before_opening()
         try:
             engine = LMDBEngine(Path(snap))
         except (UnusableDatabase, OSError) as error:

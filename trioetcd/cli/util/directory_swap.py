@@ -11,7 +11,7 @@ import os.path
 from dataclasses import dataclass
 
 from trioetcd.actors.wal.disk import Disk
-from trioetcd.server.storage.data_directory import MOVING
+from trioetcd.server.storage.leftovers import MOVING
 
 _FOLDERS = ("snap", "wal", "wal.tmp")  # in which files are made
 

@@ -33,7 +33,7 @@ from trioetcd.cli.util.conversion import (
 )
 from trioetcd.cli.util.data_dir import is_go, listed, locked, opened, places, spare_hint
 from trioetcd.cli.util.directory_swap import Exchange
-from trioetcd.server.storage.data_directory import MOVING
+from trioetcd.server.storage.leftovers import MOVING
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.durable_files import copy_owner

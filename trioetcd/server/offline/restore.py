@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import os.path
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -49,13 +49,12 @@ from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.log_messages import member_fields
+from trioetcd.server.storage.leftovers import RESTORING
 from trioetcd.wire.net.dns import resolve_blocking
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
 
 FIRST_TERM = 1
-# Inside the data directory, so that renaming it stays on one file system.
-UNFINISHED = "member.part"
 MAX_REVISION = (1 << 63) - 1
 AUTH_BUMP = 1_000_000  # more than the changes of users and roles between two backups
 
@@ -89,7 +88,7 @@ def restore(
 ) -> None:
     """Create the data directory.
 
-    Everything is written to the directory `UNFINISHED` and renamed at the end, so that no member
+    Everything is written to the directory `RESTORING` and renamed at the end, so that no member
     can start with a part of it.  If the file turns out to be broken, nothing is left.
     `run_concurrently` starts the check of the file's hash and keys, and yields a function that
     waits for it.
@@ -100,7 +99,40 @@ def restore(
         BoltCorrupt: the file is broken.
         OSError: it cannot be read, or the directory cannot be written.
     """
-    members = check_task(task, disk)
+    with reserved(task, disk, remove_tree):
+        write_member(task, disk, open_engine, log, run_concurrently)
+
+
+@contextmanager
+def reserved(task: RestoreTask, disk: Disk, remove_tree: Callable[[str], None]) -> Iterator[None]:
+    """Create the directory `RESTORING` for `write_member`, and remove it if the block fails.
+
+    No member starts next to that directory, so the block should include all slow preparations.
+    """
+    check_task(task, disk)
+    unfinished = f"{task.data_dir}/{RESTORING}"
+    made = unfinished if _exists(task.data_dir, disk) else task.data_dir
+    disk.mkdir(f"{unfinished}/snap")
+    try:
+        yield
+    except BaseException:
+        # `_check_directories` has seen that a WAL directory elsewhere did not exist before.
+        for path in (task.wal_dir.rstrip("/"), made):
+            if _exists(path, disk) and not _exists(f"{task.data_dir}/member", disk):
+                remove_tree(path)
+        raise
+
+
+def write_member(
+    task: RestoreTask,
+    disk: Disk,
+    open_engine: Callable[[Path], Engine],
+    log: Log,
+    run_concurrently: Callable[[Check], AbstractContextManager[Check]],
+    before_rename: Callable[[str], None] = lambda _: None,
+) -> None:
+    """Like `restore`, inside `reserved`.  `before_rename` gets the directory of the new log."""
+    members, unfinished = _members(task), f"{task.data_dir}/{RESTORING}"
     snap = f"{task.data_dir}/member/snap"
     fields = {
         "path": task.snapshot,
@@ -109,8 +141,15 @@ def restore(
         "snap_dir": snap,
     }
     log.info("restoring snapshot", **fields)
-    with run_concurrently(partial(_check, task, disk)) as check:
-        _make_directory(task, members, disk, open_engine, remove_tree, log, check)
+    with (
+        run_concurrently(partial(_check, task, disk)) as check,
+        closing(disk.open(task.snapshot)) as source,
+        closing(open_engine(Path(unfinished, "snap"))) as engine,
+    ):
+        _fill(engine, source, members, task.bump_revision, log, check)
+    before_rename(_write_log(task, members, disk, f"{unfinished}/snap"))
+    disk.rename(unfinished, f"{task.data_dir}/member")
+    disk.sync_directory(task.data_dir)
     cluster = cluster_id(member.id for member in members)
     for member in members:
         log.info("added member", **member_fields("added", member, cluster))
@@ -136,39 +175,6 @@ def _check(task: RestoreTask, disk: Disk) -> None:
         source.close()
 
 
-def _make_directory(
-    task: RestoreTask,
-    members: list[Member],
-    disk: Disk,
-    open_engine: Callable[[Path], Engine],
-    remove_tree: Callable[[str], None],
-    log: Log,
-    check: Check,
-) -> None:
-    source = disk.open(task.snapshot)
-    try:
-        unfinished = f"{task.data_dir}/{UNFINISHED}"
-        made = unfinished if _exists(task.data_dir, disk) else task.data_dir
-        disk.mkdir(f"{unfinished}/snap")
-        try:
-            engine = open_engine(Path(unfinished, "snap"))
-            try:
-                _fill(engine, source, members, task.bump_revision, log, check)
-            finally:
-                engine.close()
-            _write_log(task, members, disk, f"{unfinished}/snap")
-            disk.rename(unfinished, f"{task.data_dir}/member")
-        except BaseException:
-            # `_check_directories` has seen that a WAL directory elsewhere did not exist before.
-            for path in (made, task.wal_dir.rstrip("/")):
-                if _exists(path, disk):
-                    remove_tree(path)
-            raise
-        disk.sync_directory(task.data_dir)
-    finally:
-        source.close()
-
-
 def _members(task: RestoreTask) -> list[Member]:
     """The members of the new cluster, by id."""
     cluster = parse_initial_cluster(task.initial_cluster)
@@ -181,8 +187,8 @@ def _check_directories(task: RestoreTask, disk: Disk) -> None:
         held = disk.list(task.data_dir)
     except OSError:
         held = ["what cannot be read"]
-    if held == [UNFINISHED]:  # left by a run that was killed
-        path = f"{task.data_dir}/{UNFINISHED}"
+    if held == [RESTORING]:  # left by a run that was killed
+        path = f"{task.data_dir}/{RESTORING}"
         raise SnapshotRefused(f"an interrupted restore has left {path}; remove it")
     if held:
         raise SnapshotRefused(f'data-dir "{task.data_dir}" not empty or could not be read')
@@ -270,8 +276,8 @@ def _new_cluster_rows(
 # -- The log
 
 
-def _write_log(task: RestoreTask, members: list[Member], disk: Disk, snap: str) -> None:
-    """Write the entries that add the members, and a snapshot at the last one."""
+def _write_log(task: RestoreTask, members: list[Member], disk: Disk, snap: str) -> str:
+    """Write the entries that add the members, and a snapshot.  Returns the log's directory."""
     own = next(member.id for member in members if member.name == task.name)
     ids = tuple(member.id for member in members)
     metadata = etcdserverpb.Metadata(NodeID=own, ClusterID=cluster_id(ids))
@@ -280,7 +286,7 @@ def _write_log(task: RestoreTask, members: list[Member], disk: Disk, snap: str) 
     wal = task.wal_dir.rstrip("/")
     inside = f"{task.data_dir}/member/"
     if wal.startswith(inside):
-        wal = f"{task.data_dir}/{UNFINISHED}/{wal.removeprefix(inside)}"
+        wal = f"{task.data_dir}/{RESTORING}/{wal.removeprefix(inside)}"
     disk.mkdir(os.path.dirname(wal) or ".")
     writer = LogWriter.create(disk, wal, metadata.SerializeToString())
     try:
@@ -291,3 +297,4 @@ def _write_log(task: RestoreTask, members: list[Member], disk: Disk, snap: str) 
         writer.sync()
     finally:
         writer.close()
+    return wal

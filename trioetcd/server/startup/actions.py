@@ -9,9 +9,11 @@ from __future__ import annotations
 import random
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
+from functools import partial
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CONF_STATE, META
+from trioetcd.actors.backend.lmdb_engine import kept_name
 from trioetcd.actors.cluster.initial_cluster import first_entries, initial_members
 from trioetcd.actors.cluster.member import cluster_id, conf_state_from_json
 from trioetcd.actors.cluster.origin import EMPTY, FIRST_TERM, Origin
@@ -49,12 +51,23 @@ class Situation:
 def open_storage(plan: Plan, situation: Situation) -> Storage:
     """Carry out a plan that neither waits nor refuses.  Raises StartError."""
     with as_start_error(), ExitStack() as on_failure:
+        situation.directory.cleanup.after_planning(partial(_may_install, situation), situation.log)
         storage = _ACTIONS[plan.action](plan, situation)
         on_failure.callback(storage.log_writer.close)
         storage.is_copy = situation.state.is_copy_of_voter
         storage.record_identity()
         on_failure.pop_all()
     return storage
+
+
+def _may_install(situation: Situation, name: str) -> bool:
+    """Whether a received database may be the only valid one, or the log may yet begin with it."""
+    facts = situation.facts
+    if facts is None or facts.log is None or situation.state.condition is not Condition.INTACT:
+        return True
+    recorded = (facts.log.position.index, *(one.index for one in facts.log.log.later_snapshots))
+    applied = facts.database.position.index
+    return any(name.startswith(kept_name(index)) for index in recorded if index > applied)
 
 
 def bootstrap(plan: Plan, situation: Situation) -> Storage:

@@ -26,10 +26,11 @@ from trioetcd.actors.cluster.member import auto_promoted_id
 from trioetcd.actors.wal.disk import Disk, Lock, write_file
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error, describe_os_error
+from trioetcd.server.storage.cleanup import Cleanup
+from trioetcd.server.storage.leftovers import migration_of
 from trioetcd.wire.replica_ids import is_replica_id
 from trioetcd.wire.support.log import Log
 
-MOVING = ".moving"  # suffix of a directory that will replace another; see `util migrate`
 _NO_ACCESS = "cannot access data directory: "
 
 
@@ -76,27 +77,29 @@ class DataDirectory:
         self.paths = Paths.of(settings)
         self.disk = disk
         self.databases = databases
+        self.cleanup = Cleanup(disk, self.paths.root, self.paths.wal, databases.are_files)
         self._lock: Lock | None = None
         self._backend: Backend | None = None
 
     def lock(self) -> None:
-        """Keep other processes out.  Raises StartError, also if the directory is not ours."""
+        """Keep other processes out, and delete their unfinished files.
+
+        Raises StartError, also if the directory is not ours, or not complete.
+        """
         paths, disk = self.paths, self.disk
         with as_start_error(_NO_ACCESS):
-            if self.exists(paths.member + MOVING) and not self.exists(paths.member):
-                raise StartError(
-                    f"`trioetcd util migrate --in-place {paths.root}` was interrupted: run it again"
-                )
+            self.cleanup.refuse_unfinished()
             if self.has_foreign_database():
                 raise StartError(
                     f"{paths.snap}/db is a database of etcd itself: convert etcd's directory with "
-                    f"`trioetcd util migrate --in-place {paths.root}`; if the file is a snapshot, "
+                    f"`{migration_of(paths.root, paths.wal)}`; if the file is a snapshot, "
                     "use `trioetcd util snapshot restore` and a new directory"
                 )
             if self._lock is None:
                 for directory in (paths.root, paths.member):
                     disk.mkdir(directory or "/")
                 self._lock = disk.lock(f"{paths.member}/lock")
+                self.cleanup.before_opening()
 
     def exists(self, path: str) -> bool:
         return os.path.basename(path) in self.disk.list(os.path.dirname(path) or ".")

@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from trioetcd.actors.backend.buckets import ALARM
@@ -41,7 +42,7 @@ from trioetcd.cli.util.archive_points import (
     restored,
 )
 from trioetcd.cli.util.command import Command, Invocation
-from trioetcd.cli.util.commands.snapshot import RESTORE, checked_task, restore_file
+from trioetcd.cli.util.commands.snapshot import RESTORE, checked_task, reserving, restore_file
 from trioetcd.cli.util.interrupts import unwinding_on_signals
 from trioetcd.cli.util.step_progress import StepProgress
 from trioetcd.server.offline.archive_replay import open_replay
@@ -254,7 +255,12 @@ def run_restore(invocation: Invocation) -> None:
             "point: restore one member and start the others with --join, or give every member the "
             "same --revision"
         )
-    with unwinding_on_signals(), explained(), scratch_directory() as directory:
+    with (
+        unwinding_on_signals(),
+        reserving(invocation, task),
+        explained(),
+        scratch_directory() as directory,
+    ):
         file = f"{directory}/snapshot.db"
         with (
             closing(StepProgress()) as progress,
@@ -262,14 +268,8 @@ def run_restore(invocation: Invocation) -> None:
         ):
             bump, history = _bump(found, members, given_bump), found.chain.history.id
             revision = _write_snapshot(found, RealDisk(fsync=False), file, progress)
-        restore_file(invocation, replace(task, snapshot=file, bump_revision=bump))
-    try:
-        write_own_histories(invocation.disk, task.wal_dir, set(), ancestor=found.chain.ancestor)
-    except OSError as error:
-        progress.note(
-            "failed to record which history was restored, so later commands will need --history: "
-            f"{error}"
-        )
+        record = partial(_record_ancestor, invocation.disk, found.chain.ancestor, progress)
+        restore_file(invocation, replace(task, snapshot=file, bump_revision=bump), record)
     invocation.print(
         f"restored revision {revision} of history {history} to {task.data_dir}, which begins at "
         f"revision {revision + bump}\n"
@@ -315,6 +315,16 @@ def _bump(found: Restored, members: list[int], given: int | None) -> int:
             )
     # In whole steps, so that the result stays the same while the old cluster writes on.
     return BUMP * math.ceil((newest - revision) / BUMP + 0.5)
+
+
+def _record_ancestor(disk: Disk, ancestor: int | None, progress: StepProgress, wal: str) -> None:
+    try:
+        write_own_histories(disk, wal, set(), ancestor=ancestor)
+    except OSError as error:
+        progress.note(
+            "failed to record which history was restored, so later commands will need --history: "
+            f"{error}"
+        )
 
 
 def _restore_to_file(invocation: Invocation, request: PointRequest) -> None:

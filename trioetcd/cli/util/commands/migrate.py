@@ -30,7 +30,7 @@ from trioetcd.cli.util.data_dir import DataDir, bolt_pages, is_go, locked, opene
 from trioetcd.cli.util.in_place_move import Move, move
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
-from trioetcd.server.offline.restore import RestoreTask, restore
+from trioetcd.server.offline.restore import RestoreTask, reserved, write_member
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.go import go_quote
 from trioetcd.wire.net.network import reason
@@ -123,8 +123,8 @@ def _from_go(invocation: Invocation, path: str, output: str) -> None:
         _check_whole(invocation, wal, int.from_bytes(meta.get(CONSISTENT_INDEX, b""), "big"))
         disk = with_read_progress(invocation.disk)
         log = LineLog([sys.stderr], as_json=False)
-        restore(task, disk, NewDatabase, shutil.rmtree, log, begun)
-        copy_owner(path, output)  # the new data belong to the user of the old ones
+        with reserved(task, disk, shutil.rmtree):  # the new data belong to the user of the old ones
+            write_member(task, disk, NewDatabase, log, begun, lambda _: copy_owner(path, output))
     except (BadURL, BadInitialCluster, BoltCorrupt, SnapshotRefused) as error:
         raise CommandFailed(str(error)) from error
     except OSError as error:

@@ -8,8 +8,8 @@ from __future__ import annotations
 import json
 import shutil
 import sys
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 
 from trioetcd.actors.backend.lmdb_engine import NewDatabase
@@ -25,7 +25,7 @@ from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.data_dir import as_snapshot
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
-from trioetcd.server.offline.restore import RestoreTask, check_task, restore
+from trioetcd.server.offline.restore import RestoreTask, check_task, reserved, write_member
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
@@ -91,7 +91,7 @@ def restore_snapshot(invocation: Invocation) -> None:
     if bool(bump) != parsed.is_on("mark-compacted"):
         raise CommandFailed("--mark-compacted required if --revision-bump > 0", Exit.BAD_ARGUMENTS)
     task = replace(checked_task(invocation, bump), skip_hash_check=parsed.is_on("skip-hash-check"))
-    with _restore_errors(path), as_snapshot(path) as file:
+    with reserving(invocation, task), _restore_errors(path), as_snapshot(path) as file:
         restore_file(invocation, replace(task, snapshot=file))
 
 
@@ -115,11 +115,22 @@ def checked_task(invocation: Invocation, bump: int) -> RestoreTask:
     return task
 
 
-def restore_file(invocation: Invocation, task: RestoreTask) -> None:
-    """Raises CommandFailed."""
+@contextmanager
+def reserving(invocation: Invocation, task: RestoreTask) -> Iterator[None]:
+    """Keep members from starting on the data directory.  Raises CommandFailed."""
+    with ExitStack() as stack:
+        with _restore_errors(task.data_dir):
+            stack.enter_context(reserved(task, invocation.disk, shutil.rmtree))
+        yield
+
+
+def restore_file(
+    invocation: Invocation, task: RestoreTask, before_rename: Callable[[str], None] = lambda _: None
+) -> None:
+    """Call `write_member`, inside `reserving`.  Raises CommandFailed."""
     disk, log = with_read_progress(invocation.disk), LineLog([sys.stderr], as_json=False)
     with _restore_errors(task.snapshot):
-        restore(task, disk, NewDatabase, shutil.rmtree, log, begun)
+        write_member(task, disk, NewDatabase, log, begun, before_rename)
 
 
 @contextmanager
