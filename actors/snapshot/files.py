@@ -34,9 +34,15 @@ def name_of(metadata: SnapshotMetadata) -> str:
     return f"{metadata.term:016x}-{metadata.index:016x}.snap"
 
 
-def save(disk: Disk, directory: str, snapshot: Snapshot) -> None:
-    """Write a snapshot file completely or not at all; durable when this returns. Blocks."""
+def save(disk: Disk, directory: str, snapshot: Snapshot, *, access_of: str = "") -> None:
+    """Write a snapshot file completely or not at all; durable when this returns. Blocks.
+
+    With `access_of`, it has the mode and the owner of that file before it has its name.
+    """
     path = f"{directory}/{name_of(snapshot.metadata)}"
+    if access_of:
+        disk.create(path + _SCRATCH, 0).close()
+        disk.copy_access(access_of, path + _SCRATCH)
     write_file(disk, path, path + _SCRATCH, [marshal(snapshot)])
 
 

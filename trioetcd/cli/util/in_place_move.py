@@ -145,7 +145,7 @@ def _to_etcd(task: Move, disk: Disk, exchange: Exchange, _: object) -> str:
             version = target_version(task.target_version, engine, force=task.force)
             begins = write_for_etcd(recovered, engine, disk, exchange.snap, exchange.wal, version)
             if task.wal_dir:  # it is replaced first, and must fit the old snapshots until then
-                files.save(disk, found.snap, begins)
+                files.save(disk, found.snap, begins, access_of=f"{found.snap}/{FILE_NAME}")
         start = 0 if recovered.snapshot is None else recovered.snapshot.metadata.index
         last = start + len(recovered.entries)
         words = _summary(recovered.metadata, recovered.hard_state, last, begins.metadata.index)
