@@ -209,6 +209,7 @@ def _open(name: str, rotation: Rotation | None) -> Output:
         return sys.stderr
     if name == "stdout":
         return sys.stdout
+    _end_torn_line(Path(name))
     try:
         if rotation is not None:
             return RotatingFile(Path(name), rotation, _utc, _in_a_thread)
@@ -216,6 +217,16 @@ def _open(name: str, rotation: Rotation | None) -> Output:
     except OSError as error:
         why = (error.strerror or str(error)).lower() + sandbox_hint(error, name)
         raise BadOutput(f'couldn\'t open sink "{name}": open {name}: {why}') from error
+
+
+def _end_torn_line(path: Path) -> None:
+    """End the half line that a power cut can leave, or the next line would be unreadable too."""
+    with suppress(OSError):  # the file need not be readable
+        if path.is_file() and path.stat().st_size:
+            with open(path, "a+b") as file:
+                file.seek(-1, os.SEEK_END)
+                if file.read(1) != b"\n":
+                    file.write(b"\n")
 
 
 # Log rotation
@@ -247,6 +258,9 @@ class RotatingFile:
         self._beside = in_background
         self._file = open(path, "ab")  # noqa: SIM115
         self._size = os.fstat(self._file.fileno()).st_size
+        with suppress(OSError):  # an interrupted compression has kept the plain file
+            for unfinished in self._rotated_files(r"\.gz\.part"):
+                unfinished.unlink()
 
     def write(self, text: str) -> int:
         data = text.encode()
@@ -289,13 +303,16 @@ class RotatingFile:
         stamp = f"{shown.strftime(_STAMP)}.{shown.microsecond // 1000:03}"
         return self._path.with_name(f"{self._path.stem}-{stamp}{self._path.suffix}")
 
-    def _delete_old(self, now: datetime.datetime) -> None:
-        """Delete rotated files beyond the number or the age allowed; their names sort by time."""
+    def _rotated_files(self, ending: str) -> list[Path]:
+        """Those whose names end with a regular expression, the newest first."""
         stem, suffix = re.escape(self._path.stem), re.escape(self._path.suffix)
-        ours = re.compile(rf"{stem}-{_STAMPED}{suffix}(\.gz)?")
+        ours = re.compile(rf"{stem}-{_STAMPED}{suffix}{ending}")
         files = sorted(self._path.parent.iterdir(), reverse=True)
-        backups = [path for path in files if ours.fullmatch(path.name)]
-        for place, path in enumerate(backups):
+        return [path for path in files if ours.fullmatch(path.name)]
+
+    def _delete_old(self, now: datetime.datetime) -> None:
+        """Delete rotated files beyond the number or the age allowed."""
+        for place, path in enumerate(self._rotated_files(r"(\.gz)?")):
             too_many = 0 < self._rotation.max_backups <= place
             with suppress(OSError):
                 age = now.timestamp() - path.stat().st_mtime
