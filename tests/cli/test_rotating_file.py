@@ -6,9 +6,12 @@ import datetime
 import gzip
 import os
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
-from trioetcd.cli.log_output import RotatingFile
+import pytest
+
+from trioetcd.cli.log_output import RotatingFile, _open
 from trioetcd.server.config.log import DAY, Rotation
 
 START = datetime.datetime(2026, 1, 2, 3, 4, 5, 678_900, tzinfo=datetime.UTC)
@@ -143,3 +146,20 @@ def test_a_line_is_measured_in_bytes(tmp_path: Path):
     log.flush()
     log.close()
     assert len(names(tmp_path)) == 2
+
+
+@pytest.mark.parametrize("rotation", [None, Rotation()])
+@pytest.mark.parametrize("end", ["", "\n"])
+def test_a_torn_line_is_not_continued(tmp_path: Path, rotation, end):
+    (tmp_path / "log").write_text("old" + end)
+    with closing(_open(str(tmp_path / "log"), rotation)) as log:
+        log.write("new\n")
+    assert (tmp_path / "log").read_text() == "old\nnew\n"
+
+
+def test_an_interrupted_compression_leaves_only_the_plain_file(tmp_path: Path):
+    kept = [f"etcd-{STAMP}.log", "etcd.log", "other.gz.part"]
+    for name in (*kept, f"etcd-{STAMP}.log.gz.part"):
+        (tmp_path / name).touch()
+    opened(tmp_path / "etcd.log").close()
+    assert names(tmp_path) == kept
