@@ -326,7 +326,7 @@ def test_a_member_without_entries_is_refused_with_advice_and_unchanged():
     metadata = etcdserverpb.Metadata(NodeID=4, ClusterID=1).SerializeToString()
     LogWriter.create(disk, WAL, metadata).close()
     before = {name: disk.peek(f"{WAL}/{name}") for name in disk.list(WAL)}
-    with pytest.raises(StartError, match="has received none from its cluster: use the flag on ano"):
+    with pytest.raises(StartError, match="has received none from its cluster: start it without"):
         open_storage(cluster, disk)
     assert {name: disk.peek(f"{WAL}/{name}") for name in disk.list(WAL)} == before
     open_storage(replace(cluster, force_new_cluster=False), disk)

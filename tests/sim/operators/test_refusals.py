@@ -72,7 +72,7 @@ async def clone(operator, site, refuses):
     copy = await refused_clone(operator, original)
     await stop(original, copy)
     copy.start()
-    await refuses(copy, "if it is a clone, start it once with --force-new-cluster")
+    await refuses(copy, "Clone a data directory")
     staging = site.copy("staging", [copy])
     await operator.force(staging)
     await staging.check()
@@ -87,7 +87,7 @@ async def clones_replace_two_members(operator, site, refuses):
     await roll_back({one: Image.of(copy.member) for one, copy in clones.items()})
     await trio.sleep(3)
     start(*replaced)
-    await refuses(replaced[0], "restart the member with the latest data with --force-new-cluster")
+    await refuses(replaced[0], "The majority is lost")
     await operator.continue_alone(site, intact)
 
 
@@ -176,7 +176,7 @@ async def first_is_reverted(operator, site, refuses):
     await stop(later[0])
     await roll_back({first: copy})
     first.start()
-    await refuses(first, "to continue with the later data, start the other members")
+    await refuses(first, "continue with the later data, start the other members")
     later[0].start()
 
 

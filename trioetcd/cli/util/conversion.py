@@ -105,7 +105,8 @@ def read_member(disk: Disk, wal: str, snap: str) -> StoppedMember:
     if index > last:
         raise CannotMove(
             f"{database} includes log entry {index}, but {wal} ends at {last}: a part of the log "
-            "is lost; add this member to its cluster again, with an empty data directory"
+            "is lost; if the other members have a leader, add this one again with an empty data "
+            "directory; otherwise keep its files"
         )
     state = recovered.hard_state
     applied = recovered.entries[: index - start.index]
@@ -146,8 +147,8 @@ def _database(disk: Disk, snap: str, start: int) -> tuple[str, int]:
             return path, found
     raise CannotMove(
         f"{snap}/db includes log entry {found}, but the log begins after {start}: a file is "
-        "missing or was replaced; add this member to its cluster again, with an empty data "
-        "directory"
+        "missing or was replaced; if the other members have a leader, add this one again with an "
+        "empty data directory; otherwise keep its files"
     )
 
 

@@ -3,7 +3,8 @@
 A verdict needs the other machine to be running.  But machines reboot, and a member that forgot its
 verdict meanwhile would accept writes that its cluster never gets.  So the evidence is kept in
 `member/identity`.  Neither silence nor a restart ends it, but only better evidence, or an operator
-who forces, restores or empties the directory.  `decision/records.py` says when it changes.
+who deletes that file, or forces, restores or empties the directory.  `decision/records.py` says
+when it changes.
 
 Pure.
 """

@@ -34,6 +34,7 @@ from trioetcd.actors.raft.types import (
     NodeID,
     conf_change_of,
 )
+from trioetcd.server.healing.decision.remedies import FORCE_LATEST, IF_MAJORITY_IS_LOST
 from trioetcd.server.healing.decision.voters import is_later_state, is_only_source, is_other_of_two
 from trioetcd.server.healing.standing import Standing, ask_standing, ask_standings
 from trioetcd.server.peer.direct_calls import lacks_method
@@ -60,9 +61,15 @@ FIRST_PAUSE, MAX_PAUSE = 0.1, 2.0  # seconds between attempts
 WARN_SECONDS = 30.0  # between log lines with the same reason for waiting
 PADDING_ENTRIES = 1000  # in one proposal; see `_pad_log`
 _DIVERGED = b" diverged"  # ends the request of a member that gives up what it has committed
-LAST_RESORT = "restore a backup, or save the readable data with `trioetcd util salvage`"
+LAST_RESORT = (
+    "restore a backup, or save the readable data with `trioetcd util salvage`, either of which can "
+    "lose the latest writes"
+)
 _REPLACE = "move its data directory away, and start it with --join URL --replace"
-_FORCE_OTHER = "restart the other voter with --force-new-cluster"
+_FORCE_OTHER = (
+    "restart the other voter with --force-new-cluster, and let this one join it with an empty data "
+    "directory"
+)
 
 
 class CannotHeal(Exception):
@@ -210,7 +217,7 @@ class Healer:
         is_overdue = trio.current_time() > self._leader_seen_at + self._links.timeouts.join_progress
         if self.has_unused_copy and is_overdue:
             raise StartAgain("no leader has sent a new log; starting again to compare the copies")
-        return _awaited(responses, standings)
+        return _awaited(own.id, responses, standings)
 
     async def _request_healing(self, abstainer: Abstainer, leader: NodeID, theirs: Standing) -> str:
         """Returns like `_ask_leader`."""
@@ -222,7 +229,7 @@ class Healer:
             except (EtcdError, OSError) as error:
                 return (
                     f"a snapshot of its own data to be saved ({error}); to recover without one, "
-                    "start it with an empty data directory"
+                    "and give up this member's writes, start it with an empty data directory"
                 )
             request += _DIVERGED
         try:
@@ -327,9 +334,13 @@ def _is_older(response: Standing | EtcdError) -> bool:
 
 
 def _awaited(
-    responses: Mapping[NodeID, Standing | EtcdError], standings: Mapping[NodeID, Standing]
+    own_id: NodeID,
+    responses: Mapping[NodeID, Standing | EtcdError],
+    standings: Mapping[NodeID, Standing],
 ) -> str:
     """Name the members that cannot take part in an election, and why."""
+    if leaders := {one.leader for one in standings.values() if not one.token} - {0, own_id}:
+        return f"the leader {max(leaders):x}, which others follow: check the network between them"
     # Without its data this member does not know which of its callers are replicas.
     replicas = [peer for peer, standing in standings.items() if standing.is_replica]
     responses = {peer: response for peer, response in responses.items() if peer not in replicas}
@@ -342,15 +353,19 @@ def _awaited(
         elif response.token or response.is_copy:
             absent.append(f"{peer:x} (it abstains, too)")
     if absent:
-        return (
-            f"a leader, which may need {', '.join(absent)}; if no majority has its data, "
-            "restart the member with the latest data with --force-new-cluster, and let the others "
-            "join it with empty data directories"
-        )
+        # A silent member may lead a majority on the other side of a partition.
+        have_all_responded = responses.keys() <= standings.keys()
+        voters = {own_id}.union(*(standing.voters for standing in standings.values()))
+        unusable = {own_id, *(peer for peer, one in standings.items() if one.token or one.is_copy)}
+        advice = f"start the other members, or check the network; {IF_MAJORITY_IS_LOST}"
+        if have_all_responded and 0 < 2 * len(voters - unusable) <= len(voters):
+            advice = f"if no majority has its data, {FORCE_LATEST}"
+        return f"a leader, which may need {', '.join(absent)}; {advice}"
     if replicas and not responses:
         return (
             f"a leader, but only replicas respond ({', '.join(f'{one:x}' for one in replicas)}); "
-            "if it was the only voter, stop it, and start one of them with --force-new-cluster"
+            "if it was the only voter, stop it, and start one of them with --force-new-cluster, "
+            "which gives up the writes that it lacks"
         )
     if len(responses) == 1:
         return (

@@ -184,7 +184,7 @@ class Node:
         if self._is_leaving:
             return "the member has left the cluster"
         if self._is_forced_out:
-            return ForcedOut.text
+            return f"{ForcedOut.text}, which gives up the forced cluster's writes"
         remedy = f"delete its data directory {self.parts.settings.data_dir or ''}".rstrip()
         if self.parts.settings.replica and self.parts.settings.data_dir is None:
             remedy = "start it again"

@@ -223,7 +223,7 @@ class Twin(Refused):
             f"{self.text}, or has done so, and this data directory may lack its writes: if this is "
             "the old machine of a member that has moved, stop it; if it is the new machine, list "
             "its URL with `trioetcd ctl member update`, and then stop the old one; if it is a "
-            "clone, start it once with --force-new-cluster",
+            "clone, stop it, and see docs/reference/data-directory.md, Clone a data directory",
         )
 
 

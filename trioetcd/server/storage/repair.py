@@ -64,7 +64,7 @@ def without_peers(damage: str, error: CannotRebuild) -> str:
     return (
         f"{damage}; the database cannot be rebuilt from the log ({error}), and this member has no "
         "peers to repair it from: restore a backup, or recover this member's readable data with "
-        "`trioetcd util salvage`"
+        "`trioetcd util salvage`, either of which can lose the latest writes"
     )
 
 

@@ -7,12 +7,30 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, name_of
-from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 
-_STOP = "# stop the process on that machine, and move its data directory away"
+_STOP = (
+    "# stop the process on that machine, and move its data directory away, which gives up the "
+    "writes that only it has"
+)
+_FORGET = (
+    "#   then, one at a time, stop each member that still refuses clients, delete its file "
+    "member/identity, and start it again"
+)
+_EMPTY_COPIES = (
+    "#   stop all members that share this one's data, move their data directories away, start the "
+    "other members, and then start the emptied ones"
+)
+# Simpler steps for a member without peers.  A force would remove any peers, with their writes.
+_IF_ALONE = {
+    _FORGET: "#   then, if this member still refuses clients, start it once with "
+    "--force-new-cluster",
+    _EMPTY_COPIES: "#   start the other members of that machine's cluster",
+}
 _SEPARATE = (
     "belongs to a separate cluster that began as a copy of this one",
-    "# if no cluster needs that machine, stop it, and move its data directory away",
+    "# if no cluster needs that machine, stop it, and move its data directory away, which gives up "
+    "the writes that only it has",
     "# otherwise correct the peer URLs in its cluster, and restart its members; "
     "see docs/reference/data-directory.md",
 )
@@ -21,16 +39,20 @@ _RULES = {
     "other-history": ("runs with data from another bootstrap or restore", _STOP),
     "older-history": (
         "belongs to the cluster from before this member was bootstrapped or restored",
-        "# to keep this member's data, stop the members of that cluster; unless this member was "
-        "restored or forced, also start it once with --force-new-cluster",
-        "# to give up this member's writes and return to that cluster, move its data directory "
-        "away and start it again while that cluster runs",
+        "# to keep this member's data and give up that cluster's writes, stop the machines that "
+        "have that cluster's data, and move their data directories away",
+        _FORGET,
+        "# to give up this member's writes and return to that cluster, make sure that it runs, "
+        "stop all members that share this one's data, move their data directories away, and then "
+        "start those that were in that cluster",
     ),
     "outgrown": (
         "has later data than this member's copy, but no leader",
-        "# to continue with this member's copy, stop that machine, and start this member once "
-        "with --force-new-cluster",
-        "# to continue with the later data, start the other members of its cluster",
+        "# to continue with this member's copy and give up the later writes, stop the machines "
+        "that have the later data, and move their data directories away",
+        _FORGET,
+        "# to continue with the later data and give up this member's writes:",
+        _EMPTY_COPIES,
         "# if there are none, or they are lost, make that machine the survivor, whatever its "
         "term: see docs/operate/recovery.md, The majority is lost",
     ),
@@ -51,7 +73,7 @@ _RULES = {
     "outdated": (
         "has later data than this cluster, but no leader",
         "# if the cluster was rolled back on purpose, start that machine with an empty data "
-        "directory",
+        "directory, which gives up the writes that only it has",
     ),
     "removed": (
         "has removed the other members from its list, but has no leader",
@@ -94,6 +116,8 @@ def refusals(facts: ClusterFacts) -> dict[Refusal, list[str]]:
 def findings(facts: ClusterFacts) -> Iterator[Finding]:
     for refusal, names in refusals(facts).items():
         what, *fix = _RULES[refusal.rule]
+        if all(_is_alone(one) for one in facts.members if name_of(one) in names):
+            fix = [_IF_ALONE.get(line, line) for line in fix]
         stops_clients = refusal.rule in STOPS_CLIENTS
         evidence = [f"member {refusal.id}"]
         evidence += [f"it calls from {refusal.host}"] if refusal.host else []
@@ -105,3 +129,9 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
             "; ".join(evidence),
             tuple(line.format(id=refusal.id, urls=shlex.quote(refusal.urls)) for line in fix),
         )
+
+
+def _is_alone(one: MemberFacts) -> bool:
+    """A member that refuses clients gives no member list, so its metrics have to tell."""
+    listed = one.metrics.values.get("etcd_network_known_peers", {}) if one.metrics else {}
+    return sum(listed.values()) == 1

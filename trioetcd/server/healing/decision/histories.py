@@ -28,6 +28,11 @@ from trioetcd.actors.cluster.urls import share_url
 from trioetcd.actors.cluster.view import ClusterView, witnesses_needed
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.decision.facts import Own, Peer, Testimony
+from trioetcd.server.healing.decision.remedies import (
+    STOP_OTHER_SIDE,
+    how_to_keep_own_data,
+    how_to_return,
+)
 from trioetcd.server.healing.decision.verdict import Action, Question, Verdict, ask, refuse
 from trioetcd.server.peer.protocol import (
     ForcedOut,
@@ -43,12 +48,7 @@ _RIVAL = (
 )
 _LEFTOVER = (
     "refused a machine that still runs with data from before this cluster was restored or forced: "
-    "stop it, and move its data directory away"
-)
-_OLDER = (
-    "a member of the cluster in which this one ran before is still running, so this member refuses "
-    "clients: to keep this member's data, stop the members of that cluster; to give up this "
-    "member's writes and return to that cluster, move its data directory away and start it again"
+    "stop it, and move its data directory away, which gives up the writes that only it has"
 )
 _REMOVED_BY_LEADERLESS = (
     "a member without a leader does not list this one any more, so this one keeps running: if that "
@@ -89,7 +89,8 @@ def _against_rival(own: Own, peer: Peer) -> Verdict:
         return verdict
     if not (is_minority_of(own, list(older.values())) and _is_own_cluster(own, peer, peer.view)):
         return verdict
-    reason = _OLDER if is_superseded else why_newer_history_refuses(peer.id, peer.shown_urls)
+    explain = _why_successor_refuses if is_superseded else why_newer_history_refuses
+    reason = explain(own, peer.id, peer.shown_urls)
     return replace(verdict, action=Action.STOP_SERVING, rule="older-history", reason=reason)
 
 
@@ -110,14 +111,20 @@ def supersedes(own: Own, older: Mapping[NodeID, Sequence[str]]) -> bool:
     return own.was_restored_or_forced or (has_new_voter and not awaits_older_voter)
 
 
-def why_newer_history_refuses(witness: NodeID, urls: Sequence[str]) -> str:
+def _why_successor_refuses(own: Own, witness: NodeID, urls: Sequence[str]) -> str:
+    return (
+        f"its data have another history than those of {witness:x} at {','.join(urls)}: a member of "
+        "the cluster in which this one ran before is still running, so this member refuses clients "
+        f"while that cluster has a leader: {STOP_OTHER_SIDE}; {how_to_return(own)}"
+    )
+
+
+def why_newer_history_refuses(own: Own, witness: NodeID, urls: Sequence[str]) -> str:
     """The message of a member that has bootstrapped again next to its real cluster."""
     return (
         f"its data have another history than those of {witness:x} at {','.join(urls)}, in whose "
-        "cluster it ran before it bootstrapped again, so this member refuses clients: to give up "
-        "its writes and return to that cluster, make sure that its members run, and then move this "
-        "one's data directory away and start it again; to keep its data instead, stop the members "
-        "of that cluster, and start this one once with --force-new-cluster"
+        "cluster it ran before it bootstrapped again, so this member refuses clients: "
+        f"{how_to_return(own)}; {how_to_keep_own_data(own)}"
     )
 
 

@@ -17,6 +17,7 @@ from __future__ import annotations
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.urls import share_address
 from trioetcd.server.healing.decision.facts import Own, Peer
+from trioetcd.server.healing.decision.remedies import IF_MAJORITY_IS_LOST
 from trioetcd.server.healing.decision.verdict import Action, Question, Verdict, ask, refuse
 from trioetcd.server.peer.protocol import Objection, Twin, UnlistedURL
 from trioetcd.wire.errors import Refused, Status
@@ -24,14 +25,14 @@ from trioetcd.wire.errors import Refused, Status
 _ABSTAINS = "one of the two members abstains: its log is incomplete"
 _OUTDATED = "another process was healed under the caller's name, or its disk is an older copy"
 _TWIN_REFUSED = (
-    "refused a second process that runs under the ID of another member: stop it; if it is a clone, "
-    "start it once with --force-new-cluster; if the member has moved there, run `trioetcd ctl "
-    "member update`, and then stop its old machine"
+    "refused a second process that runs under the ID of another member: if the member has moved "
+    "there, run `trioetcd ctl member update`, and then stop its old machine; otherwise stop that "
+    "process, and if it is a clone, see docs/reference/data-directory.md, Clone a data directory"
 )
 _TWIN_NEEDS_LEADER = (
     "this data directory has run as a second process of its member, and may lack that member's "
-    "writes, so it takes part only once the other voters have a leader: start them, or, if they "
-    "are such copies too, restart the member with the latest data with --force-new-cluster"
+    "writes, so it takes part only once the other voters have a leader: start and connect them; "
+    f"other such copies count as lost, and {IF_MAJORITY_IS_LOST}"
 )
 _OLD_MACHINE_REFUSED = (
     "refused a member that does not respond at its listed peer URL: if this is the old machine of "
@@ -41,7 +42,8 @@ _OLD_MACHINE_REFUSED = (
 _UNCONFIRMED = "the caller knows of a healing that this member does not, but has no leader"
 _LATER_MACHINE_REFUSED = (
     "refused a member without a leader, according to which this member's disk is an earlier copy: "
-    "if the cluster was rolled back on purpose, start that member with an empty data directory"
+    "if the cluster was rolled back on purpose, start that member with an empty data directory, "
+    "which gives up the writes that only it has"
 )
 
 

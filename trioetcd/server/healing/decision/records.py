@@ -3,7 +3,7 @@
 For example, A has lost its volume, and has bootstrapped again.  B of the real cluster calls, so A
 refuses clients, and records why.  When B reboots, A must not take the silence for permission to
 serve its empty store.  A serves again once it has the real cluster's data, or an operator has
-chosen A's data with `--force-new-cluster`.
+chosen A's data (`remedies.py`).
 
 Pure.  docs/internals/peers.md lists each fact, and what ends it.
 """
@@ -82,8 +82,8 @@ def why_not_to_serve(own: Own) -> str:
     if real is None or not _still_counts(own, real):
         return ""
     if real.rule == "outgrown":
-        return voters.why_copy_refuses(real.witness, real.witness_urls)
-    return histories.why_newer_history_refuses(real.witness, real.witness_urls)
+        return voters.why_copy_refuses(own, real.witness, real.witness_urls, len(real.voters))
+    return histories.why_newer_history_refuses(own, real.witness, real.witness_urls)
 
 
 def _still_counts(own: Own, real: RealCluster) -> bool:

@@ -30,6 +30,7 @@ from trioetcd.actors.cluster.urls import share_url
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.decision.facts import Own, Peer
+from trioetcd.server.healing.decision.remedies import IF_MAJORITY_IS_LOST, how_to_keep_own_data
 from trioetcd.server.healing.decision.verdict import ACCEPTED, Action, Question, Verdict, refuse
 from trioetcd.server.healing.standing import Standing
 from trioetcd.wire.errors import Refused, Status
@@ -87,7 +88,7 @@ def _against_diverged(own: Own, peer: Peer) -> Verdict:
         )
         return Verdict(Action.GIVE_WAY, "outgrown", f"{found}; {effect}")
     # The other members may be gone for good, and this copy all that the operator has left.
-    reason = why_copy_refuses(peer.id, peer.shown_urls)
+    reason = why_copy_refuses(own, peer.id, peer.shown_urls, len(peer.view.voters))
     # Comparing the databases takes long, so clients are refused meanwhile.
     question = Question.DATA if can_heal and peer.has_own_data is None else None
     error = Refused(Status.UNAVAILABLE, _NO_LEADER)
@@ -101,13 +102,23 @@ def _earlier_copy(witness: NodeID, urls: Sequence[str]) -> str:
     )
 
 
-def why_copy_refuses(witness: NodeID, urls: Sequence[str]) -> str:
+def why_copy_refuses(own: Own, witness: NodeID, urls: Sequence[str], later_voters: int) -> str:
+    steps = f"start the other members ({IF_MAJORITY_IS_LOST})"
+    if own.standing.voters != {own.id}:
+        # A later member that this side lists would follow its leader, and elect no other.
+        steps = (
+            "stop all members that share this one's data, move their data directories away, "
+            f"{steps}, and then start the emptied ones"
+        )
+    elif later_voters == 2:  # the witness cannot have a leader
+        steps = (
+            "restart that member with --force-new-cluster, and let this one join it with an empty "
+            "data directory"
+        )
     return (
-        f"{_earlier_copy(witness, urls)}; that member has no leader, so this one keeps its data, "
-        "and refuses clients; to continue with the later data, start the other members or, if "
-        "there are none, restart that member with --force-new-cluster, and let this one join it "
-        "with an empty data directory; to continue with this copy, stop that member, and start "
-        "this one once with --force-new-cluster"
+        f"{_earlier_copy(witness, urls)}; that member's cluster has no leader, so this one keeps "
+        "its data, and refuses clients; to give up this member's writes and continue with the "
+        f"later data, {steps}; {how_to_keep_own_data(own)}"
     )
 
 

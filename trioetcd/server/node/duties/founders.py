@@ -67,7 +67,8 @@ class OtherClusters:
             reason = (
                 f"the founder {names[url]} runs another cluster at {url}, and two clusters cannot "
                 "be merged: choose the cluster to keep, and move away the data directories of "
-                "the other cluster's members, which then join the remaining cluster"
+                "the other cluster's members, which then join the remaining cluster and lose "
+                "their own writes"
             )
             if reason not in self._logged:
                 self._logged.add(reason)

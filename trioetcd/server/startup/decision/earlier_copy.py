@@ -19,6 +19,7 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.origin import Relation, relation
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.actors.raft.types import NodeID
+from trioetcd.server.healing.decision.remedies import IF_MAJORITY_IS_LOST
 from trioetcd.server.healing.standing import Standing
 from trioetcd.server.peer.direct_calls import CallerCheck
 from trioetcd.server.peer.timeouts import PeerTimeouts
@@ -26,7 +27,6 @@ from trioetcd.server.startup.disk_state import DiskState
 from trioetcd.server.startup.survey import Response, Survey
 
 _ELECTION = "it waits for an election: keep the other voters running and able to reach each other"
-_FORCE = "use --force-new-cluster as in docs/operate/recovery.md, The majority is lost"
 
 
 def leaves_it_to_a_leader(survey: Survey, timeouts: PeerTimeouts) -> bool:
@@ -54,7 +54,8 @@ def why_copy_waits(disk: DiskState, survey: Survey) -> str:
     if awaited := ", ".join(_awaited_members(disk, survey)):
         return (
             f"it needs a leader, or the logs of all members, and waits for {awaited}: start each "
-            f"of them with its data, its own copy or an empty data directory; otherwise {_FORCE}"
+            "of them with its data, or check the network; to give up the later writes instead, "
+            f"start each with its own copy or an empty data directory; {IF_MAJORITY_IS_LOST}"
         )
     logs = {disk.member_id: disk.standing} | _reported(survey)
     majority = len(disk.voters) // 2 + 1
@@ -62,7 +63,10 @@ def why_copy_waits(disk: DiskState, survey: Survey) -> str:
     if any(standing.leader == member for member, standing in logs.items()):
         return _ELECTION  # that leader has to step down first: it counts on the lost entries
     if len(usable) < majority:
-        return f"too few voters have a usable log: start them with their own copies, or {_FORCE}"
+        return (
+            "too few voters have a usable log: start them with their own copies; "
+            f"{IF_MAJORITY_IS_LOST}"
+        )
     latest = max(logs, key=lambda one: (logs[one].last_entry, one in usable))
     if latest not in usable:
         return (

@@ -25,7 +25,10 @@ BOOTSTRAP_LATE = Plan(
 def how_to_begin_anew(settings: NodeSettings) -> str:
     """The advice to a member that remembers a peer with data; see `peers_with_data.py`."""
     deletion = f"delete {settings.data_dir}/member/identity, " if settings.data_dir else ""
-    return f"to begin a new cluster instead, stop all old members, {deletion}and restart this one"
+    return (
+        f"to begin a new cluster instead, stop all old members, {deletion}and restart this one, "
+        "which gives up that cluster's writes"
+    )
 
 
 def started_member(view: ClusterView, settings: NodeSettings) -> Member | None:

@@ -46,7 +46,7 @@ def decide_for_replica(settings: NodeSettings, disk: DiskState, survey: Survey) 
         reason = (
             "the cluster lacks writes of this replica, or cannot confirm that it has them: it may "
             "have been restored, forced, rolled back or bootstrapped again; to join it, delete the "
-            f"data directory {settings.data_dir}"
+            f"data directory {settings.data_dir}, which gives up this member's writes"
         )
         return Plan(Action.REFUSE, "replica-has-more", reason)
     reason = "this replica has left or has a new peer URL, and the cluster has all of its data"

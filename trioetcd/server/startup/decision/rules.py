@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.healing.decision.remedies import IF_MAJORITY_IS_LOST
 from trioetcd.server.healing.healer import LAST_RESORT, without_healing
 from trioetcd.server.healing.identity import Identity
 from trioetcd.server.peer.timeouts import PeerTimeouts
@@ -32,8 +33,8 @@ def decide(settings: NodeSettings, disk: DiskState, survey: Survey, *, is_embedd
     if disk.is_blank and settings.force_new_cluster:
         reason = (
             "--force-new-cluster needs a member that has data, and this one has received none from "
-            "its cluster: use the flag on another member, or start a new cluster by deleting "
-            f"{settings.data_dir}"
+            "its cluster: start it without that flag to get them, or start a new, empty cluster by "
+            f"deleting {settings.data_dir}; {IF_MAJORITY_IS_LOST}"
         )
         return Plan(Action.REFUSE, "nothing-to-force", reason)
     if disk.condition is Condition.EMPTY or (disk.is_blank and settings.adds_itself):

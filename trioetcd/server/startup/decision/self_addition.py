@@ -69,7 +69,7 @@ def decide_with_founders(settings: NodeSettings, disk: DiskState, survey: Survey
         shown = ", ".join(f"{view.cluster_id:x} at {url}" for url, view in survey.histories.items())
         reason = (
             f"the founders run different clusters ({shown}): keep the data of one cluster, and "
-            "move the other data directories away"
+            "move the other data directories away, which gives up their writes"
         )
         return Plan(Action.WAIT, "two-clusters", reason, is_warning=True)
     own = initial_members(settings.founders, settings.cluster_token).get(settings.name)

@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from tests.cli.ctl.doctor.advice.operator import Operator, operate
+from tests.sim.damage.healing import damage
 from tests.sim.restores import restore_member, snapshot_of
 
 pytestmark = pytest.mark.slow
@@ -74,7 +75,11 @@ def test_a_member_that_has_bootstrapped_again_keeps_either_history(kept: str):
         await operator.expect(
             "m2:2380 belongs to the cluster from before",
             "m3:2380 belongs to the cluster from before",
-            advice=["to keep this member's data", "to give up this member's writes"],
+            advice=[
+                "to keep this member's data",
+                "to give up this member's writes",
+                "if this member still refuses clients",
+            ],
         )
         if kept == "new":
             await operator.stop("m2", "m3")
@@ -87,6 +92,28 @@ def test_a_member_that_has_bootstrapped_again_keeps_either_history(kept: str):
         await operator.expect_value(kept, "m1")
 
     operate(play, 1, joinable=True)
+
+
+def test_several_members_that_have_bootstrapped_again_keep_their_history_without_a_force():
+    async def play(operator: Operator) -> None:
+        await operator.join("m4", "m5")
+        await operator.stop("m3", "m4", "m5")
+        await operator.wipe("m1", "m2")
+        operator.start("m1", "m2")
+        await operator.serving("m1", "m2")
+        await operator.ctl("put key new")
+        operator.start("m4")
+        await operator.expect(
+            "m4:2380 belongs to the cluster from before", advice=["delete its file member/identity"]
+        )
+        assert "--force-new-cluster" not in operator.advice
+        await operator.wipe("m3", "m4", "m5")
+        for name in ("m1", "m2"):
+            await damage(operator[name], "identity")
+            await operator.restart(name)
+        await operator.expect_value("new", "m1", "m2")
+
+    operate(play, joinable=True)
 
 
 def test_the_second_of_two_voters_is_the_survivor_although_the_copy_has_the_higher_term():
@@ -119,7 +146,11 @@ def test_a_copy_from_before_the_growth_serves_alone_or_gives_way(keeps_copy: boo
         operator.start("m2")
         await operator.expect(
             "m2:2380 has later data than this member's copy",
-            advice=["to continue with this member's copy", "to continue with the later data"],
+            advice=[
+                "to continue with this member's copy",
+                "to continue with the later data",
+                "of that machine's cluster",
+            ],
         )
         await operator.stop("m2")
         if keeps_copy:
@@ -146,6 +177,24 @@ def test_a_copy_from_before_the_growth_serves_alone_or_gives_way(keeps_copy: boo
         await operator.expect("m1 has recovered lost log entries")
 
     operate(play, 1, joinable=True)
+
+
+def test_several_copies_from_before_the_growth_are_emptied():
+    async def play(operator: Operator) -> None:
+        copies = {name: await operator.copy(name) for name in ("m1", "m2")}
+        await operator.join("m4", "m5")
+        await operator.ctl("put key later")
+        await operator.stop("m1", "m2", "m3", "m4", "m5")
+        for name, copy in copies.items():
+            await operator.roll_back(name, copy)
+        await operator.serving("m1", "m2")
+        operator.start("m3")
+        await operator.expect("m3:2380 has later data", advice=["start the emptied ones"])
+        await operator.wipe("m1", "m2")
+        operator.start("m4", "m5", "m1", "m2")
+        await operator.expect_value("later", "m1", "m2")
+
+    operate(play, joinable=True)
 
 
 def test_a_clone_is_stopped():

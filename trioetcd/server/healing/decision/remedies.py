@@ -1,0 +1,43 @@
+"""Advice that several messages share.  Each text says which writes it gives up.
+
+`--force-new-cluster` removes all other voters, which then exit with the writes that the forced
+member has missed.  So it is advised only to a member without other voters, or if the cluster cannot
+have a leader.  A member that cannot know refers to the manual, which begins with that check.
+
+Pure.  `tests/sim/operators/test_advice.py` follows these texts word by word.
+"""
+
+from __future__ import annotations
+
+from trioetcd.server.healing.decision.facts import Own
+
+IF_MAJORITY_IS_LOST = (
+    "if most voters are lost for good, see docs/operate/recovery.md, The majority is lost"
+)
+FORCE_LATEST = (
+    "stop all members, restart the member with the latest data with --force-new-cluster, and let "
+    "the others join it with empty data directories, which gives up the writes that it lacks"
+)
+STOP_OTHER_SIDE = (
+    "to keep this member's data and give up that cluster's writes, stop the machines that have "
+    "that cluster's data, and move their data directories away"
+)
+
+
+def how_to_keep_own_data(own: Own) -> str:
+    """The steps that end a lasting refusal, and keep all voters and writes of this side."""
+    if own.standing.voters == {own.id}:
+        return f"{STOP_OTHER_SIDE}, and then start this one once with --force-new-cluster"
+    return (
+        f"{STOP_OTHER_SIDE}, and then, one at a time, stop each member that still refuses clients, "
+        "delete its file member/identity, and start it again"
+    )
+
+
+def how_to_return(own: Own) -> str:
+    """The steps that take a member with a newer history back to its older cluster."""
+    goal = "to give up this member's writes and return to that cluster, make sure that it runs"
+    if len(own.membership.members) > 1:  # they would give the newer history back to this member
+        goal += ", stop all members that share this one's data, move their data directories away"
+        return f"{goal}, and then start those that were in that cluster"
+    return f"{goal}, and then move this one's data directory away and start it again"
