@@ -1,0 +1,296 @@
+"""The states in which a member or `doctor` gives advice that can lose data, with its choices."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
+
+import trio
+
+from tests.sim.damage.healing import damage
+from tests.sim.damage.images import Image
+from tests.sim.operators.literal import Scene
+from tests.sim.operators.procedures import Operator
+from tests.sim.operators.site import Machine, Site
+from tests.sim.operators.stories import cut, grow, rebuild, roll_back, stop, wipe
+from tests.sim.restores import restore_member, snapshot_of
+
+KEEP, GIVE_UP = "to keep this member's data", "to give up this member's writes"
+BOTH = KEEP, GIVE_UP
+COPY_OR_LATER = "to continue with this member's copy", "to continue with the later data"
+
+
+class State(NamedTuple):
+    arrange: Callable[[Operator, Site], Awaitable[Scene]]
+    members: int  # with which the cluster begins
+    choices: dict[str, tuple[str, ...]]  # their first words, for each source of advice
+
+
+STATES: dict[str, State] = {}
+
+
+def state(members: int, *, log: tuple[str, ...] = (), doctor: tuple[str, ...] = ()):
+    def register(arrange):
+        STATES[arrange.__name__] = State(arrange, members, {"log": log, "doctor": doctor})
+        return arrange
+
+    return register
+
+
+def _start(*machines: Machine) -> None:
+    for machine in machines:
+        machine.start()
+
+
+# -- Two sides
+
+
+async def _split(operator: Operator, site: Site, *, are_copies: bool) -> Scene:
+    """The cluster grows by two.  Most initial members lose that, serve, and meet later ones."""
+    early = site.machines[:2]
+    own = site.copy("early", early) if are_copies else Site("early", site.cluster, early)
+    images = {one: Image.of(one.member) if are_copies else Image({}, None) for one in early}
+    await grow(operator, site, 2)
+    await stop(*site.machines)
+    await roll_back(images)
+    _start(*early)
+    await own.check()
+    site.machines = site.machines[len(early) :]
+    _start(*site.machines[:-1])  # too few for a leader
+    return Scene(early[0], own, site, returning=early)
+
+
+@state(1, log=BOTH, doctor=BOTH)
+async def one_has_bootstrapped_again(operator, site):
+    return await _split(operator, site, are_copies=False)
+
+
+@state(3, log=BOTH, doctor=BOTH)
+async def two_have_bootstrapped_again(operator, site):
+    return await _split(operator, site, are_copies=False)
+
+
+@state(1, log=BOTH, doctor=COPY_OR_LATER)
+async def one_is_an_earlier_copy(operator, site):
+    return await _split(operator, site, are_copies=True)
+
+
+@state(3, log=BOTH, doctor=COPY_OR_LATER)
+async def two_are_earlier_copies(operator, site):
+    return await _split(operator, site, are_copies=True)
+
+
+@state(1, log=BOTH)
+async def one_of_two_is_an_earlier_copy(operator, site):
+    [first] = site.machines
+    own, copy = site.copy("copy", [first]), Image.of(first.member)
+    [second] = await grow(operator, site, 1)
+    await second.stop()
+    await roll_back({first: copy})
+    first.start()
+    await own.check()
+    second.start()
+    return Scene(first, own, site.copy("later", [second]), returning=[first])
+
+
+@state(1, doctor=("stop the process on that machine",))
+async def rebuilt_next_to_an_old_machine(operator, site):
+    own, old = await rebuild(operator, site, 2)
+    old[0].start()
+    return Scene(own.machines[0], own, site.copy("old", old), returning=own.machines[:1])
+
+
+@state(1, log=BOTH, doctor=BOTH)
+async def rebuilt_next_to_the_old_cluster(operator, site):
+    scene = await rebuilt_next_to_an_old_machine(operator, site)
+    scene.theirs.machines[1].start()
+    return scene
+
+
+@state(1, log=("stop it, and move",), doctor=("stop the process on that machine",))
+async def restored_next_to_an_old_machine(operator, site):
+    [first], old = site.voters, await grow(operator, site, 2)
+    own, snapshot = site.copy("restored", [first]), await snapshot_of(site.cluster)
+    await site.require_write(first)
+    await stop(*old)
+    await restore_member(first.member, snapshot)
+    first.start()
+    await own.check()
+    old[0].start()
+    return Scene(first, own, site.copy("old", old), returning=[first])
+
+
+@state(1, log=BOTH, doctor=BOTH)
+async def restored_next_to_the_old_cluster(operator, site):
+    scene = await restored_next_to_an_old_machine(operator, site)
+    scene.theirs.machines[1].start()
+    return scene
+
+
+@state(3, log=("to continue with these writes",))
+async def forced_out(operator, site):
+    forced = site.machines.pop()
+    await forced.stop()
+    theirs = site.copy("forced", [forced])
+    await site.check()
+    operator.abandon(*site.machines)
+    await operator.start_forced(forced)
+    await trio.sleep(3)
+    return Scene(site.machines[0], site, theirs)
+
+
+@state(3, log=("if the cluster was rolled back",), doctor=("if the cluster was rolled back",))
+async def left_out_of_a_rollback(operator, site):
+    *earlier, forgotten = site.machines
+    own, copies = site.copy("earlier", earlier), {one: Image.of(one.member) for one in earlier}
+    for _ in range(30):  # the healing is recorded beyond what the copies reach
+        await site.require_write(forgotten)
+    await wipe(earlier[0])
+    earlier[0].start()
+    await site.check()
+    await stop(forgotten)
+    await roll_back(copies)
+    _start(*earlier)
+    await own.check()
+    cut(site, [forgotten], earlier[1:])  # the message needs it to find no leader
+    forgotten.start()
+    theirs = site.copy("later", [forgotten])
+    theirs.attempted = own.attempted  # once it is emptied, it takes writes for the others
+    return Scene(earlier[0], own, theirs)
+
+
+@state(1, doctor=("if no cluster needs that machine",))
+async def forced_apart(operator, site):
+    scene = await _split(operator, site, are_copies=True)
+    await scene.this.stop()
+    await operator.start_forced(scene.this)
+    return scene
+
+
+@state(1, log=("to begin a new cluster instead",))
+async def empty_next_to_an_old_machine(operator, site):
+    [first], old = site.voters, await grow(operator, site, 2)
+    await stop(old[0])
+    await wipe(first)
+    await trio.sleep(5)
+    first.start()
+    return Scene(first, Site("new", site.cluster, [first]), site.copy("old", old))
+
+
+@state(1, log=("save what you need",))
+async def replica_of_a_rolled_back_voter(operator, site):
+    [voter], [replica] = site.voters, await grow(operator, site, 1, replica=True)
+    earlier, copy = site.copy("earlier", [voter]), Image.of(voter.member)
+    await site.check()
+    await roll_back({voter: copy})
+    voter.start()
+    return Scene(replica, site.copy("replica", [replica]), earlier, returning=[replica])
+
+
+# -- One cluster
+
+
+async def _without_log(site: Site) -> Scene:
+    damaged = site.machines[-1]
+    await trio.sleep(2)
+    await damage(damaged.member, "log")
+    damaged.member.may_fail = True
+    damaged.start()
+    return Scene(damaged, site)
+
+
+@state(3, log=("check the network",))
+async def log_lost_behind_a_partition(operator, site):
+    cut(site, site.machines[-1:], site.machines[:-1])
+    return await _without_log(site)
+
+
+async def _leader_first(site: Site) -> None:
+    leader = await site.cluster.leader()
+    site.machines.sort(key=lambda one: one.member is not leader)
+
+
+@state(3, log=("check the network",))
+async def log_lost_and_the_leader_unreachable(operator, site):
+    await _leader_first(site)
+    cut(site, site.machines[-1:], site.machines[:1])
+    return await _without_log(site)
+
+
+@state(3, log=("start the other members", "if most voters are lost"), doctor=("if there are none",))
+async def log_lost_and_a_member_down(operator, site):
+    await stop(site.machines[1])
+    await site.require_write(site.machines[0])
+    return await _without_log(site)
+
+
+@state(3, log=("move its data directory away",))
+async def log_lost_without_repairs(operator, site):
+    site.machines[-1].configure(auto_repair=False)
+    return await _without_log(site)
+
+
+@state(2, log=("with only two voters", "restart the other voter"))
+async def log_lost_by_one_of_two(operator, site):
+    return await _without_log(site)
+
+
+@state(1, log=("restore a backup",))
+async def log_lost_by_the_only_member(operator, site):
+    saved, backup = site.copy("backup", []), await snapshot_of(site.cluster)
+    await site.check()
+    await _without_log(site)
+    return Scene(site.machines[0], site, saved, backup, returning=site.machines)
+
+
+@state(3, log=("if no majority has its data",))
+async def two_of_three_are_empty(operator, site):
+    await trio.sleep(1)
+    for machine in site.machines[1:]:
+        await wipe(machine)
+    _start(*site.machines[1:])
+    return Scene(site.machines[1], site)
+
+
+@state(1, log=("if it was the only voter",))
+async def the_voter_of_a_replica_is_empty(operator, site):
+    [voter], _ = site.voters, await grow(operator, site, 1, replica=True)
+    await wipe(voter)
+    voter.start()
+    return Scene(voter, site)
+
+
+@state(3, log=("to join as a new member",))
+async def removed(operator, site):
+    first, _, last = site.machines
+    operator.abandon(last)
+    await site.require("MemberRemove", through=first, ID=last.id)
+    return Scene(last, site)
+
+
+@state(3, log=("check the network",))
+async def files_rolled_back_behind_a_partition(operator, site):
+    await _leader_first(site)
+    last = site.machines[-1]
+    await trio.sleep(2)
+    copy = Image.of(last.member)
+    await site.check()
+    await trio.sleep(2)
+    [log_end] = (path for path in copy.files if path.endswith("log-end"))
+    copy.files[log_end] = Image.of(last.member).files[log_end]
+    await roll_back({last: copy})
+    cut(site, [last], site.machines[:-1])
+    last.start()
+    return Scene(last, site)
+
+
+@state(3, doctor=("if its data is lost",))
+async def one_is_down(operator, site):
+    await stop(site.machines[-1])
+    return Scene(site.machines[0], site)
+
+
+@state(3, doctor=("if the quorum is lost for good",))
+async def two_are_down(operator, site):
+    await stop(*site.machines[1:])
+    return Scene(site.machines[0], site)
