@@ -33,8 +33,11 @@ from trioetcd.wire.support import portability
 STUCK_SECONDS = 1.0  # if the loop has not run for this long, a further exception is raised in place
 BUSY_PASSES = 16  # of Trio's loop between two looks; each costs a few percent of a local call
 EXITS = (SystemExit, KeyboardInterrupt)
-_SIGNALS = tuple(signal.Signals)
+# On Windows the enum also has the console's events, which are not signals.
+_SIGNALS = tuple(sorted(signal.valid_signals().intersection(signal.Signals)))
 _FRAGILE_PACKAGES = {"trio", "asyncio", "trioetcd"}
+# Where asyncio waits on Windows.  An exception after its first line could lose a completed read.
+_PROACTORS_WAIT = "IocpProactor.select"
 _ASYNC_CODE = inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
 
@@ -130,7 +133,8 @@ class SignalReceiver:
 
         def on_event(frame: FrameType, event: str, _: object) -> None:
             # Python also runs signal handlers when a C function has returned.
-            if event == "c_return" and not is_in_job.get() and not _is_fragile(frame):
+            is_harmless = event == "c_return" and not is_in_job.get() and not _is_fragile(frame)
+            if is_harmless or (event == "call" and frame.f_code.co_qualname == _PROACTORS_WAIT):
                 raise_once()
 
         def raise_once() -> None:
