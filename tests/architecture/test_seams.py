@@ -115,6 +115,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/util/certificates.py": "the type of a time handed in",
         "trioetcd/cli/ctl/doctor/diagnosis.py": "the type of a time handed in",
         "trioetcd/cli/moments.py": "words for a time, and back",
+        "wire/support/unix_time.py": "converts the times that it is given",
         "trioetcd/cli/ctl/revisions.py": "compares a member's clock with this machine's",
         "wire/support/portability.py": "the time that the system was suspended",
         "trioetcd/cli/ctl/output/kubernetes.py": "words for a time in an object",

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from trioetcd.actors.mvcc.revision_times import AmbiguousTime
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.wire.go import parse_days
+from trioetcd.wire.support.unix_time import utc_datetime
 
 _LAST_SECOND = 253_402_300_799  # of the year 9999; a float rounds its last microseconds up
 _AGO = re.compile(r"(.*)[- ]ago\s*", re.IGNORECASE)
@@ -80,7 +81,7 @@ def _unix_seconds(text: str) -> float:
 
 def format_time(unix_seconds: float) -> str:
     """A time in UTC, to the second."""
-    when = datetime.datetime.fromtimestamp(min(unix_seconds // 1, _LAST_SECOND), datetime.UTC)
+    when = utc_datetime(min(unix_seconds // 1, _LAST_SECOND))
     return when.isoformat().replace("+00:00", "Z")
 
 

@@ -15,6 +15,7 @@ from trioetcd.client.recipes.clock import MILLISECONDS, duration_seconds
 from trioetcd.client.recipes.schedule.cron_dialects import order_hint, six_fields, split_zone
 from trioetcd.client.recipes.schedule.zones import zone_of
 from trioetcd.wire.go import BadValue, parse_days
+from trioetcd.wire.support.unix_time import utc_datetime
 
 MAX_COUNTED = 10_000  # missed times of a cron expression, which are counted one by one
 MINUTE = 60 * MILLISECONDS
@@ -74,7 +75,7 @@ class Cron:
             yield from (minute + second for second in self._seconds if minute + second > time)
 
     def _minutes(self, start: int, *, reverse: bool = False) -> Iterator[int]:
-        local = datetime.fromtimestamp(start // MILLISECONDS, self._zone)
+        local = utc_datetime(start // MILLISECONDS).astimezone(self._zone)
         for match in CronSim(self._expression, local, reverse=reverse):
             yield round(match.timestamp() * MILLISECONDS)
 

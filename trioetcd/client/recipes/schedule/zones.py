@@ -32,7 +32,7 @@ def zone_of(timezone: str | tzinfo | None) -> tzinfo:
     if isinstance(timezone, ZoneInfo):
         return timezone
     with suppress(*_NOT_FOUND):  # a name, or a zone of pytz or dateutil that shows its name
-        file = _DATEUTIL_FILE.fullmatch(str(timezone))
+        file = _DATEUTIL_FILE.fullmatch(str(timezone).replace(r"\\", "/"))  # also from Windows
         return ZoneInfo(file[1] if file else str(timezone))
     if isinstance(timezone, tzinfo):
         return _of_rules(timezone)

@@ -12,6 +12,7 @@ import re
 from datetime import UTC, date, datetime, time, timedelta, timezone
 
 from trioetcd.client.recipes.settings_parser.entries import Unreadable
+from trioetcd.wire.support.unix_time import utc_datetime
 
 _TIME = re.compile(
     r"""
@@ -85,7 +86,7 @@ def read_datetime(text: str) -> datetime:
             "the number may be a date, or seconds since 1970: write it like 2030-01-02T03:04:05Z"
         )
     per_second = 1000 if len(number["digits"]) == MILLISECOND_DIGITS else 1
-    return datetime.fromtimestamp(float(text) / per_second, UTC)
+    return utc_datetime(float(text) / per_second)
 
 
 def read_date(text: str) -> date:
