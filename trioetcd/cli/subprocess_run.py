@@ -58,4 +58,5 @@ def _not_started(program: str, error: OSError) -> str:
 def _ended(status: int) -> tuple[str, int]:
     if status > 0:
         return f"exit status {status}", status
-    return f"signal: {(signal.strsignal(-status) or str(-status)).lower()}", KILLED
+    name = (signal.strsignal(-status) or str(-status)).partition(":")[0]  # macOS adds the number
+    return f"signal: {name.lower()}", KILLED
