@@ -12,7 +12,6 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
-from io import FileIO
 from types import TracebackType
 from typing import BinaryIO, Self
 
@@ -72,7 +71,7 @@ HOME, REST_OF_LINE, REST_OF_SCREEN = "\x1b[H", "\x1b[K", "\x1b[J"  # escape code
 @dataclass
 class Console:
     # Unbuffered, so that reading a password leaves the rest of the input to the next reader.
-    stdin: BinaryIO = field(default_factory=lambda: FileIO(0, "rb", closefd=False))
+    stdin: BinaryIO = field(default_factory=portability.standard_input)
     stdout: BinaryIO = field(default_factory=lambda: sys.stdout.buffer)
     stderr: BinaryIO = field(default_factory=lambda: sys.stderr.buffer)
     environ: Mapping[str, str] = field(default_factory=lambda: os.environ)

@@ -21,6 +21,7 @@ from trioetcd.cli.standard_streams import (
     open_closed_streams,
     say,
 )
+from trioetcd.wire.support import portability
 
 USAGE = """Usage: trioetcd COMMAND [flags]
 
@@ -50,6 +51,7 @@ def main(arguments: Sequence[str] | None = None, name: str = "trioetcd") -> int:
     if arguments is None:
         ensure_utf8()
         open_closed_streams()
+        portability.prepare_output()
         arguments, name = sys.argv[1:], os.path.basename(sys.argv[0])
         if name.partition("-")[0] == "etcd":
             _show_as([name, *arguments])
@@ -66,10 +68,8 @@ def main(arguments: Sequence[str] | None = None, name: str = "trioetcd") -> int:
 
 def _show_as(command: Sequence[str]) -> None:
     """Let stop scripts find the process by etcd's name; otherwise it is listed as `python`."""
-    from trioetcd.wire.support.portability import set_process_title
-
     with suppress(OSError):  # the member also works without /proc
-        set_process_title(command)
+        portability.set_process_title(command)
 
 
 def _run(arguments: Sequence[str], name: str) -> int:

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import BinaryIO
 
+from trioetcd.wire.support import portability
+
 
 class OutputLost(Exception):
     """Standard output cannot be written: its reader has closed the pipe, or the disk is full.
@@ -22,9 +24,9 @@ def writing() -> Iterator[None]:
     """Turn errors of writing inside the block into OutputLost."""
     try:
         yield
-    except BrokenPipeError as error:
-        raise OutputLost from error
     except OSError as error:
+        if portability.is_broken_pipe(error):
+            raise OutputLost from error
         raise OutputLost(f"write standard output: {(error.strerror or '').lower()}") from error
 
 

@@ -6,10 +6,11 @@ changed.  So the command names the extra's own requirements, and leaves trioetcd
 
 from __future__ import annotations
 
-import shlex
 import sys
 from importlib.util import find_spec
 from shutil import which
+
+from trioetcd.wire.support.portability import shell_command
 
 REQUIREMENTS = {  # as in pyproject.toml; a source tree has no metadata to read them from
     "tracing": [
@@ -23,7 +24,7 @@ REQUIREMENTS = {  # as in pyproject.toml; a source tree has no metadata to read 
 
 def install_command(extra: str) -> str:
     """A shell command that installs one of REQUIREMENTS."""
-    python, packages = shlex.quote(sys.executable), shlex.join(REQUIREMENTS[extra])
+    python, packages = shell_command([sys.executable]), shell_command(REQUIREMENTS[extra])
     if find_spec("pip"):
         return f"{python} -m pip install {packages}"
     if which("uv"):  # its environments have no pip

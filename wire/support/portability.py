@@ -7,19 +7,22 @@ Functions raise OSError if a system call fails.
 
 from __future__ import annotations
 
+import atexit
 import errno
 import mmap
 import os
 import select
+import shlex
 import signal
 import socket
+import stat
 import struct
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import lru_cache, partial
-from io import BufferedReader
+from io import BufferedReader, FileIO, TextIOWrapper
 from typing import BinaryIO, Protocol
 
 if sys.platform != "win32":
@@ -31,6 +34,7 @@ if sys.platform != "win32":
 NAME = sys.platform
 EXT4_INTERNAL_BLOCKS = 4096  # at most; ext4 reports them as free, but not even root gets them
 HAS_FORK = sys.platform != "win32"
+CAN_LINK_SCRIPTS = sys.platform != "win32"  # there a symbolic link needs a privilege
 HAS_EPOLL = sys.platform == "linux"
 SOCKETS_ARE_FILES = sys.platform != "win32"  # `os.read`, `os.write` and `os.dup` work on them
 # The module with `read`, `write` and `dup` for sockets.  pyfakefs, which knows no sockets, replaces
@@ -94,6 +98,14 @@ def set_process_title(words: Sequence[str]) -> None:
     with open("/proc/self/mem", "wb") as memory:
         memory.seek(start)
         memory.write(title.ljust(end - start, b"\0"))
+
+
+def shell_command(words: Sequence[str]) -> str:
+    """Quote paths and options for the user's shell.  cmd.exe knows only double quotes."""
+    if sys.platform == "win32":
+        return " ".join(f'"{word}"' if set(word) & set(" <>|&^(),;") else word for word in words)
+    else:
+        return shlex.join(words)
 
 
 def descriptor_limit() -> int | None:
@@ -501,6 +513,48 @@ if sys.platform != "win32":
     TERMINATING_SIGNALS += [signal.SIGHUP, signal.SIGQUIT]
 
 
+def prepare_output() -> None:
+    """Make a command's standard output and error take UTF-8 and escape codes, also on Windows."""
+    if sys.platform == "win32":
+        import ctypes
+        import msvcrt
+
+        kernel, mode = ctypes.windll.kernel32, ctypes.c_ulong()
+        escape_codes = 4  # ENABLE_VIRTUAL_TERMINAL_PROCESSING
+        for number, stream in enumerate((sys.stdout, sys.stderr), 1):
+            if isinstance(stream, TextIOWrapper):
+                stream.reconfigure(encoding="utf-8", errors=stream.errors)
+            handle = ctypes.c_void_p(msvcrt.get_osfhandle(number))
+            is_console = kernel.GetConsoleMode(handle, ctypes.byref(mode))
+            if is_console and kernel.SetConsoleMode(handle, mode.value | escape_codes):
+                atexit.register(kernel.SetConsoleMode, handle, mode.value)
+
+
+def standard_input() -> BinaryIO:
+    """Standard input without a buffer.  For a console on Windows, `open` converts to UTF-8."""
+    stream = open(0, "rb", buffering=0, closefd=False)  # noqa: SIM115
+    if sys.platform == "win32" and isinstance(stream, FileIO):
+        return _RedirectedInput(0, closefd=False)
+    return stream
+
+
+class _RedirectedInput(FileIO):
+    """Windows' C library takes the null device for a terminal, and pipes for seekable files."""
+
+    def isatty(self) -> bool:
+        return False
+
+    def seekable(self) -> bool:
+        return stat.S_ISREG(os.fstat(self.fileno()).st_mode)
+
+
+def is_broken_pipe(error: OSError) -> bool:
+    """Whether a write has failed because the pipe has no reader.  Windows may report EINVAL."""
+    if sys.platform == "win32" and error.errno == errno.EINVAL:
+        return True
+    return isinstance(error, BrokenPipeError)
+
+
 def can_read_keys(stdin: BinaryIO) -> bool:
     """Whether `single_keys` works: on a terminal of Unix, for a process in its foreground."""
     if sys.platform == "win32":
@@ -535,8 +589,8 @@ def has_desktop(environ: Mapping[str, str]) -> bool:
 
 
 def peek_without_waiting(pipe: BufferedReader) -> bytes:
-    """What has arrived on a pipe.  Always empty on Windows, where the read would wait."""
-    if sys.platform == "win32":
+    """What has arrived on a pipe.  Always empty where the read would have to wait."""
+    if sys.platform == "win32" and sys.version_info < (3, 12):
         return b""
     else:
         was_blocking = os.get_blocking(pipe.fileno())

@@ -12,6 +12,7 @@ from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.wire.net.network import reason
+from trioetcd.wire.support import portability
 from trioetcd.wire.version import ETCD_VERSION
 
 
@@ -26,6 +27,8 @@ def version(invocation: Invocation) -> None:
 def link(invocation: Invocation) -> None:
     """Create the links; if one of the names is taken by another program, create none."""
     directory = Path(invocation.only_argument("link requires exactly one argument, a directory"))
+    if not portability.CAN_LINK_SCRIPTS:
+        raise CommandFailed("links are not supported on Windows: run `trioetcd ctl` instead")
     target = _executable()
     links = [directory / name for name in ETCD_NAMES]
     missing = [path for path in links if os.path.realpath(path) != str(target)]
