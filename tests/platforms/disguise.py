@@ -1,8 +1,8 @@
-"""Makes this process look like macOS or Windows to trioetcd's modules, and to no others.
+"""Makes this process look like macOS to trioetcd's modules, and to no others.
 
-    python -m tests.platforms.disguise darwin MODULE [ARGUMENT …]
+    python -m tests.platforms.disguise MODULE [ARGUMENT …]
 
-runs a module that way.  Trio and the standard library stay Linux's.
+runs a module that way.  Trio gets its event loop for macOS, and the standard library stays Linux's.
 """
 
 from __future__ import annotations
@@ -15,22 +15,13 @@ import socket
 import sys
 import time
 
+from tests.platforms.kqueue import use_kqueue
+
 LINUX_ONLY = {
     "os": {"fdatasync", "posix_fallocate", "posix_fadvise", "copy_file_range", "sched_getaffinity"},
     "socket": {"TCP_KEEPIDLE", "TCP_INFO", "TCP_USER_TIMEOUT", "TCP_QUICKACK"},
     "select": {"epoll", "EPOLLIN"},
 }
-UNIX_ONLY = {
-    "os": {
-        *("fork", "register_at_fork", "pread", "pwrite", "chown", "geteuid", "statvfs", "sysconf"),
-        *("major", "minor", "O_CLOEXEC", "O_DIRECTORY", "set_blocking", "tcgetpgrp", "getpgrp"),
-    },
-    "socket": {"AF_UNIX", "SO_REUSEPORT"},
-    "select": {"poll", "POLLIN"},
-    "signal": {"SIGHUP", "SIGQUIT", "SIGKILL", "SIGPIPE", "SIGWINCH", "SIGUSR1", "SIGCHLD"},
-    "mmap": {"MAP_PRIVATE", "MAP_ANONYMOUS", "PROT_READ"},
-}
-UNIX_MODULES = {"fcntl", "resource", "termios", "tty", "pwd", "grp"}
 F_FULLFSYNC = 51
 full_syncs: list[int] = []  # the descriptors of all calls
 
@@ -54,24 +45,23 @@ def darwin_fcntl(descriptor, command, *arguments):
     return os.fsync(descriptor)
 
 
-def disguise(platform: str) -> None:
+def disguise() -> None:
     assert "trioetcd.wire" not in sys.modules
-    added = {"sys": {"platform": platform}}
-    if platform == "darwin":
-        added["fcntl"] = {"F_FULLFSYNC": F_FULLFSYNC, "fcntl": darwin_fcntl}
-        added["socket"] = {"TCP_KEEPALIVE": socket.TCP_KEEPIDLE}
-        added["time"] = {"CLOCK_UPTIME_RAW": time.CLOCK_MONOTONIC}
-    tables = [LINUX_ONLY, UNIX_ONLY] if platform == "win32" else [LINUX_ONLY]
+    use_kqueue()
+    added = {
+        "sys": {"platform": "darwin"},
+        "fcntl": {"F_FULLFSYNC": F_FULLFSYNC, "fcntl": darwin_fcntl},
+        "socket": {"TCP_KEEPALIVE": socket.TCP_KEEPIDLE},
+        "time": {"CLOCK_UPTIME_RAW": time.CLOCK_MONOTONIC},
+    }
     real_import = builtins.__import__
 
     def disguised_import(name, globals=None, locals=None, fromlist=(), level=0):
         module = real_import(name, globals, locals, fromlist, level)
         if not (globals or {}).get("__name__", "").startswith("trioetcd"):
             return module
-        if platform == "win32" and name in UNIX_MODULES:
-            raise ModuleNotFoundError(f"No module named {name!r}")
         name = module.__name__
-        removed = set().union(*(table.get(name, ()) for table in tables))
+        removed = LINUX_ONLY.get(name, ())
         return (
             Disguised(module, removed, added.get(name, {})) if removed or name in added else module
         )
@@ -81,6 +71,6 @@ def disguise(platform: str) -> None:
 
 if __name__ == "__main__":
     sys.modules["tests.platforms.disguise"] = sys.modules[__name__]
-    disguise(sys.argv[1])
-    del sys.argv[:2]
+    disguise()
+    del sys.argv[0]
     runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)

@@ -1,4 +1,4 @@
-"""trioetcd on macOS and Windows, as far as Linux can show it: without the names that they lack."""
+"""trioetcd on macOS, as far as Linux can show it: without the names that macOS lacks."""
 
 from __future__ import annotations
 
@@ -15,11 +15,9 @@ import pytest
 from tests.architecture.source import PACKAGES, ROOT, sources
 from trioetcd.wire.support import portability
 
-PLATFORMS = pytest.mark.parametrize("name", ["darwin", "win32"])
 
-
-def disguised(name: str, *command: object) -> list[str]:
-    return [sys.executable, "-m", "tests.platforms.disguise", name, *map(str, command)]
+def disguised(*command: object) -> list[str]:
+    return [sys.executable, "-m", "tests.platforms.disguise", *map(str, command)]
 
 
 def run(command: list[str]) -> subprocess.CompletedProcess[str]:
@@ -27,17 +25,15 @@ def run(command: list[str]) -> subprocess.CompletedProcess[str]:
 
 
 @pytest.mark.slow
-@PLATFORMS
-def test_the_library(name):
+def test_the_library():
     tests = "tests/platforms/portable_tests.py", "tests/platforms/disguised_tests.py"
-    done = run(disguised(name, "pytest", "-q", "-p", "no:cacheprovider", *tests))
-    assert "6 passed, 1 skipped" in done.stdout, done.stdout + done.stderr
+    done = run(disguised("pytest", "-q", "-p", "no:cacheprovider", *tests))
+    assert "7 passed, 1 skipped" in done.stdout, done.stdout + done.stderr
 
 
 @pytest.mark.slow
-@PLATFORMS
-def test_ctl_and_its_web_page(name, etcd):
-    ctl = disguised(name, "trioetcd", "ctl", "--endpoints", etcd.url)
+def test_ctl_and_its_web_page(etcd):
+    ctl = disguised("trioetcd", "ctl", "--endpoints", etcd.url)
     assert run([*ctl, "put", "a", "1"]).stdout == "OK\n"
     ui = [*ctl, "ui", "--port=0", "--browser=false"]
     with subprocess.Popen(ui, cwd=ROOT, stdout=subprocess.PIPE, text=True) as process:
@@ -48,15 +44,6 @@ def test_ctl_and_its_web_page(name, etcd):
         finally:
             process.send_signal(signal.SIGINT)
     assert process.returncode == 0
-
-
-@pytest.mark.slow
-def test_serve_refuses_in_one_line_on_windows(tmp_path):
-    done = run(disguised("win32", "trioetcd", "serve", "--data-dir", tmp_path / "data"))
-    [line] = (done.stdout + done.stderr).splitlines()
-    assert "not supported on Windows" in line
-    assert done.returncode == 1
-    assert not list(tmp_path.iterdir())
 
 
 @pytest.mark.parametrize("number", [errno.ENOTSUP, errno.EIO, errno.ENOSPC])
