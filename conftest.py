@@ -22,6 +22,8 @@ pytest_plugins = [
     "tests.selection",
     "tests.timing",
 ]
+if sys.platform == "win32":
+    pytest_plugins.append("tests.platforms.windows_selection")
 
 # Support modules whose failed assertions show their operands, as those of a test file do.
 pytest.register_assert_rewrite(
@@ -45,6 +47,7 @@ pytest.register_assert_rewrite(
 )
 
 CPU_SECONDS = 480  # for one test, without the processes that it starts
+HAS_CPU_TIMER = hasattr(signal, "SIGVTALRM")  # not on Windows
 COLLECTED_OBJECTS = 20_000  # new objects, after which the garbage collector runs
 
 # The same examples at every run, however slow the machine is at the moment.  Others are found with
@@ -72,10 +75,11 @@ def pytest_configure() -> None:
     _take_interrupts()
     # No proxy for gRPC, while pip keeps its own.  grpcio does not know `*`.
     os.environ["no_grpc_proxy"] = "*,localhost,127.0.0.1,::1"  # noqa: SIM112
-    faulthandler.register(signal.SIGVTALRM, os.dup(2), chain=True)
+    if HAS_CPU_TIMER:
+        faulthandler.register(signal.SIGVTALRM, os.dup(2), chain=True)
 
 
-@pytest.fixture(autouse=True)
+@pytest.fixture(autouse=HAS_CPU_TIMER)
 def _cpu_limit(request: pytest.FixtureRequest) -> Iterator[None]:
     """End the process of a test that spins, with a traceback.
 

@@ -1,6 +1,5 @@
 """A pytest plugin that makes collecting the tests cheaper, above all in a fresh clone."""
 
-import fcntl
 import gc
 from contextlib import suppress
 
@@ -29,6 +28,8 @@ def pytest_make_collect_report(collector):
     if not (isinstance(collector, pytest.Module) and hasattr(collector.config, "workerinput")):
         return (yield)
     with collector.path.open("rb") as file:
-        with suppress(OSError):  # some file systems have no locks
+        with suppress(ImportError, OSError):  # Windows and some file systems have no such locks
+            import fcntl
+
             fcntl.flock(file, fcntl.LOCK_EX)
         return (yield)

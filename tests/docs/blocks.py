@@ -67,7 +67,7 @@ class Block:
 
 def chapters(path: Path) -> list[list[Block]]:
     """The blocks below each heading of the second level; first those above all of them."""
-    text = path.read_text()
+    text = path.read_text("utf-8")
     starts = [0, *(found.start() for found in _CHAPTER.finditer(text)), len(text)]
     return [
         [

@@ -1,6 +1,6 @@
 """Tests for macOS and Windows, which need only the installed package and pytest-trio.
 
-test_platforms.py runs them in a disguised process, and a GitHub workflow on the real systems.
+They run under Wine, in a process that is disguised as macOS, and in a GitHub workflow.
 """
 
 from __future__ import annotations

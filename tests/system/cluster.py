@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import resource
 import shutil
 import signal
 import subprocess
@@ -78,9 +77,9 @@ class Member:
         assert self.process is not None
         self.process.send_signal(number)
 
-    async def end(self, number: signal.Signals = signal.SIGKILL) -> None:
+    async def end(self, number: signal.Signals | None = None) -> None:
         if self.is_running:
-            self.send(number)
+            self.send(number or signal.SIGKILL)
             assert self.process is not None
             await trio.to_thread.run_sync(self.process.wait)
 
@@ -89,6 +88,8 @@ class Member:
 
         The limit on file sizes is set just above the size of the text log, which grows slowest.
         """
+        import resource  # the clients' tests import this module on Windows too
+
         assert self.process is not None
         limit = (self.home / "log").stat().st_size + LOG_SPARE_BYTES
         resource.prlimit(self.process.pid, resource.RLIMIT_FSIZE, (limit, limit))

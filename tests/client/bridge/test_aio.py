@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager
 
 import pytest
 import trio
-import uvloop
 
 import trioetcd.aio
 from tests import asyncio_in_trio
@@ -21,10 +20,15 @@ pytestmark = pytest.mark.sweep("trioetcd-", "3.5-uvloop")
 
 LOOPS = {
     "asyncio": asyncio.SelectorEventLoop,
-    "uvloop": uvloop.new_event_loop,
     "asyncio.run of trio-asyncio": None,  # which replaces it when it is imported
     "inside Trio": None,
 }
+if hasattr(asyncio, "ProactorEventLoop"):  # Windows has no uvloop
+    LOOPS["proactor"] = asyncio.ProactorEventLoop
+else:
+    import uvloop
+
+    LOOPS["uvloop"] = uvloop.new_event_loop
 
 
 @pytest.fixture(params=LOOPS)

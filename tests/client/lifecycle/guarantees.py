@@ -7,10 +7,18 @@ import time
 from contextlib import nullcontext
 
 from tests.client.lifecycle.process import PATIENCE_SECONDS, PROGRAMS, output_of, started
+from tests.platforms.consoles import ENDED_BY_CTRL_C
 from tests.polling import wait_until
 from trioetcd import blocking
 
-STATUS = {"return": 0, "close": 0, "exception": 1, "ctrl-c": -2, "sigterm": 7, "fork": 0}
+STATUS = {
+    "return": 0,
+    "close": 0,
+    "exception": 1,
+    "ctrl-c": ENDED_BY_CTRL_C,
+    "sigterm": 7,
+    "fork": 0,
+}
 SIGNALS = {"ctrl-c": signal.SIGINT, "sigterm": signal.SIGTERM}
 
 

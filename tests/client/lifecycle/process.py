@@ -7,8 +7,10 @@ import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
+from tests.platforms.consoles import OWN_CONSOLE, send_signal
 from tests.polling import NotInTime, assert_in_time
 
 CLIENTS = ("trio", "asyncio", "blocking")
@@ -19,7 +21,7 @@ PROGRAMS = Path(__file__).with_name("programs")
 class Process:
     def __init__(self, popen: subprocess.Popen[str]) -> None:
         self.output = ""  # of both streams, as far as it has been read
-        self.send_signal = popen.send_signal
+        self.send_signal = partial(send_signal, popen)
         self._popen = popen
         self._is_late = False
 
@@ -56,6 +58,7 @@ def started(*arguments: object) -> Iterator[Process]:
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
+        creationflags=OWN_CONSOLE,
     ) as popen:
         process = Process(popen)
         watchdog = threading.Timer(PATIENCE_SECONDS, process.give_up)

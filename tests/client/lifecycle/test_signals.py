@@ -8,6 +8,7 @@ import pytest
 
 from tests.client.lifecycle.guarantees import check_pause
 from tests.client.lifecycle.process import CLIENTS, PROGRAMS, output_of, started
+from tests.platforms.consoles import ENDED_BY_CTRL_C
 
 pytestmark = pytest.mark.realtime
 
@@ -82,7 +83,7 @@ def test_a_second_ctrl_c_ends_the_grace_period(server, kind, is_busy):
         for line in ("working", "in grace"):
             process.expect(line)
             process.send_signal(signal.SIGINT)
-        process.expect_exit(-signal.SIGINT)
+        process.expect_exit(ENDED_BY_CTRL_C)
     assert "'job' was cut off" in process.output
     assert server.client.leases() == []
 
