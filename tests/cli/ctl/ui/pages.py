@@ -96,13 +96,14 @@ async def open_pages(
     *,
     name: str = "here",
     may_write: bool = True,
+    endpoints: str = URL,
     flags: Sequence[str] = (),
     network: Network | None = None,
     is_monitored: bool = True,
 ) -> AsyncIterator[Browser]:
     """A page for the cluster at that network; without one, for a new member."""
     console = Console(BytesIO(), BytesIO(), BytesIO(), {})
-    parsed = parse_flags(GLOBAL, ["--endpoints", URL, *flags])
+    parsed = parse_flags(GLOBAL, ["--endpoints", endpoints, *flags])
     async with AsyncExitStack() as stack:
         if network is None:
             network = MemoryNetwork()

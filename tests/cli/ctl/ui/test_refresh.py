@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 import time
 
 import pytest
 
 from tests.cli.ctl.jobs.samples import make_dead, run_job
-from tests.cli.ctl.ui.browser import BrowserProcess, Page
-from tests.cli.ctl.ui.scene import Scene, go
-from tests.interop.processes import clean_environment, running
+from tests.cli.ctl.ui.browser import Page
+from tests.cli.ctl.ui.scene import go, single_member
+from trioetcd import blocking
 
 pytestmark = [pytest.mark.realtime, pytest.mark.timeout(600)]
 
@@ -20,19 +18,10 @@ SELECTED = "getSelection().toString()"
 
 @pytest.fixture(scope="module")
 def scene(tmp_path_factory):
-    home = tmp_path_factory.mktemp("refresh")
-    with running("trioetcd", home / "member") as member:
-        url = f"http://{member.address}"
-        ctl = [sys.executable, "-m", "trioetcd", "ctl", f"--endpoints={url}"]
-        environment = clean_environment(XDG_CONFIG_HOME=str(home))
-        subprocess.run([*ctl, "quota", "set", "all/", "--keys=999"], env=environment, check=True)
-        browser, ui = BrowserProcess(home), [*ctl, "ui", "--write", "--port=0", "--browser=false"]
-        with subprocess.Popen(ui, env=environment, stdout=subprocess.PIPE, text=True) as server:
-            try:
-                yield Scene(browser, server.stdout.readline().strip(), {"default": [url]}, [member])
-            finally:
-                browser.close()
-                server.terminate()
+    with single_member(tmp_path_factory.mktemp("refresh")) as opened:
+        with blocking.open_client(*opened.urls["default"]) as client:
+            client.maintenance.set_quota("all/", max_keys=999)
+        yield opened
 
 
 @pytest.fixture

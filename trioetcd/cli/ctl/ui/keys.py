@@ -39,6 +39,7 @@ from trioetcd.wire.pb import etcdserverpb
 
 SEARCH_KEYS = 1_000  # keys in one read
 MAX_FOUND = 1_000  # matches after which a search stops
+PAGE_VERSIONS = 100  # of a key's history
 EXCERPT = 160  # characters of a value in a list
 LINE = 2_000  # characters of a line that differs
 EDITED_BYTES = 1 << 20  # largest value that can be edited in the page
@@ -127,13 +128,15 @@ async def _read(cluster: Cluster, name: bytes, revision: int) -> KeyValue:
 
 
 async def history(cluster: Cluster, query: Query, send_line: Send) -> None:
-    """All versions that are not compacted, the oldest first."""
-    async for one in KeyHistory(cluster.session, query.key("key")).versions():
+    """The newest versions up to revision `last` (0: the present), in the order of their writes."""
+    kept = KeyHistory(cluster.session, query.key("key"))
+    versions = await kept.newest(PAGE_VERSIONS + 1, last=query.number("last"))
+    for one in versions[-PAGE_VERSIONS:]:
         payload: JSONObject = {"revision": one.revision, "deleted": one.is_delete}
         if not one.is_delete:
             payload = {**facts_of(one.kv), **payload, "text": excerpt(one.kv.value)}
         await send_line(payload)
-    await send_line({"complete": True})
+    await send_line({"complete": True, "more": len(versions) > PAGE_VERSIONS})
 
 
 async def changes(cluster: Cluster, query: Query) -> JSONObject:

@@ -183,6 +183,17 @@ export function notice(kind, title, detail = "", ...actions) {
   return el("div", { class: `notice ${kind}`, role }, el("p", { class: "title" }, title), detail && el("p", {}, detail), ...actions);
 }
 
+// Tens of thousands of rows freeze a tab.  Cards and lists within rows get the smaller limit.
+export const MAX_ROWS = 500;
+export const MAX_NESTED = 100;
+
+/** What `draw` makes of the first items, and a note on the others, which `command` lists. */
+export function bounded(items, most, command, draw) {
+  const rest = items.length - most;
+  const note = rest > 0 && el("p", { class: "omitted muted" }, `and ${rest.toLocaleString("en")} more; see `, el("code", {}, `trioetcd ctl ${command}`));
+  return [draw(items.slice(0, most)), note];
+}
+
 /** A text that can be taken along. */
 export function copyable(text) {
   const button = el("button", { class: "quiet", "aria-label": "Copy", title: "Copy", "data-key": text }, icon("copy"));

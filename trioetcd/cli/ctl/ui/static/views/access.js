@@ -1,7 +1,7 @@
 // Users, roles, and what they may do.  Changes are made on the command line.
 
 import { isAbort, read } from "../api.js";
-import { el, fill, notice } from "../dom.js";
+import { MAX_NESTED, MAX_ROWS, bounded, el, fill, notice } from "../dom.js";
 import { address } from "../places.js";
 import { visible } from "../text.js";
 
@@ -22,13 +22,15 @@ export async function access({ cluster, main, signal }) {
 }
 
 function users(all) {
-  const rows = all.map(({ name, roles: has }) => el("li", {}, el("strong", {}, el("bdi", {}, visible(name))), has.length ? has.map((role) => el("span", { class: "tag" }, visible(role))) : el("span", { class: "muted" }, "no role")));
-  return el("section", { class: "card" }, el("h2", {}, "Users"), rows.length ? el("ul", { class: "plain" }, rows) : el("p", { class: "muted" }, "There are none."));
+  const tags = (names) => names.map((role) => el("span", { class: "tag" }, visible(role)));
+  const row = ({ name, roles: has }) => el("li", {}, el("strong", {}, el("bdi", {}, visible(name))), has.length ? bounded(has, MAX_NESTED, "user get", tags) : el("span", { class: "muted" }, "no role"));
+  return el("section", { class: "card" }, el("h2", {}, "Users"), all.length ? bounded(all, MAX_ROWS, "user list", (some) => el("ul", { class: "plain" }, some.map(row))) : el("p", { class: "muted" }, "There are none."));
 }
 
 function roles(all, cluster) {
-  const rows = all.map(({ name, permissions }) => el("li", {}, el("strong", {}, el("bdi", {}, visible(name))), el("ul", { class: "plain" }, permissions.map((one) => permission(one, cluster)), name === "root" && el("li", { class: "muted" }, "everything"))));
-  return el("section", { class: "card" }, el("h2", {}, "Roles"), rows.length ? el("ul", { class: "plain" }, rows) : el("p", { class: "muted" }, "There are none."));
+  const list = (name) => (some) => el("ul", { class: "plain" }, some.map((one) => permission(one, cluster)), name === "root" && el("li", { class: "muted" }, "everything"));
+  const row = ({ name, permissions }) => el("li", {}, el("strong", {}, el("bdi", {}, visible(name))), bounded(permissions, MAX_NESTED, "role get", list(name)));
+  return el("section", { class: "card" }, el("h2", {}, "Roles"), all.length ? bounded(all, MAX_ROWS, "role list", (some) => el("ul", { class: "plain" }, some.map(row))) : el("p", { class: "muted" }, "There are none."));
 }
 
 function permission({ access: kind, keys }, cluster) {

@@ -6,9 +6,10 @@ import { go } from "../places.js";
 import { brief, moment, number, since, size } from "../text.js";
 import { undoForm } from "./undo.js";
 
-const ASKED_REVISIONS = 500; // in one request
-
-/** `parameters`: old and new, the revisions that are compared; without them, the last two. */
+/**
+ * One page of versions, the newest first.  `parameters`: last, the revision up to which they are
+ * shown; old and new, the revisions that are compared, by default the newest two of the page.
+ */
 export async function showHistory({ cluster, parameters, body, signal, key, to, write, again }) {
   const rows = el("tbody", {});
   const words = el("p", { class: "muted", role: "status" }, "Reading the history…");
@@ -18,8 +19,10 @@ export async function showHistory({ cluster, parameters, body, signal, key, to, 
   const reasons = el("div", { class: "muted reasons" });
   fill(body, difference, el("div", { class: "scroll" }, table), reasons, words);
   const versions = [];
+  let hasOlder = false;
   try {
-    for await (const told of stream(cluster, "history", { key }, signal)) {
+    for await (const told of stream(cluster, "history", { key, last: parameters.last }, signal)) {
+      hasOlder = told.more;
       if (told.complete) break;
       versions.push(told);
       rows.prepend(row(told, to));
@@ -28,7 +31,9 @@ export async function showHistory({ cluster, parameters, body, signal, key, to, 
     if (!isAbort(error)) words.replaceWith(notice("error", "The history cannot be read", error.message));
     return;
   }
-  words.textContent = versions.length ? "Older versions were compacted, or there are none." : "No history was found for this key.";
+  const pageLink = (text, last) => el("a", { class: "button small", href: to({ tab: "history", last, old: parameters.old, new: parameters.new }) }, text);
+  const end = versions.length ? "Older versions were compacted, or there are none." : "No history was found for this key.";
+  fill(words, parameters.last && [pageLink("Newest versions"), " "], hasOlder ? pageLink("Older versions", versions[0].revision - 1) : end);
   const last = versions.at(-1)?.revision;
   const newer = Number(parameters.new ?? last);
   const older = Number(parameters.old ?? versions.at(-2)?.revision ?? newer);
@@ -38,12 +43,13 @@ export async function showHistory({ cluster, parameters, body, signal, key, to, 
   }
   rows.addEventListener("change", () => {
     const chosen = (name) => rows.querySelector(`input[name=${name}]:checked`)?.value;
-    go(to({ tab: "history", old: chosen("old"), new: chosen("new") }));
+    go(to({ tab: "history", last: parameters.last, old: chosen("old") ?? older, new: chosen("new") ?? newer }));
   });
   // Just before the version that followed the old one: other keys of a prefix may be younger than that.
-  const next = versions.find((one) => one.revision > older)?.revision ?? last;
+  const isOnAnotherPage = (hasOlder && older < versions[0].revision) || (parameters.last && older >= last);
+  const next = isOnAnotherPage ? older + 1 : (versions.find((one) => one.revision > older)?.revision ?? last);
   if (versions.length) difference.after(undoForm({ cluster, signal, write }, key, next - 1, again));
-  addChanges(rows, reasons, { cluster, key, signal }, versions);
+  if (versions.length) addChanges(rows, reasons, { cluster, key, signal }, versions);
   if (versions.length) await compare(difference, cluster, key, older, newer, signal);
 }
 
@@ -57,18 +63,16 @@ function row(told, to) {
   return el("tr", { "data-revision": revision }, choice("old"), choice("new"), el("td", {}, link), el("td", {}, el("div", { class: "when" }), el("div", { class: "who" })), rest);
 }
 
-/** Fill in when and by whom each version was made, the newest first, and say why anything is unknown. */
+/** Fill in when and by whom each version was made, and say why anything is unknown. */
 async function addChanges(rows, reasons, { cluster, key, signal }, versions) {
   const rowOf = new Map([...rows.children].map((row) => [Number(row.dataset.revision), row]));
   const whys = new Set();
   try {
-    for (let end = versions.length; end > 0; end -= ASKED_REVISIONS) {
-      const revision = versions.slice(Math.max(end - ASKED_REVISIONS, 0), end).map((one) => one.revision);
-      for (const told of (await read(cluster, "changes", { key, revision }, signal)).changes) {
-        fillChange(rowOf.get(told.revision), told);
-        if (told.time_unknown === told.user_unknown && told.time_unknown) whys.add(`Time and user unknown: ${told.time_unknown}.`);
-        else for (const [what, why] of [["Time", told.time_unknown], ["User", told.user_unknown]]) if (why) whys.add(`${what} unknown: ${why}.`);
-      }
+    const revision = versions.map((one) => one.revision);
+    for (const told of (await read(cluster, "changes", { key, revision }, signal)).changes) {
+      fillChange(rowOf.get(told.revision), told);
+      if (told.time_unknown === told.user_unknown && told.time_unknown) whys.add(`Time and user unknown: ${told.time_unknown}.`);
+      else for (const [what, why] of [["Time", told.time_unknown], ["User", told.user_unknown]]) if (why) whys.add(`${what} unknown: ${why}.`);
     }
   } catch (error) {
     if (isAbort(error)) return;

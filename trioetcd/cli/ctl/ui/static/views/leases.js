@@ -1,7 +1,7 @@
 // Who holds what, for how long, and who waits.
 
 import { isAbort, read } from "../api.js";
-import { el, fill, notice, patch } from "../dom.js";
+import { MAX_NESTED, bounded, el, fill, notice, patch } from "../dom.js";
 import { follow } from "./overview.js";
 import { address } from "../places.js";
 import { brief, duration, number, plural, since, visible } from "../text.js";
@@ -27,7 +27,7 @@ export function leases({ cluster, main, signal }) {
 
 function locks({ locks: lines }, cluster, times) {
   if (!lines.length) return notice("empty", "No locks are held", "Locks, semaphores and elections appear here while a client holds them or waits for them.");
-  return el("section", { "aria-label": "Locks and elections", class: "columns locks" }, lines.map((line) => lock(line, cluster, times)));
+  return bounded(lines, MAX_NESTED, "locks", (some) => el("section", { "aria-label": "Locks and elections", class: "columns locks" }, some.map((line) => lock(line, cluster, times))));
 }
 
 function lock({ name, places, count }, cluster, times) {

@@ -1,7 +1,7 @@
 // Ways to other prefixes: up to the outer ones, and on to those that the user may read.
 // `to` gives the address of a prefix.
 
-import { el, notice } from "../dom.js";
+import { MAX_ROWS, bounded, el, notice } from "../dom.js";
 import { brief } from "../text.js";
 
 /** A link for each level of a prefix.  Separators at the start of a level belong to its name. */
@@ -23,6 +23,7 @@ export const onlyReadable = (error) => (error.told?.readable?.length === 1 ? err
 
 /** The prefixes to choose from in place of a forbidden one; null if there are none. */
 export function deniedNotice(error, to) {
-  const links = (error.told?.readable ?? []).map((prefix) => el("a", { class: "button", href: to(prefix) }, el("bdi", {}, brief(prefix))));
-  return links.length ? notice("empty", "You may read only some prefixes", "Choose one:", ...links) : null;
+  const readable = error.told?.readable ?? [];
+  const links = (some) => some.map((prefix) => el("a", { class: "button", href: to(prefix) }, el("bdi", {}, brief(prefix))));
+  return readable.length ? notice("empty", "You may read only some prefixes", "Choose one:", bounded(readable, MAX_ROWS, "role get", links)) : null;
 }

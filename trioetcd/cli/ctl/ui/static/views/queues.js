@@ -1,7 +1,7 @@
 // Queues with their items, and the dead letters of one.  With --write these can be requeued or discarded.
 
 import { read } from "../api.js";
-import { el, notice } from "../dom.js";
+import { MAX_ROWS, bounded, el, notice } from "../dom.js";
 import { errorText, jobView, quoted, table, time } from "./jobs.js";
 import { address } from "../places.js";
 import { duration, number, size } from "../text.js";
@@ -9,7 +9,7 @@ import { duration, number, size } from "../text.js";
 export function queues(place) {
   const { cluster, parameters, signal } = place;
   const load = () => Promise.all([read(cluster, "queues", parameters, signal), parameters.name && read(cluster, "dead-letters", parameters, signal)]);
-  jobView(place, "queues", "Queues", load, ([listed, dead], button) => [counts(listed.queues, place), dead && deadLetters(dead, place, button)]);
+  jobView(place, "queues", "Queues", load, ([listed, dead], button) => [bounded(listed.queues, MAX_ROWS, "queue list", (some) => counts(some, place)), dead && deadLetters(dead, place, button)]);
 }
 
 function counts(all, { cluster, parameters: { namespace } }) {

@@ -1,7 +1,7 @@
 // Quotas per prefix: limits and use.  With --write they can be set and removed.
 
 import { change, isAbort, read } from "../api.js";
-import { el, fill, notice, patch } from "../dom.js";
+import { MAX_ROWS, bounded, el, fill, notice, patch } from "../dom.js";
 import { follow } from "./overview.js";
 import { address } from "../places.js";
 import { number, size, visible } from "../text.js";
@@ -14,7 +14,8 @@ export function quotas({ cluster, main, signal, write }) {
 
   async function refresh() {
     try {
-      patch(body, table(await read(cluster, "quotas", {}, signal), cluster, write && submit));
+      const { supported, quotas: all = [] } = await read(cluster, "quotas", {}, signal);
+      patch(body, bounded(all, MAX_ROWS, "quota list", (some) => table(supported, some, cluster, write && submit)));
     } catch (error) {
       if (!isAbort(error)) patch(body, notice("error", "The quotas cannot be read", error.message));
     }
@@ -34,7 +35,7 @@ export function quotas({ cluster, main, signal, write }) {
   follow(signal, REFRESH_MS, refresh);
 }
 
-function table({ supported, quotas: all }, cluster, submit) {
+function table(supported, all, cluster, submit) {
   if (!supported) return notice("empty", "This cluster has no quotas", "They need trioetcd 0.2.0 or later on every member.");
   if (!all.length) return notice("empty", "No prefix has a quota", "To set one:", el("code", {}, "trioetcd ctl quota set PREFIX --bytes 100MiB --keys 10000"));
   const columns = ["Prefix", "Bytes", "Keys", ...(submit ? ["Change"] : [])];

@@ -1,7 +1,7 @@
 // Schedules with their last runs.  With --write they can be paused, resumed and run.
 
 import { read } from "../api.js";
-import { el, notice } from "../dom.js";
+import { MAX_NESTED, bounded, el, notice } from "../dom.js";
 import { errorText, jobView, quoted, table, time } from "./jobs.js";
 import { address } from "../places.js";
 import { duration, milliseconds } from "../text.js";
@@ -14,7 +14,7 @@ export function schedules(place) {
   const load = () => read(place.cluster, "schedules", place.parameters, place.signal);
   jobView(place, "schedules", "Schedules", load, ({ schedules: all }, button) => {
     if (!all.length) return notice("empty", "No schedule is listed here", "If you expect one, enter its name or its namespace above.");
-    return all.map((one) => card(one, place, button));
+    return bounded(all, MAX_NESTED, "schedule list", (some) => some.map((one) => card(one, place, button)));
   });
 }
 

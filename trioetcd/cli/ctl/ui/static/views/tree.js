@@ -8,6 +8,8 @@ import { address, go, here } from "../places.js";
 import { deniedNotice, onlyReadable } from "./prefixes.js";
 import { brief, number, visible } from "../text.js";
 
+const MAX_ENTRIES = 2000; // of one folder; after so many, the next ones take their place
+
 export function makeTree({ cluster, prefix, signal }) {
   const root = el("ul", { class: "tree", role: "tree", "aria-label": `Keys under ${visible(prefix) || "the top"}` });
   const unseen = new IntersectionObserver((rows) => {
@@ -34,7 +36,11 @@ export function makeTree({ cluster, prefix, signal }) {
     }
     waiting.remove();
     parent.append(...told.entries.map((entry) => row(entry, path, depth)));
-    if (told.rest) {
+    if (told.rest && parent.children.length >= MAX_ENTRIES) {
+      const turn = (text, onclick) => el("li", { role: "none" }, el("button", { class: "small", onclick }, text));
+      const first = turn("Show the first keys", () => (fill(parent), load(parent, path, depth)));
+      parent.append(turn("Show the next keys", () => (fill(parent, first), first.scrollIntoView({ block: "nearest" }), load(parent, path, depth, told.rest, told.revision))));
+    } else if (told.rest) {
       const more = el("li", { class: "waiting", role: "none" }, "Reading more keys…");
       more.more = () => {
         unseen.unobserve(more);
