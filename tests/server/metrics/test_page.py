@@ -344,8 +344,8 @@ async def test_long_steps_show_by_kind(mock_clock, monkeypatch, is_large):
             etcdserverpb.HashKVResponse,
         )
         found = await scrape(node)
-    assert found.total("trioetcd_long_steps_total", "reads") == 1
-    assert round(found.total("trioetcd_longest_step_seconds", "reads"), 6) == 0.25
+    assert found.total("trioetcd_long_steps_total", "scans") == 1
+    assert round(found.total("trioetcd_longest_step_seconds", "scans"), 6) == 0.25
 
 
 def request_counts(found: Scrape) -> dict[tuple[str, str], float]:

@@ -421,10 +421,11 @@ def test_a_tls_failure_is_not_merged_with_a_member_that_is_down():
 @pytest.mark.slow
 def test_every_kind_of_long_step_has_its_advice():
     """Those that are counted anywhere in the server."""
+    counted = r'(?:steps(?:\(\))?\.ended\(\s*|read_through\(.*, )"(\w+)"'
     told = {
         kind
         for path in sources("wire", "actors", "trioetcd")
-        for kind in re.findall(r'steps\.ended\(\s*"(\w+)"', (ROOT / path).read_text())
+        for kind in re.findall(counted, (ROOT / path).read_text())
     }
     assert told == set(KINDS)
 

@@ -42,6 +42,7 @@ LEADER_CHANGES = "etcd_server_leader_changes_seen_total"
 MANY_LEADER_CHANGES, LEADER_CHANGE_SECONDS = 4, 900.0
 THROTTLED_SECONDS = 1.0  # any client waits now and then
 _FASTER_DISK = "# give the member a faster disk, or one that no other program uses"
+_MORE_MEMORY = "# give the member enough memory to cache its whole database"
 
 KINDS = {
     "calls": (
@@ -60,8 +61,9 @@ KINDS = {
     "commits": ("writing to the database", "# write smaller values, or fewer of them a second"),
     "scrub": (
         "reading the database to verify it",
-        "# give the member enough memory to cache its whole database",
+        _MORE_MEMORY,
     ),
+    "scans": ("scanning the store, as for a hash or a snapshot", _MORE_MEMORY),
     "watches": (
         "sending events to watchers",
         "# share one watch among many readers, or watch prefixes that change less often",

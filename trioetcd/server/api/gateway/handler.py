@@ -179,8 +179,9 @@ class Gateway:
 
     async def _in_turns(self, limiter: FairLimiter, context: Context, work: Slices[None]) -> None:
         client = self._clients.of(context)
+        kind = "calls" if limiter is self._decoders else "reads"
         async with limiter.slot(client):
-            await sliced_work.in_turns(work, client)
+            await sliced_work.in_turns(work, client, kind)
 
     def refuse_body(self, limit: int) -> HTTPResponse:
         """The response to a request whose body is longer than `limit` bytes."""

@@ -390,7 +390,9 @@ class _LongReads:
             async with self._slots.slot(read.client):
                 if not reply.done:
                     began = trio.current_time()
-                    await read_through(lambda: not call.closed and cursor.step(), read.client)
+                    await read_through(
+                        lambda: not call.closed and cursor.step(), read.client, "reads"
+                    )
                     self._finished(call, cursor, trio.current_time() - began)
                 if not call.closed:
                     read.finish(call, cursor)

@@ -1,4 +1,8 @@
-"""Runs a client's long work in slices, each in the client's turn (see `clients.py`)."""
+"""Runs a client's long work in slices, each in the client's turn (see `clients.py`).
+
+A slice that takes too long is counted under its `kind`, from which `doctor` derives its advice:
+"reads" for what clients list, "calls" for decoding, and "scans" for passes over the whole store.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ from trioetcd.wire.support.timing import long_steps
 T = TypeVar("T")
 
 
-async def run_slice(step: Callable[[], T], client: Client) -> T:
+async def run_slice(step: Callable[[], T], client: Client, kind: str = "scans") -> T:
     """Call `step` in the client's turn, and charge its time to the client."""
     await client.turn()
     steps, began = long_steps(), trio.current_time()
@@ -22,16 +26,16 @@ async def run_slice(step: Callable[[], T], client: Client) -> T:
         return step()
     finally:
         client.used += trio.current_time() - began
-        steps.ended("reads", began)
+        steps.ended(kind, began)
 
 
-async def read_through(step: Callable[[], bool], client: Client) -> None:
+async def read_through(step: Callable[[], bool], client: Client, kind: str = "scans") -> None:
     """Call `step` until it returns False."""
-    while await run_slice(step, client):
+    while await run_slice(step, client, kind):
         pass
 
 
-async def in_turns(work: Slices[T], client: Client) -> T:
+async def in_turns(work: Slices[T], client: Client, kind: str = "scans") -> T:
     """Run an iterator to its end, one item in each turn; return its value."""
     results: list[T] = []
 
@@ -42,5 +46,5 @@ async def in_turns(work: Slices[T], client: Client) -> T:
             results.append(end.value)
         return not results
 
-    await read_through(step, client)
+    await read_through(step, client, kind)
     return results[0]

@@ -148,7 +148,7 @@ class KVService:
             for call, txn, facts, work in txns:
                 try:
                     if not call.closed:
-                        await in_turns(work, self._reads.clients.of(call.context))
+                        await in_turns(work, self._reads.clients.of(call.context), "calls")
                         call.next_step = partial(self._accept_txn, txn, facts)
                 except EtcdError as refusal:
                     call.refuse(refusal)

@@ -179,7 +179,7 @@ class MaintenanceService:
         began = trio.current_time()
         must_wait = began - batch.began > READ_SECONDS or self._reads.is_lagging_leader
         found = None if must_wait else short_hash(self._store, revision)
-        long_steps().ended("reads", began)
+        long_steps().ended("scans", began)
         if found is None:
             self._dispatcher.finish_in_task(call, partial(self._long_hash_kv, revision))
             return

@@ -58,7 +58,7 @@ class RangeStream:
             async with background_tasks() as nursery:
                 nursery.start_soon(_cancel_if_compacted, cursor, nursery.cancel_scope)
                 while not cursor.is_last:
-                    await read_through(cursor.step, client)
+                    await read_through(cursor.step, client, "reads")
                     self._permissions.recheck(who)
                     header = self._header(cursor.current) if cursor.is_last else b""
                     await send_unless_stalled(stream, _chunk(header + cursor.take_chunk()))
