@@ -124,6 +124,29 @@ groups:
           summary: "too many voters are down or out of disk space; not even deletions work"
           remedy: "start the members that are down, or enlarge the full disks; trioetcd ctl doctor names them"
 
+      # The histograms of EtcdSlowLog count a sync only when it returns.
+      - alert: EtcdDiskStalled
+        expr: max by (instance) (trioetcd_disk_stalled_seconds{job="etcd"}) > 5
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "a disk of {{ $labels.instance }} hangs or fails"
+          remedy: "check its disk or volume, and stop no other member until it responds"
+
+      # The others' index is from a while ago, because members are not scraped at the same moment.
+      - alert: EtcdMemberStuck
+        expr: |
+          etcd_server_proposals_applied_total{job="etcd"}
+            < scalar(max(min_over_time(etcd_server_proposals_applied_total{job="etcd"}[2m])))
+          and changes(etcd_server_proposals_applied_total{job="etcd"}[2m]) == 0
+          and etcd_server_has_leader{job="etcd"} == 1
+          unless on (instance) (trioetcd_disk_stalled_seconds{job="etcd"} > 5 or trioetcd_disk_aside{job="etcd"} > 0)
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} knows a leader, but does not apply what the others have applied"
+          remedy: "trioetcd ctl doctor; stop no other member until it has caught up"
+
       - alert: EtcdDiskNotMeasured
         expr: trioetcd_disk_check_failed{job="etcd"} > 0
         for: 5m
@@ -253,7 +276,10 @@ groups:
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: "the continuous backup is more than a minute behind, or no leader writes it"
+          # The leader is not a label, because each election would then restart the alert.
+          summary: >-
+            {{ with query `trioetcd_backup_lag_seconds{job="etcd"}` }}the continuous backup of
+            {{ . | first | label "instance" }} is more than a minute behind{{ else }}no leader writes the continuous backup{{ end }}
           remedy: "trioetcd ctl doctor"
 
       # A voter fails its own check, or has another destination or key than the leader, or has

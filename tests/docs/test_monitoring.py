@@ -21,6 +21,7 @@ from trioetcd.actors.apply.alarms import DISKS, NOSPACE
 from trioetcd.actors.backup.archive import open_archive
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.wal.disk import Space
+from trioetcd.server.metrics.disk_probe import DiskProbe
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import Transport
 from trioetcd.server.peer.protocol import Objection
@@ -49,6 +50,8 @@ async def test_every_metric_is_there(autojump_clock, monkeypatch, tmp_path):
     monkeypatch.setattr("tests.server.peer.cluster.Seams", partial(Seams, backup=backup))
     monkeypatch.setattr(Transport, "reload_failures", lambda _: {"ca.pem"})
     monkeypatch.setattr(Transport, "expiries", lambda _: {"ca.pem": 1.0})
+    monkeypatch.setattr("trioetcd.server.metrics.page.RealDisk", object)
+    monkeypatch.setattr(DiskProbe, "stalled_seconds", lambda _: 0.0)
     space = Space(1 << 40, 1 << 40, 0)
     monkeypatch.setattr(DiskSpace, "usage", lambda _: Usage(space, space, 0, 0, 0, 0))
     async with three_members() as cluster:
@@ -108,6 +111,14 @@ def third_member(*active: int, known: int = 1) -> dict[str, str]:
         found |= series("etcd_network_active_peers", f"{value}+0", *labels)
         found |= series("etcd_network_known_peers", f"{known}+0", *labels)
     return found
+
+
+def applied(own: str, other: str) -> dict[str, str]:
+    name, has_leader = (
+        "etcd_server_proposals_applied_total",
+        series("etcd_server_has_leader", "1+0"),
+    )
+    return series(name, own) | series(name, other, instance="m2") | has_leader
 
 
 def expiry(days: int) -> dict[str, str]:
@@ -233,6 +244,11 @@ FAULTS = [
         6,
         {"EtcdCertificateExpiresSoon": "warning", "EtcdCertificateExpiring": "critical"},
     ),
+    (series("trioetcd_disk_stalled_seconds", "0+60"), 3, {"EtcdDiskStalled": "critical"}),
+    (series("trioetcd_disk_stalled_seconds", "0.1+0"), 3, {}),
+    (applied("7+0", "8+0"), 6, {"EtcdMemberStuck": "warning"}),
+    (applied("7+0", "7+0"), 6, {}),
+    (applied("7+1", "9000+0"), 6, {}),  # it is catching up
     (series("trioetcd_disk_check_failed", "1+0"), 6, {"EtcdDiskNotMeasured": "warning"}),
     (series("trioetcd_tls_reload_failed", "1+0"), 6, {"EtcdCertificateReloadFailed": "critical"}),
     (series("trioetcd_backup_lag_seconds", "0+60"), 6, {"EtcdBackupStopped": "critical"}),

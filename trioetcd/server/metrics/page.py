@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.server.metrics import backup, healing, member, peers, process, rpc, storage
+from trioetcd.server.metrics.disk_probe import DiskProbe
 from trioetcd.server.metrics.families import CONTENT_TYPE, Family, counter, gauge, render
 from trioetcd.server.metrics.member import Health
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
@@ -35,6 +37,12 @@ class MetricsPage:
         self._reload_failures = reload_failures
         self._expiries = expiries
         self._scrapes = 0
+        directories = {"data": parts.snapshot_directory, "wal": parts.log_writer.directory}
+        self._disk_probes = {
+            name: DiskProbe(parts.disk, directory)
+            for name, directory in directories.items()
+            if isinstance(parts.disk, RealDisk)
+        }
 
     async def __call__(self, request: HTTPRequest) -> HTTPResponse:
         """Written in steps of less than a millisecond, so that scrapes do not delay calls."""
@@ -83,6 +91,7 @@ class MetricsPage:
     def _storage(self) -> Iterator[Family]:
         parts, maintenance = self._parts, self._services.maintenance
         yield from storage.disks(parts.disk_space, parts.gate.is_aside, parts.monitor.steps_aside)
+        yield storage.disk_stalls(self._disk_probes)
         yield from storage.auto_reclaim(parts.reclaimer.actions)
         yield from storage.log(parts.wal, parts.log_writer.written_bytes, parts.snapshotter.saves)
         yield from storage.database(

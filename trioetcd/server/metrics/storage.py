@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from trioetcd.actors.watch.hub import WatchSet
     from trioetcd.server.api.observe.request_times import RequestTimes
     from trioetcd.server.api.services.maintenance import MaintenanceService
+    from trioetcd.server.metrics.disk_probe import DiskProbe
     from trioetcd.server.node.duties.comparison import Comparison
     from trioetcd.server.storage.disk_space import DiskSpace
     from trioetcd.server.storage.repair import Repair
@@ -53,6 +54,13 @@ def disks(measured: DiskSpace, is_aside: bool, steps_aside: int) -> Iterator[Fam
     )
     yield gauge(f"{disk}_aside", "Whether it has stopped writing for lack of space.", is_aside)
     yield counter(f"{disk}_aside_total", "How often it has stopped writing.", steps_aside)
+
+
+def disk_stalls(probes: Mapping[str, DiskProbe]) -> Family:
+    stalls = gauge("trioetcd_disk_stalled_seconds", "Time for which a probe's write has hung.")
+    for directory, probe in probes.items():
+        stalls.add(probe.stalled_seconds(), directory=directory)
+    return stalls
 
 
 def auto_reclaim(counts: Mapping[str, int]) -> Iterator[Family]:
