@@ -112,6 +112,16 @@ async def status_of(session: Session, endpoint: str) -> etcdserverpb.StatusRespo
     )
 
 
+async def alarms_of(session: Session, endpoint: str) -> etcdserverpb.AlarmResponse:
+    """Like a write, this request passes through the log.  Raises EtcdError or CommandFailed."""
+    return await session.call_at(
+        endpoint,
+        "/etcdserverpb.Maintenance/Alarm",
+        etcdserverpb.AlarmRequest(),
+        etcdserverpb.AlarmResponse,
+    )
+
+
 async def ask_each(
     invocation: Invocation, what: str, ask: Callable[[str], Awaitable[A]]
 ) -> tuple[list[tuple[str, A]], str]:

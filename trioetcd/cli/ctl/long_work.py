@@ -2,19 +2,21 @@
 
 The default of --command-timeout is there to notice a cluster that does not serve.  So for these
 calls it applies to a small probe instead, and the user sees the time that has passed.  A limit that
-the user has set applies to the call itself.
+the user has set applies to the call itself.  `watchdog.py` notices a member that passes the probes
+and does no work.
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 from math import inf
 from typing import TYPE_CHECKING
 
 import trio
 
 from trioetcd.cli.ctl.session import A, Session, error_text
+from trioetcd.cli.ctl.watchdog import unless_stalled
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.progress import Progress
 from trioetcd.client.errors import MaybeApplied
@@ -44,7 +46,7 @@ async def long_call(
     is_write: bool = False,
 ) -> A:
     """Like `Session.call`; `what` names the work for the user."""
-    async with long_work(session, what, is_read=not is_write, is_write=is_write):
+    async with long_work(session, what, path=path, is_read=not is_write, is_write=is_write):
         return await session.call(path, request, kind, is_write=is_write, seconds=inf)
 
 
@@ -63,7 +65,7 @@ async def long_call_at(
     with suppress(EtcdError):  # HTTP would not show that a login waits for a leader
         status = etcdserverpb.StatusRequest()
         await session.call_at(endpoint, _STATUS, status, etcdserverpb.StatusResponse)
-    async with long_work(session, what, endpoint, max_seconds):
+    async with long_work(session, what, endpoint, max_seconds, path=path):
         return await session.call_at(endpoint, path, request, kind, inf)
 
 
@@ -74,10 +76,14 @@ async def long_work(
     endpoint: str = "",
     max_seconds: float = MAX_SECONDS,
     *,
+    path: str = "",
     is_read: bool = False,
     is_write: bool = False,
 ) -> AsyncIterator[None]:
-    """Like `Session.limit`, but each response of the cluster or `endpoint` restarts the default."""
+    """Like `Session.limit`, but each response of the cluster or `endpoint` restarts the default.
+
+    `path` is that of the block's call, by which the watchdog finds the member that has it.
+    """
     if not endpoint:
         await session.client()  # it has to be opened outside of any cancel scope
     seconds = inf if session.has_own_limit else session.parsed.seconds("command-timeout")
@@ -93,11 +99,17 @@ async def long_work(
                     has_responded, patience.deadline = True, trio.current_time() + seconds
         limit.cancel()
 
+    endpoints = [endpoint] if endpoint else session.endpoints
+    # A member that serves the probes of a read needs no more than that.
+    watchdog = (
+        nullcontext() if is_read else unless_stalled(session, endpoints, path.rpartition("/")[2])
+    )
     try:
         with session.limit(0 if session.has_own_limit else max_seconds, endpoint) as limit:
             async with (
                 elapsed_time(session, what, is_logged=not session.has_own_limit),
                 background_tasks(probe),
+                watchdog,
             ):
                 yield
     except (CommandFailed, MaybeApplied) as error:

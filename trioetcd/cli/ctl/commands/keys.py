@@ -19,6 +19,7 @@ from trioetcd.cli.ctl.output import simple
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import delete_rows, put_rows, range_rows
 from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.ctl.watchdog import unless_stalled
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.client.values import ALL, prefix_range
@@ -263,7 +264,10 @@ async def compaction(invocation: Invocation) -> None:
     path, kind = f"{_KV}/Compact", etcdserverpb.CompactionResponse
     if request.physical and not session.has_own_limit:
         await session.client()
-        async with elapsed_time(session, "compacting"):
+        async with (
+            elapsed_time(session, "compacting"),
+            unless_stalled(session, session.endpoints, "Compact"),
+        ):
             await session.call(path, request, kind, is_write=True, seconds=inf)
     else:
         await long_call(session, "compacting", path, request, kind, is_write=True)

@@ -14,8 +14,10 @@ from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, Status, status_o
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli.console import ProgressBar
 from trioetcd.cli.ctl.command import Command, Invocation
+from trioetcd.cli.ctl.endpoints import reason_of
 from trioetcd.cli.ctl.output.answer import Answer
-from trioetcd.cli.ctl.session import TIMED_OUT, check_style, error_text
+from trioetcd.cli.ctl.session import TIMED_OUT, check_style
+from trioetcd.cli.ctl.watchdog import unless_stalled
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import Table
 from trioetcd.cli.util.command import Invocation as OfflineInvocation
@@ -33,7 +35,7 @@ _COLUMNS = ("hash", "revision", "total keys", "total size")  # as in etcdctl up 
 
 
 async def save(invocation: Invocation) -> None:
-    """Save a snapshot; there is no time limit unless the user has set one."""
+    """Save a snapshot; while it advances, only a limit that the user has set applies."""
     session = invocation.session
     named = "" if session.style.layout == "3.5" else " <filename>"
     path = invocation.only_argument(f"snapshot save expects one argument{named}")
@@ -48,11 +50,17 @@ async def save(invocation: Invocation) -> None:
     if session.has_own_limit:
         limit = trio.move_on_after(max(session.parsed.seconds("command-timeout"), 0))
     version = ""
+
+    def report(done: int, total: int) -> None:
+        bar.reach(done, total)
+        watchdog.note_progress()
+
     try:
         with ProgressBar(session.console, 0, show=show_size) as bar, limit:
-            version = (await client.maintenance.save_snapshot(path, progress=bar.reach)).version
-    except EtcdError as error:
-        raise CommandFailed(error_text(error), Exit.INTERRUPTED) from error
+            async with unless_stalled(session, session.endpoints) as watchdog:
+                version = (await client.maintenance.save_snapshot(path, progress=report)).version
+    except (EtcdError, CommandFailed) as error:
+        raise CommandFailed(reason_of(error), Exit.INTERRUPTED) from error
     except OSError as error:
         part = f"{path}.part"
         why = f"could not write {path} ({reason(error)})"

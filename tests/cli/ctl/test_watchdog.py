@@ -1,0 +1,76 @@
+"""Long work ends at a stalled member, and continues at a slow one."""
+
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from tests.cli.ctl.delays import delay
+from tests.cli.ctl.doctor.advice.operator import Operator, operate
+from tests.cli.ctl.terminal import open_terminal
+from trioetcd.cli.ctl.watchdog import DISK_STALL, STALL_SECONDS, STALLED
+from trioetcd.cli.errors import Exit
+from trioetcd.client.maintenance import Maintenance
+from trioetcd.server.metrics import storage
+from trioetcd.server.metrics.families import gauge
+from trioetcd.wire.support.tasks import background_tasks
+
+pytestmark = pytest.mark.slow
+LONG = {
+    "defrag": "Defragment",
+    "endpoint hashkv": "HashKV",
+    "compaction 1 --physical": "Compact",
+    "quota set a --keys 5": "Set",
+}
+WORK_SECONDS = 2 * STALL_SECONDS
+
+
+@pytest.mark.parametrize("line", LONG)
+@pytest.mark.parametrize("disk", ["unreported", "slow", "hung", "hung with own limit"])
+async def test_only_a_hung_disk_ends_long_work(line, disk, monkeypatch, autojump_clock):
+    def stalls(_):
+        now = trio.current_time()
+        return gauge(DISK_STALL, "", now % 25 if disk == "slow" else now)
+
+    if disk != "unreported":
+        monkeypatch.setattr(storage, "disk_stalls", stalls)
+    flags = ["--command-timeout=1h"] if "limit" in disk else []
+    async with open_terminal() as terminal:
+        delay(monkeypatch, LONG[line], WORK_SECONDS)
+        done = await terminal.run(*line.split(), *flags)
+    assert (done.status != 0) == (STALLED in done.err) == (disk == "hung"), done
+
+
+async def test_a_defragmentation_may_block_the_member_as_in_etcd(monkeypatch, autojump_clock):
+    async def block() -> None:
+        await trio.sleep(1)
+        for method in ("Status", "Alarm"):
+            delay(monkeypatch, method, WORK_SECONDS)
+
+    async with open_terminal() as terminal, background_tasks(block):
+        delay(monkeypatch, "Defragment", WORK_SECONDS)
+        assert (await terminal.run("defrag")).status == 0
+
+
+@pytest.mark.parametrize(("pause", "status"), [(30, Exit.OK), (90, Exit.INTERRUPTED)])
+async def test_a_download_continues_while_it_advances(pause, status, monkeypatch, autojump_clock):
+    async def download(_, path, progress):
+        for done in range(4):
+            await trio.sleep(pause)
+            progress(done, 4)
+        return SimpleNamespace(version="")
+
+    monkeypatch.setattr(storage, "disk_stalls", lambda _: gauge(DISK_STALL, "", 1000))
+    monkeypatch.setattr(Maintenance, "save_snapshot", download)
+    async with open_terminal() as terminal:
+        assert (await terminal.run("snapshot", "save", "file")).status == status
+
+
+def test_a_stalled_member_does_not_end_the_work_of_another(monkeypatch):
+    async def play(operator: Operator) -> None:
+        await operator.stop("m3")
+        operator.use("m1", "m2", "m3")
+        delay(monkeypatch, "Compact", WORK_SECONDS)
+        assert "compacted" in await operator.ctl("compaction 2 --physical")
+
+    operate(play, heartbeat_interval=1.0, election_timeout=5.0)

@@ -1,0 +1,122 @@
+"""Ends the wait for long work when the member cannot be doing that work.
+
+A member whose disk hangs still responds and knows its leader, so a response proves nothing.
+trioetcd reports in its metrics for how long a disk has been stalled.  etcd and releases before
+0.10.0 do not, so they count as stalled while they have a leader and yet apply no log entry.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from math import inf
+
+import trio
+
+from trioetcd.cli.ctl.endpoints import alarms_of, status_of
+from trioetcd.cli.ctl.monitor.prometheus import Samples, parse
+from trioetcd.cli.ctl.session import TIMED_OUT, Session
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.support.fan_out import ask_all
+from trioetcd.wire.support.tasks import background_tasks
+
+STALL_SECONDS = 60.0  # twice the time after which Linux repeats a request to a disk
+LOOK_SECONDS = 10.0  # between two looks at the members, and before the first
+DISK_STALL = "trioetcd_disk_stalled_seconds"
+STALLED = f"no progress for {STALL_SECONDS:.0f} s; run `trioetcd ctl doctor`"
+_DEFRAGMENT = "Defragment"
+
+
+def disk_stall(metrics: Samples | None) -> float | None:
+    """The seconds for which a member's slowest disk has been stalled; None if it does not say."""
+    return max((metrics or Samples()).values.get(DISK_STALL, {}).values(), default=None)
+
+
+@asynccontextmanager
+async def unless_stalled(
+    session: Session, endpoints: Sequence[str], method: str = ""
+) -> AsyncIterator[Watchdog]:
+    """Watch the block's call of a gRPC method, such as `Compact`, at one of these endpoints.
+
+    A limit that the user has set replaces the watchdog.
+
+    Raises:
+        CommandFailed: the member has been stalled for STALL_SECONDS of the block.
+    """
+    watchdog = Watchdog(session, endpoints, method)
+    if session.has_own_limit:
+        yield watchdog
+        return
+    await watchdog.prepare()
+
+    async def watch() -> None:
+        await watchdog.wait_for_stall()
+        work.cancel()
+
+    with trio.CancelScope() as work:
+        async with background_tasks(watch):
+            yield watchdog
+    if work.cancelled_caught:
+        raise CommandFailed(f"{TIMED_OUT}: {STALLED}")
+
+
+class Watchdog:
+    """Keeps a deadline that moves with each sign of progress."""
+
+    def __init__(self, session: Session, endpoints: Sequence[str], method: str) -> None:
+        self._session = session
+        self._endpoints = endpoints
+        self._method = method
+        self._progress_at = trio.current_time()
+        self._excused: set[str] = set()  # endpoints that apply nothing because of the work itself
+
+    def note_progress(self, seconds_ago: float = 0.0) -> None:
+        self._progress_at = max(self._progress_at, trio.current_time() - seconds_ago)
+
+    async def prepare(self) -> None:
+        """etcd applies nothing while it defragments, so it can be judged only beforehand."""
+        if self._method == _DEFRAGMENT:
+            self._excused = {one for one in self._endpoints if (await self._look(one))[0] < inf}
+
+    async def wait_for_stall(self) -> None:
+        while trio.current_time() < self._progress_at + STALL_SECONDS:
+            before = self._progress_at
+            await trio.sleep(LOOK_SECONDS)
+            if self._progress_at == before:
+                looks = (await ask_all(self._endpoints, self._look)).values()
+                working = [seconds for seconds, may_have_call in looks if may_have_call]
+                self.note_progress(min(working or [seconds for seconds, _ in looks]))
+
+    async def _look(self, endpoint: str) -> tuple[float, bool]:
+        """For how many seconds a member has been stalled, and whether the call may be there."""
+        from trioetcd.cli.ctl.member_http import fetch_page  # slow to import
+
+        metrics = Samples()
+        with suppress(CommandFailed):  # the port may serve only gRPC
+            metrics = parse((await fetch_page(self._session, endpoint, "/metrics")).text)
+        seconds = disk_stall(metrics)
+        if seconds is None:
+            is_stalled = endpoint not in self._excused and await self._applies_nothing(endpoint)
+            seconds = inf if is_stalled else 0.0
+        started, ended = (
+            metrics.number(f"grpc_server_{event}_total", grpc_method=self._method)
+            for event in ("started", "handled")
+        )
+        return seconds, started > ended or not (metrics.values or seconds)
+
+    async def _applies_nothing(self, endpoint: str) -> bool:
+        """Whether a member is silent, or fails to apply a request although it has a leader."""
+        try:
+            before = await status_of(self._session, endpoint)
+            if not before.leader or before.isLearner:
+                return False
+            with suppress(CommandFailed):
+                await alarms_of(self._session, endpoint)
+                return False
+            after = await status_of(self._session, endpoint)
+        except EtcdError:  # such as a missing permission
+            return False
+        except CommandFailed:
+            return True
+        return after.raftAppliedIndex == before.raftAppliedIndex
