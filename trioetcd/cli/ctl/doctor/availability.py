@@ -9,7 +9,7 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
-from trioetcd.cli.ctl.doctor import disk_space, histories, peers
+from trioetcd.cli.ctl.doctor import disk_space, histories, peers, stuck_members
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, grouped, name_of
 from trioetcd.cli.ctl.doctor.mixed_cluster import runs_only_trioetcd
 from trioetcd.cli.ctl.member_http import STARTING
@@ -59,14 +59,19 @@ def answers(one: MemberFacts) -> bool:
 def in_service(facts: ClusterFacts) -> ClusterFacts:
     """The facts without the members and replicas that are reported as not serving."""
     members, replicas = (
-        [one for one in some if _may_serve(one) and not _lacks_leader(one)]
+        [
+            one
+            for one in some
+            if _may_serve(one) and not _lacks_leader(one) and not stuck_members.is_stuck(one, facts)
+        ]
         for some in (facts.members, facts.replicas)
     )
     return replace(facts, members=members, replicas=replicas, unstarted=[])
 
 
 def _may_serve(one: MemberFacts) -> bool:
-    return (not one.error or one.error in _LOGIN_ERRORS) and not disk_space.is_aside(one)
+    has_usable_disk = not (disk_space.is_aside(one) or one.has_hung_disk)
+    return (not one.error or one.error in _LOGIN_ERRORS) and has_usable_disk
 
 
 def _lacks_leader(one: MemberFacts) -> bool:
@@ -92,6 +97,8 @@ def absent_members(facts: ClusterFacts) -> Iterator[Finding]:
     silent = []
     for one in facts.members:
         if not one.error or one.error in _REFUSALS or one.error.startswith(STARTING):
+            continue
+        if one.has_hung_disk:  # a login has waited for it
             continue
         if running := _why_running(one, facts):
             state, *fix = running
@@ -225,7 +232,7 @@ def no_leader(facts: ClusterFacts) -> Iterator[Finding]:
         fix = ("# the cluster has a leader: check the network between their peer URLs", *fix)
     else:
         connect = "# start members until a quorum (more than half) is running and connected"
-        fix = (connect, *fix, _IF_QUORUM_IS_LOST)
+        fix = (connect, *fix) if facts.has_leader else (connect, *fix, _IF_QUORUM_IS_LOST)
     terms = {one: status.raftTerm for one, status in answering_members(facts)}
     [found] = grouped([_leaderless(one, f"term {terms[one]}", fix) for one in waiting])
     yield replace(found, evidence="; ".join((found.evidence, *(one.what for one in dials))))

@@ -19,6 +19,7 @@ from trioetcd.cli.ctl.doctor import (
     peers,
     performance,
     replicas,
+    stuck_members,
 )
 from trioetcd.cli.ctl.doctor.availability import MAY_BE_OLDER
 from trioetcd.cli.ctl.doctor.findings import (
@@ -201,7 +202,15 @@ def _behind(facts: ClusterFacts) -> Iterator[Finding]:
             )
 
 
+def _timeouts(facts: ClusterFacts) -> Iterator[Finding]:
+    """Requests also time out at a member that is still catching up."""
+    behind = {finding.member: finding for finding in _behind(facts)}
+    return (behind.get(finding.member, finding) for finding in stuck_members.timeouts(facts))
+
+
 def _elections(facts: ClusterFacts) -> Iterator[Finding]:
+    if histories.have_split(facts):  # each history has its own leader
+        return
     alive = answering_members(facts)
     leaders = {status.leader for _, status in alive}
     if len(leaders) > 1:
@@ -375,6 +384,8 @@ def _of_members_in_service(facts: ClusterFacts) -> Iterator[Finding]:
 # In the order in which findings of the same severity are shown: first what stops all clients.
 CHECKS: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     availability.absent_members,
+    stuck_members.hung_disks,
+    _timeouts,
     _corrupt,
     disk_space.full,
     disk_space.waiting_repairs,

@@ -18,22 +18,35 @@ from trioetcd.cli.ctl.doctor.findings import Finding, Severity, finding_json, gr
 from trioetcd.cli.ctl.doctor.mixed_cluster import releases
 from trioetcd.cli.ctl.doctor.performance import WATCH_SECONDS, needs_second_look
 from trioetcd.cli.ctl.doctor.replicas import lag_of
+from trioetcd.cli.ctl.doctor.stop_check import check_stop
 from trioetcd.cli.ctl.endpoints import reason_of
-from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, gather_facts, look_again
+from trioetcd.cli.ctl.monitor.cluster_facts import (
+    ClusterFacts,
+    gather_facts,
+    look_again,
+    wait_for_disks,
+)
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.pflag import Flag
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 
 if TYPE_CHECKING:
     from trioetcd.wire.certificates.certificate import Certificate as Parsed
 
+_EXPIRY = "trioetcd_tls_certificate_expiry_timestamp_seconds"
+_EPOCH = datetime.datetime.fromtimestamp(0, datetime.UTC)
+_RENEW = "# renew it with the tool that created it"
+
 
 async def examine(invocation: Invocation, facts: ClusterFacts) -> tuple[list[Finding], Shell]:
     """Findings whose commands can be pasted into the user's shell, and that shell."""
     if facts.has_leader:
         facts.auth_enabled = await _auth_enabled(invocation)
-    found = diagnose(facts, _certificates(invocation, facts), datetime.datetime.now(datetime.UTC))
+    certificates = _certificates(invocation, facts)
+    certificates += _reported_certificates(facts, certificates)
+    found = diagnose(facts, certificates, datetime.datetime.now(datetime.UTC))
     console = invocation.session.console
     program = program_name() if console.is_process else NAME
     shell = shell_of(invocation.parsed, console.environ, program)
@@ -85,6 +98,20 @@ def _certificates(invocation: Invocation, facts: ClusterFacts) -> list[Certifica
     return found
 
 
+def _reported_certificates(facts: ClusterFacts, seen: list[Certificate]) -> list[Certificate]:
+    """The further certificates in the members' metrics, such as those of their peer ports."""
+    found = []
+    for one in facts.members:
+        name = name_of(one)
+        known = {other.ends for other in seen if other.whose == name or not other.is_of_member}
+        for labels, seconds in (one.metrics.values.get(_EXPIRY, {}) if one.metrics else {}).items():
+            ends = _EPOCH + datetime.timedelta(seconds=seconds)
+            if ends not in known:
+                whose = f"{name} in {dict(labels).get('file', '')}"
+                found.append(Certificate(whose, ends, _RENEW, is_of_member=True))
+    return found
+
+
 def _elsewhere(certificate: Parsed) -> str:
     name = shlex.quote(certificate.display_name)
     return (
@@ -99,7 +126,7 @@ def _here(path: str) -> str:
     folder, name = folder or ".", file.removesuffix(".pem")
     needed = {f"{name}.pem", f"{name}-key.pem", "ca.pem", "ca-key.pem"}
     if not needed <= set(RealDisk().list(folder)) or not _is_signed_by(path, f"{folder}/ca.pem"):
-        return "# renew it with the tool that created it"
+        return _RENEW
     return f"trioetcd util certs renew {shlex.quote(name)} --dir {shlex.quote(folder)}"
 
 
@@ -122,7 +149,12 @@ async def doctor(invocation: Invocation) -> None:
     """Print all findings; the exit status is 2 if one is critical, 1 for a warning, else 0."""
     invocation.no_arguments("doctor takes no arguments")
     session = invocation.session
+    session.console.logs_progress = False  # cron mails whatever a check prints
+    if member := invocation.parsed.text("can-stop"):
+        await check_stop(session, member)
+        return
     facts = await gather_facts(session, hashes=True)
+    await wait_for_disks(session, facts)
     await add_contents(session, facts)
     if facts.has_leader and needs_second_look(facts):
         await look_again(session, facts, WATCH_SECONDS)
@@ -163,5 +195,12 @@ COMMANDS = [
         ("doctor",),
         "Reports what is wrong with the cluster, and which command fixes it",
         doctor,
+        flags={
+            "can-stop": Flag(
+                "",
+                "only check that the cluster keeps serving without this member (a name or an ID)",
+                may_be_empty=False,
+            )
+        },
     )
 ]

@@ -16,7 +16,7 @@ _LAST_COPY = "# keep its data, in case the voters are lost; see docs/operate/rec
 
 def findings(facts: ClusterFacts) -> Iterator[Finding]:
     for one in facts.replicas:
-        if trouble := _trouble(one, facts):
+        if not one.has_hung_disk and (trouble := _trouble(one, facts)):
             words, evidence, *fix = trouble
             what = "the replica ", name_of(one), f" {words}"
             yield Finding.about(Severity.WARNING, what, evidence, tuple(fix))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -10,12 +11,13 @@ from itertools import product
 import trio
 
 from trioetcd.actors.cluster.member import Member
-from trioetcd.cli.ctl.endpoints import members, reason_of, status_of
+from trioetcd.cli.ctl.endpoints import alarms_of, members, reason_of, status_of
 from trioetcd.cli.ctl.long_work import long_call_at
 from trioetcd.cli.ctl.member_http import fetch_page, unreachable_reason
 from trioetcd.cli.ctl.monitor.client_stats import ClientStats, clients_of
 from trioetcd.cli.ctl.monitor.prometheus import Samples, parse
 from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.ctl.watchdog import disk_stall
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.errors import (
     Compacted,
@@ -35,6 +37,8 @@ GO = "etcd_server_go_version"  # a metric that only etcd has
 HIDDEN_BY_PROXY = "a gRPC proxy lists itself instead of the members"
 NO_LOGIN = "it has no leader, and a login needs one"
 HASH_SECONDS = 120.0  # for a member that is responsive otherwise; the other findings wait for it
+HUNG_DISK_SECONDS = 5.0  # for one write; by default, a command has given up by then
+DISK_LOOK_SECONDS = 0.25  # between two looks at a member whose disk probe is under way
 ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 _TIMEOUTS = DeadlineExceeded.text, RequestTimeout.text, NoLeader.text
 
@@ -56,6 +60,8 @@ class MemberFacts:
     clients: list[ClientStats] = field(default_factory=list)  # the heaviest first
     clients_error: str = ""  # why they are missing
     probe_seconds: float | None = None  # duration of a read at this member
+    has_committed: bool = False  # a request to it has passed through the log, and was applied
+    commit_error: str = ""  # why not, if it was asked
     # Hash of keys, its revision, the compaction's revision.
     hash: tuple[int, int, int] | None = None
     hash_error: str = ""  # why the hash is missing, if it was asked for
@@ -66,6 +72,18 @@ class MemberFacts:
     uptime_seconds: float = 0.0  # of its process; 0: unknown
     asked_at: float = 0.0  # when the metrics were read, on Trio's clock
     earlier: MemberFacts | None = None  # a previous look, to see which counters are still rising
+
+    @property
+    def has_commit_timeout(self) -> bool:
+        return self.commit_error.startswith(_TIMEOUTS)
+
+    @property
+    def disk_stall(self) -> float | None:
+        return disk_stall(self.metrics)
+
+    @property
+    def has_hung_disk(self) -> bool:
+        return (self.disk_stall or 0.0) >= HUNG_DISK_SECONDS
 
     @property
     def release(self) -> str:
@@ -127,11 +145,9 @@ async def gather_facts(session: Session, *, hashes: bool = False) -> ClusterFact
     """
     session.check_access()
     session.is_monitor = True
-    facts = ClusterFacts()
-    places = await _member_list(session, facts)
-    replicas = [replica for replica in facts.replicas if replica.endpoint]
-    await ask_all([*places, *replicas], lambda one: _ask(session, one, facts))
-    facts.members = places
+    facts = await _ask_members(session)
+    if await _was_interrupted_by_election(session, facts):
+        facts = await _ask_members(session)
     _add_lags(facts)
     _add_silent_outsiders(session, facts)
     if hashes:
@@ -140,15 +156,54 @@ async def gather_facts(session: Session, *, hashes: bool = False) -> ClusterFact
     return facts
 
 
+async def _ask_members(session: Session) -> ClusterFacts:
+    facts = ClusterFacts()
+    places = await _member_list(session, facts)
+    replicas = [replica for replica in facts.replicas if replica.endpoint]
+    await ask_all([*places, *replicas], lambda one: _ask(session, one, facts))
+    facts.members = places
+    return facts
+
+
+async def _was_interrupted_by_election(session: Session, facts: ClusterFacts) -> bool:
+    """Whether a request may have timed out only because its leader has gone."""
+    late = {
+        one.endpoint: one.status for one in facts.members if one.status and one.has_commit_timeout
+    }
+    statuses = await ask_all(late, partial(status_of, session), ignoring=(EtcdError, CommandFailed))
+    return any(
+        (now.leader, now.raftTerm) != (late[endpoint].leader, late[endpoint].raftTerm)
+        for endpoint, now in statuses.items()
+    )
+
+
+async def wait_for_disks(session: Session, facts: ClusterFacts) -> None:
+    """Wait for the results of the disk probes, which the first look at the metrics has started."""
+
+    async def wait(one: MemberFacts) -> None:
+        with trio.move_on_after(2 * HUNG_DISK_SECONDS):
+            while one.disk_stall and not one.has_hung_disk:
+                await trio.sleep_until(one.asked_at + DISK_LOOK_SECONDS)
+                one.asked_at = trio.current_time()
+                await _ask_metrics(session, one)
+
+    await ask_all([*facts.members, *facts.replicas], wait)
+    session.silent.clear()
+
+
 async def look_again(session: Session, facts: ClusterFacts, seconds: float) -> None:
-    """Read the members' counters again after a pause, and keep the first look in `earlier`."""
+    """Read the members' counters before and after a pause, and keep the first in `earlier`.
+
+    The counters from `gather_facts` would not do: the caller's own hashes and reads came later.
+    """
 
     async def ask(one: MemberFacts) -> None:
+        await _ask_metrics(session, one)
         one.earlier = replace(one)
+        await trio.sleep(seconds)
         await _ask_metrics(session, one)
         await _ask_clients(session, one)
 
-    await trio.sleep(seconds)
     await ask_all([one for one in facts.members if one.status and one.metrics], ask)
     session.silent.clear()
 
@@ -235,11 +290,16 @@ async def _proxies(
 
 
 def _most_current(statuses: Statuses) -> str:
-    """The endpoint to believe: one that a restore has left behind still lists the old members."""
+    """The endpoint to believe: one that a restore has left behind still lists the old members.
+
+    Terms of different clusters say nothing, so the cluster with more of the endpoints comes first.
+    """
+    sizes = Counter(status.header.cluster_id for status in statuses.values())
 
     def rank(endpoint: str) -> tuple[int, ...]:
         status = statuses[endpoint]
-        return bool(status.leader), status.raftTerm, not status.isLearner, status.raftAppliedIndex
+        progress = status.raftTerm, not status.isLearner, status.raftAppliedIndex
+        return bool(status.leader), sizes[status.header.cluster_id], *progress
 
     return max(sorted(statuses), key=rank)
 
@@ -327,15 +387,13 @@ async def _ask_clients(session: Session, one: MemberFacts) -> None:
 
 
 async def _ask_alarms(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
+    """Also records whether the member commits, for which this request is the test."""
     try:
-        answer = await session.call_at(
-            one.endpoint,
-            "/etcdserverpb.Maintenance/Alarm",
-            etcdserverpb.AlarmRequest(),
-            etcdserverpb.AlarmResponse,
-        )
-    except (EtcdError, CommandFailed):
+        answer = await alarms_of(session, one.endpoint)
+    except (EtcdError, CommandFailed) as error:
+        one.commit_error = reason_of(error)
         return
+    one.has_committed, one.commit_error = True, ""
     for alarm in answer.alarms:
         found = (alarm.memberID, ALARMS.get(alarm.alarm, str(alarm.alarm)))
         if found not in facts.alarms:
@@ -362,17 +420,20 @@ async def add_hashes(session: Session, facts: ClusterFacts) -> None:
 
 
 async def _ask_hash(session: Session, revision: int, one: MemberFacts) -> None:
+    seconds = HUNG_DISK_SECONDS if one.has_commit_timeout else HASH_SECONDS  # etcd syncs first
     try:
         try:
-            one.hash = await _hash_at(session, one.endpoint, revision)
+            one.hash = await _hash_at(session, one.endpoint, revision, seconds)
         # etcd up to 3.5 also fails for the latest revision, if that is the compacted one.
         except Compacted:
-            one.hash = await _hash_at(session, one.endpoint, 0)
+            one.hash = await _hash_at(session, one.endpoint, 0, seconds)
     except (EtcdError, CommandFailed) as error:
         one.hash_error = reason_of(error)
 
 
-async def _hash_at(session: Session, endpoint: str, revision: int) -> tuple[int, int, int]:
+async def _hash_at(
+    session: Session, endpoint: str, revision: int, seconds: float
+) -> tuple[int, int, int]:
     """See `MemberFacts.hash`.  Raises EtcdError or CommandFailed."""
     answer = await long_call_at(
         session,
@@ -381,7 +442,7 @@ async def _hash_at(session: Session, endpoint: str, revision: int) -> tuple[int,
         "/etcdserverpb.Maintenance/HashKV",
         etcdserverpb.HashKVRequest(revision=revision),
         etcdserverpb.HashKVResponse,
-        HASH_SECONDS,
+        seconds,
     )
     at = revision or answer.hash_revision or answer.header.revision
     return answer.hash, at, answer.compact_revision

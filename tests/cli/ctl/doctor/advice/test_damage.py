@@ -190,7 +190,9 @@ def test_a_comparison_that_a_compaction_has_prevented_is_repeated():
         await operator.expect_value("later", "m3")
         operator.network.cut(["m1"], ["m3"])
         await operator.ctl("compact 2")
-        await operator.expect("the members' data could not be compared", advice=["try again"])
+        await operator.expect(
+            "m3 knows of no leader", "the members' data could not be compared", advice=["try again"]
+        )
         operator.network.heal()
         await operator.expect_health()
 

@@ -12,6 +12,7 @@ import trio
 from tests.cli.ctl.doctor.advice.reader import Reader
 from tests.cli.ctl.terminal import open_terminal
 from trioetcd import Client, op
+from trioetcd.cli.ctl.doctor.performance import SUSPICIOUS_STALLS
 from trioetcd.server.metrics import process
 from trioetcd.server.metrics.cpu_limit import CPULimit
 from trioetcd.wire.support import timing
@@ -145,6 +146,17 @@ def test_fewer_watchers_are_notified_sooner():
 
 def test_frequent_compactions_end_sooner():
     follow("compaction", compact, advice=["compact more often"])
+
+
+async def test_the_stalls_of_doctors_own_hashes_are_no_finding(monkeypatch, autojump_clock):
+    async def hash_slowly(*_) -> None:
+        for _ in range(SUSPICIOUS_STALLS):  # releases before 0.10.0 count these as reads
+            timing.long_steps().ended("reads", trio.current_time() - 1)
+
+    monkeypatch.setattr("trioetcd.cli.ctl.monitor.cluster_facts.add_hashes", hash_slowly)
+    async with open_terminal() as terminal:
+        for _ in range(2):
+            assert "nothing is wrong" in (await terminal.run("doctor")).out
 
 
 def until_the_cpu_is_faster(expect: Callable[[Reader], Awaitable[object]]) -> None:

@@ -1,0 +1,90 @@
+"""`doctor --can-stop` says yes only on evidence.  tests/system/observed stops real members."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from tests.cli.ctl.doctor.advice.operator import Operator, operate
+from tests.cli.ctl.doctor.samples import down, member
+from trioetcd.cli.ctl.doctor.can_stop import decide
+from trioetcd.cli.ctl.monitor.cluster_facts import HIDDEN_BY_PROXY, ClusterFacts, MemberFacts
+from trioetcd.cli.ctl.session import TIMED_OUT
+from trioetcd.wire.pb import etcdserverpb
+
+
+def voter(number: int, metrics: str = "", peers: str = "12345", **status: int) -> MemberFacts:
+    """A member that serves, and whose leader is m1."""
+    links = "".join(f'etcd_network_active_peers{{Remote="{peer}"}} 1\n' for peer in peers)
+    one = member(number, f"{links}trioetcd_disk_stalled_seconds 0\n{metrics}", **status)
+    one.status.header.member_id, one.has_committed = number, True
+    return one
+
+
+def stoppable(*members: MemberFacts, **more) -> list[int]:
+    facts = ClusterFacts(list(members), **more)
+    return [one.member_id for one in members if decide(facts, one.member_id).can_stop]
+
+
+UNFIT = {
+    "connection refused": down(3),
+    "has a disk that hangs": voter(3, "trioetcd_disk_stalled_seconds 9"),
+    "is low on disk space": voter(3, "trioetcd_disk_aside 1"),
+    "knows of no leader": voter(3, leader=0),
+    "has not applied": replace(voter(3), has_committed=False, commit_error=TIMED_OUT),
+    "denied": replace(voter(3), has_committed=False, commit_error="permission denied"),
+    "another member answers": replace(voter(3), status=voter(1).status),
+}
+
+
+@pytest.mark.parametrize(
+    ("size", "expected"), [(1, []), (2, []), (3, [1, 2, 3]), (4, [1, 2, 3, 4])]
+)
+def test_the_stopped_member_still_counts_among_the_voters(size, expected):
+    assert stoppable(*map(voter, range(1, size + 1))) == expected
+
+
+@pytest.mark.parametrize("why", UNFIT)
+def test_an_unfit_voter_does_not_count(why):
+    three = [voter(1), voter(2), UNFIT[why]]
+    assert stoppable(*three) == stoppable(*three, voter(4)) == [3]
+    assert stoppable(*three, voter(4), voter(5)) == [1, 2, 3, 4, 5]
+    verdict = decide(ClusterFacts(three), 2)
+    [line] = (*verdict.faults, *verdict.unchecked)
+    assert line.startswith("m3")
+    assert why in line
+
+
+def test_a_learner_is_neither_needed_nor_of_help():
+    assert stoppable(voter(1), voter(2), replace(voter(3), is_learner=True)) == [3]
+
+
+def test_a_voter_that_has_never_started_raises_the_majority():
+    assert stoppable(voter(1), voter(2), voter(3), unstarted=[etcdserverpb.Member(ID=4)]) == []
+
+
+@pytest.mark.parametrize("third", [voter(3, peers="1"), replace(voter(3), metrics=None)])
+def test_the_leader_stays_unless_the_others_are_known_to_reach_each_other(third):
+    assert stoppable(voter(1), voter(2), third) == [2, 3]
+
+
+@pytest.mark.parametrize("more", [{"alarms": [(1, "NOSPACE")]}, {"list_error": HIDDEN_BY_PROXY}])
+def test_an_alarm_or_unknown_voters_are_a_no(more):
+    assert stoppable(voter(1), voter(2), voter(3), **more) == []
+
+
+@pytest.mark.slow
+def test_the_command_takes_a_name_or_an_id_and_no_other_word():
+    async def play(operator: Operator) -> None:
+        async def status(word: str) -> int:
+            return (
+                await operator.terminal.run(*operator.flags, "doctor", "--can-stop", word)
+            ).status
+
+        number = f"{operator['m3'].node.parts.member_id:x}"
+        assert json.loads(await operator.ctl("doctor --can-stop m1 -w json"))["can_stop"]
+        assert all([await status(word) for word in ("", "m4", "0", "abc")])
+        await operator.stop("m3")
+        assert [await status(word) for word in ("m1", "m2", "m3", number)] == [1, 1, 0, 0]
+
+    operate(play)
