@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.polling import retry, wait_until
-from tests.prerequisites import missing, require_program
+from tests.system.volumes import MIB, fill, mounted
 from trioetcd import blocking
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.errors import EtcdError, NoSpace
@@ -22,31 +22,6 @@ NOT_YET = EtcdError  # while the member adapts to the disk
 RETRY_SECONDS = 40
 
 pytestmark = [pytest.mark.slow, pytest.mark.realtime]
-MIB = 1 << 20
-
-
-@contextmanager
-def mounted(folder: Path, kind: str, options: str = "defaults"):
-    image, volume = folder / "image", folder / "volume"
-    volume.mkdir()
-    with image.open("wb") as file:
-        file.truncate(300 * MIB)  # the smallest XFS
-    subprocess.run([require_program(f"mkfs.{kind}"), "-q", image], check=True)
-    if subprocess.run(["mount", "-o", f"loop,{options}", image, volume], check=False).returncode:
-        missing(f"the right to mount {kind} from a loop device")
-    try:
-        yield volume
-    finally:
-        subprocess.run(["umount", volume], check=True)
-        image.unlink()
-
-
-def fill(volume: Path) -> None:
-    """The syncs make btrfs release old blocks, and need new ones for the next overwrite."""
-    for size in ("1M", "4k"):
-        subprocess.run(["sync", "-f", volume], check=False)
-        append = [f"of={volume}/filler", f"bs={size}", "oflag=append", "conv=notrunc"]
-        subprocess.run(["dd", "if=/dev/zero", *append], check=False)
 
 
 @contextmanager
