@@ -38,7 +38,6 @@ ALLOWED: dict[str, dict[str, str]] = {
         "actors/backup/encryption.py": "the key file",
         "actors/backend/lmdb_engine.py": "the backend's disk seam",
         "actors/backend/lmdb_environment.py": "the backend's disk seam: opening a database",
-        "trioetcd/server/metrics/disk_probe.py": "probes only a real disk",
         "trioetcd/server/metrics/process.py": "/proc, which is no disk",
         "trioetcd/server/metrics/cpu_limit.py": "/proc and /sys, which are no disks",
         "trioetcd/cli/log_output.py": "log files",
