@@ -37,7 +37,7 @@ sys.path.insert(0, str(ROOT))
 from scripts.bench.compare import Server, commands, find_etcd35, ratio, scratch_directory  # noqa: E402
 from scripts.bench.tls import OBJECT_BYTES, security  # noqa: E402
 from tests.interop.kubernetes import TOKEN, Plane, unverified  # noqa: E402
-from trioetcd.cli.ctl.monitor.prometheus import parse  # noqa: E402
+from trioetcd.cli.ctl.prometheus import parse  # noqa: E402
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 CALLS = ("create", "update", "get", "delete")  # as etcd_request_duration_seconds names them

@@ -11,7 +11,7 @@ from tests.architecture.source import ROOT
 from tests.cli.ctl.terminal import open_terminal
 from trioetcd.cli.ctl.doctor.mixed_cluster import releases
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
-from trioetcd.cli.ctl.monitor.prometheus import parse
+from trioetcd.cli.ctl.prometheus import parse
 from trioetcd.cli.main import main
 from trioetcd.wire.pb import etcdserverpb
 

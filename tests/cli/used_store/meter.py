@@ -8,7 +8,7 @@ import trio
 
 from tests.cli.ctl.terminal import URL
 from trioetcd.cli.ctl.member_http import get_page
-from trioetcd.cli.ctl.monitor.prometheus import parse
+from trioetcd.cli.ctl.prometheus import parse
 from trioetcd.wire.net.network import Address, Network, parse_url
 
 

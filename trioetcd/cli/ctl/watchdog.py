@@ -14,7 +14,7 @@ from math import inf
 import trio
 
 from trioetcd.cli.ctl.endpoints import alarms_of, status_of
-from trioetcd.cli.ctl.monitor.prometheus import Samples, parse
+from trioetcd.cli.ctl.prometheus import Samples, parse
 from trioetcd.cli.ctl.session import TIMED_OUT, Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.errors import EtcdError

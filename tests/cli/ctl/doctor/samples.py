@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from trioetcd.cli.ctl.doctor.diagnosis import Certificate, diagnose
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
-from trioetcd.cli.ctl.monitor.prometheus import parse
+from trioetcd.cli.ctl.prometheus import parse
 from trioetcd.wire.pb import etcdserverpb as pb
 
 NOW = datetime.datetime(2026, 6, 1, tzinfo=datetime.UTC)

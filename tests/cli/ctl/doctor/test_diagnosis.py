@@ -29,7 +29,7 @@ from trioetcd.cli.ctl.doctor.findings import grouped
 from trioetcd.cli.ctl.doctor.performance import KINDS, needs_second_look
 from trioetcd.cli.ctl.monitor.client_stats import ClientStats
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
-from trioetcd.cli.ctl.monitor.prometheus import Samples, parse, quantile
+from trioetcd.cli.ctl.prometheus import Samples, parse, quantile
 from trioetcd.cli.util.certificates import authority, issue, new_key
 from trioetcd.server.node.embedded_node import StandardLog
 from trioetcd.server.node.ports import PeerTLS

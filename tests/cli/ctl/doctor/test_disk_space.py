@@ -9,7 +9,7 @@ import pytest
 from tests.cli.ctl.doctor.samples import GOOD, cluster, member, said_of
 from trioetcd.cli.ctl.doctor import disk_space
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
-from trioetcd.cli.ctl.monitor.prometheus import parse
+from trioetcd.cli.ctl.prometheus import parse
 from trioetcd.wire.errors import LogIncomplete, MemberDamaged
 from trioetcd.wire.pb import etcdserverpb as pb
 

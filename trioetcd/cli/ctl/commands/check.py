@@ -19,7 +19,7 @@ from trioetcd.cli.console import ProgressBar
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.member_http import fetch_page
-from trioetcd.cli.ctl.monitor.prometheus import parse
+from trioetcd.cli.ctl.prometheus import parse
 from trioetcd.cli.ctl.session import TIMED_OUT, Session, error_text
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import Flag

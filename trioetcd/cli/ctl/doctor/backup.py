@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, name_of
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
-from trioetcd.cli.ctl.monitor.prometheus import Samples
+from trioetcd.cli.ctl.prometheus import Samples
 from trioetcd.wire.go import show_duration
 
 NAME = "trioetcd_backup"

@@ -12,7 +12,7 @@ from functools import partial
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, name_of
 from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.ctl.monitor.cluster_facts import GO, ClusterFacts, MemberFacts
-from trioetcd.cli.ctl.monitor.prometheus import Samples, parse
+from trioetcd.cli.ctl.prometheus import Samples, parse
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.pb import etcdserverpb

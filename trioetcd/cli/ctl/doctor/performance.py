@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, name_of
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
-from trioetcd.cli.ctl.monitor.prometheus import Samples, quantile
+from trioetcd.cli.ctl.prometheus import Samples, quantile
 
 
 class Limit(NamedTuple):

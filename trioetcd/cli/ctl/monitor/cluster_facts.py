@@ -15,7 +15,7 @@ from trioetcd.cli.ctl.endpoints import alarms_of, members, reason_of, status_of
 from trioetcd.cli.ctl.long_work import long_call_at
 from trioetcd.cli.ctl.member_http import fetch_page, unreachable_reason
 from trioetcd.cli.ctl.monitor.client_stats import ClientStats, clients_of
-from trioetcd.cli.ctl.monitor.prometheus import Samples, parse
+from trioetcd.cli.ctl.prometheus import Samples, parse
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.ctl.watchdog import disk_stall
 from trioetcd.cli.errors import CommandFailed

@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
-from trioetcd.cli.ctl.monitor.prometheus import Samples, quantile
+from trioetcd.cli.ctl.prometheus import Samples, quantile
 
 _HISTOGRAMS = {
     "fsync": "etcd_disk_wal_fsync_duration_seconds",

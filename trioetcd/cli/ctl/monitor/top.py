@@ -11,8 +11,8 @@ from trioetcd.cli.console import Colours, until_quit
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, gather_facts
 from trioetcd.cli.ctl.monitor.member_stats import MemberStats, heaviest_clients, stats_of
-from trioetcd.cli.ctl.monitor.prometheus import Samples
 from trioetcd.cli.ctl.output.answer import safe_json_line
+from trioetcd.cli.ctl.prometheus import Samples
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import Table, binary_size, one_line
 from trioetcd.cli.pflag import Flag
