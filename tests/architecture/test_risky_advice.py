@@ -1,0 +1,29 @@
+"""risky_advice.txt lists every text that advises deleting, moving, forcing or restoring."""
+
+from tests.architecture.risky_advice import in_source, listed
+from tests.sim.operators.advised_states import STATES
+
+
+def test_the_list_and_the_source_have_the_same_texts():
+    texts, entries = in_source(), list(listed())
+    pairs = [
+        ((path, text), entry)
+        for path, text in texts
+        for entry in entries
+        if entry.path == path and entry.quote in text
+    ]
+    unlisted = set(texts) - {text for text, _ in pairs}
+    outdated = set(entries) - {entry for _, entry in pairs}
+    assert not unlisted, f"add to risky_advice.txt: {unlisted}"
+    assert not outdated, f"remove from risky_advice.txt: {outdated}"
+
+
+def test_each_entry_names_its_test_or_its_reason():
+    for entry in listed():
+        is_valid = {
+            "followed": entry.detail in STATES,
+            "doctor": entry.path.startswith("trioetcd/cli/ctl/doctor/"),
+            "argued": bool(entry.detail),
+            "harmless": True,
+        }
+        assert is_valid[entry.kind], entry
