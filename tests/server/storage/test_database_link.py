@@ -326,6 +326,8 @@ async def test_a_name_that_a_copy_has_left_empty_stands_for_the_other(data_dir, 
 @pytest.mark.parametrize("compacts", [False, True])
 async def test_a_spare_fits_after_all_kinds_of_writes_and_gets_the_later_ones(restored, compacts):
     async with open_node(NodeSettings(data_dir=restored)) as node, node.client() as client:
+        for number in range(30):  # several pages
+            await client.put("often", str(number) * 500)
         for key in ("deleted", "changed"):
             await client.put(key, "first")
         await client.delete("deleted")

@@ -33,7 +33,7 @@ from trioetcd.wire.pb import etcdserverpb
 
 COMPARED_PUTS = 10_000  # the latest ones
 
-Rows = Callable[[str], Iterator[Row]]  # of a bucket
+Rows = Callable[[str], Iterator[Row]]  # of a bucket, in no particular order
 
 
 def why_unfit(disk: Disk, spare: str, wal: str) -> str:
@@ -66,8 +66,8 @@ def _compare(rows: Rows, disk: Disk, wal: str, snap: str) -> str:
 
 def _has_same_puts(rows: Rows, entries: Iterable[Entry], last_index: int) -> bool:
     """Whether the log has the database's newest put, and the database the log's latest values."""
-    stored = deque((value for row, value in rows(buckets.KEY) if not is_tombstone(row)), 1)
-    newest = parse_row(stored[0]) if stored else None
+    stored = max((row for row in rows(buckets.KEY) if not is_tombstone(row[0])), default=None)
+    newest = None if stored is None else parse_row(stored[1])
     is_newest_logged, index = newest is None, 0
     latest = deque[tuple[bytes, int | None]](maxlen=COMPARED_PUTS)
     for entry in entries:
@@ -87,11 +87,12 @@ def _has_same_puts(rows: Rows, entries: Iterable[Entry], last_index: int) -> boo
 def _has_values(rows: Rows, wanted: dict[bytes, int]) -> bool:
     """Whether each of these keys has a value with the given hash, or was deleted."""
     may_be_absent = buckets.SCHEDULED_COMPACTION in dict(rows(buckets.META))
-    agrees = dict.fromkeys(wanted, may_be_absent)
+    agrees = dict.fromkeys(wanted, (b"", may_be_absent))  # with the newest row of each key
     for row, value in rows(buckets.KEY):
         if (found := parse_row(value)).key in wanted:
-            agrees[found.key] = is_tombstone(row) or hash(found.value) == wanted[found.key]
-    return all(agrees.values())
+            is_right = is_tombstone(row) or hash(found.value) == wanted[found.key]
+            agrees[found.key] = max(agrees[found.key], (row, is_right))
+    return all(is_right for _, is_right in agrees.values())
 
 
 def _puts(entry: Entry) -> Iterator[tuple[etcdserverpb.PutRequest, bool]]:
