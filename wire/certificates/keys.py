@@ -98,6 +98,9 @@ def private_key_in(data: bytes) -> PrivateKey:
             raise ValueError("the key is encrypted")
         try:
             key = load_der_private_key(block.der, None)
+            if isinstance(key, ec.EllipticCurvePrivateKey):
+                # cryptography 43 checks only here that the private value fits the public point.
+                key.private_numbers().private_key()
         except (ValueError, TypeError, UnsupportedAlgorithm, InternalError) as error:
             raise ValueError("the key cannot be parsed") from error
         if not isinstance(key, PrivateKey):

@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from trioetcd.wire.certificates.keys import private_key_in
 from trioetcd.wire.support.durable_files import PRIVATE, write_files
 
 CURVE = ec.SECP256R1()  # etcd uses P-521, whose handshakes cost several times as much
@@ -50,7 +51,7 @@ def _is_whole(certificate_path: Path, key_path: Path) -> bool:
     """Whether both files exist, and the key has signed the certificate.  Raises OSError."""
     try:
         certificate = x509.load_pem_x509_certificate(certificate_path.read_bytes())
-        key = serialization.load_pem_private_key(key_path.read_bytes(), None)
+        key = private_key_in(key_path.read_bytes())
         if certificate.issuer == certificate.subject:  # else an operator has put it here
             certificate.verify_directly_issued_by(certificate)
         return certificate.public_key() == key.public_key()
