@@ -39,7 +39,7 @@ name_share() {
 other_environments() {
     [ -z "${TRIOETCD_TEST_PROGRESS:-}" ] || TRIOETCD_TEST_PROGRESS+=.other
     pypy_tests -m "not scheduled"
-    newest_python_tests -n 0 -m "not slow"
+    PYTEST_XDIST_AUTO_NUM_WORKERS=0 on_python "${PYTHONS[-1]}" ./scripts/test.sh
     lowest_dependencies_tests -n 0 -m "not slow"
     check_types_on win32
     echo "The other environments passed after $SECONDS seconds."

@@ -19,6 +19,7 @@ ON_PYPY=(tests/cli/serve/test_whole_life.py tests/testing/test_nodes.py tests/cl
     tests/server/test_collector.py tests/server/api/pipeline/test_gogo_decoding.py
     tests/actors/backend/test_{actor,cursors,slow_snapshots}.py tests/actors/wal/test_disk.py
     tests/wire/pb/test_lenient_parser.py tests/wire/tls/test_engine.py)
+PYTHONS=(3.11 3.12 3.13 3.14 3.15) # as in pyproject.toml
 TORCH=torch==2.13.0 # for tests/interop/torchrun; too large for scripts/requirements.txt
 
 stage() {
@@ -71,10 +72,11 @@ install_from_conda_forge() {
 install_tools() {
     install_system_packages
     unpack prometheus usr/bin/promtool
+    unpack prometheus usr/bin/prometheus
     unpack nginx usr/sbin/nginx
     install_from_conda_forge || skip "those packages, which could not be installed with micromamba."
     # Unlike uv, pip follows the machine's pip configuration, which may offer the smaller CPU build.
-    .venv/bin/pip install -q --disable-pip-version-check --no-compile "$TORCH" ||
+    .venv/bin/python -m pip install -q --disable-pip-version-check --no-compile "$TORCH" ||
         skip "$TORCH, which could not be installed."
     .venv/bin/uv pip install -q --python .venv -r tests/fuzz/requirements.txt ||
         skip "atheris, which could not be installed. It has no wheel for some platforms and Pythons."
@@ -99,17 +101,23 @@ pypy_tests() {
 }
 
 newest_python_tests() {
-    stage "Python 3.14"
-    if ./scripts/cpython.sh 3.14; then
-        ./scripts/versions.sh 3.14 library "$@"
-    else
-        skip "Python 3.14, which could not be installed."
-    fi
+    stage "The clients on Python ${PYTHONS[-1]}, with the newest allowed dependencies"
+    ./scripts/versions.sh "${PYTHONS[-1]}" library "$@"
 }
 
 lowest_dependencies_tests() {
     stage "The lowest versions of the dependencies"
     ./scripts/versions.sh lowest short "$@"
+}
+
+# Runs a command in a fresh copy of the working tree, with release $1 of CPython.
+on_python() {
+    stage "Python $1: ${*:2}"
+    if ./scripts/cpython.sh "$1"; then
+        ./scripts/on-python.sh "$@"
+    else
+        skip "Python $1, which could not be installed."
+    fi
 }
 
 check_types_on() {

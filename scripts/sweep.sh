@@ -16,10 +16,12 @@ TEST_PARTS=8
 SOAK_PARTS=3
 PART_MINUTES=45 # without the installation; if a part comes close, raise the numbers above
 mapfile -t PARTS < <(seq -f tests-%g $TEST_PARTS && seq -f soak-%g $SOAK_PARTS)
+PARTS+=("${PYTHONS[@]/#/python-}" image-python-{server,planted})
 PARTS+=(pypy newest-python lowest-dependencies machines-{image,systemd,kubernetes,rollouts})
 PROGRAMS+=("${FOR_MACHINES[@]}")
 SCHEDULED_ON_PYPY=(tests/server/node/test_embedded_node.py tests/actors/mvcc/test_store.py
     tests/actors/raft/test_{raft,thesis}.py tests/actors/wal/test_log.py)
+IMAGE_PYTHON=3.14 # as in deploy/Containerfile
 SOAK_SECONDS=900 # after which a soak script has failed
 # A brief run of each script in scripts/soak.
 SOAK=(
@@ -56,11 +58,21 @@ soak() {
     return $status
 }
 
+slow_tests_on_image_python() {
+    # shellcheck disable=SC2016 # the shell in the copy expands them
+    local commands='./scripts/test.sh --version && source scripts/stages.sh && slow_tests "$@" && second_runs'
+    work=$work on_python $IMAGE_PYTHON bash -euo pipefail -c "$commands" bash "$@"
+}
+
 run_part() {
     local seeded=--sweep-seed=$seed
     case $1 in
     tests-*) slow_tests --part="${1#tests-}/$TEST_PARTS" "$seeded" && second_runs ;;
     soak-*) soak "${1#soak-}" ;;
+    python-*) on_python "${1#python-}" bash -c './scripts/local-cluster.sh --help && ./scripts/test.sh &&
+        ./scripts/test.sh tests/system/test_local_cluster.py' ;;
+    image-python-server) slow_tests_on_image_python tests/{actors,server,wire,cli/serve} "$seeded" ;;
+    image-python-planted) slow_tests_on_image_python tests/sim/planted tests/grpc_proxy/test_simulation.py "$seeded" ;;
     pypy) pypy_tests "${SCHEDULED_ON_PYPY[@]}" -m "" "$seeded" && second_runs ;;
     newest-python) newest_python_tests -m "not realtime" "$seeded" && check_types_on darwin && check_types_on win32 ;;
     lowest-dependencies) lowest_dependencies_tests -m "not realtime" "$seeded" ;;

@@ -6,7 +6,7 @@
 #   ./scripts/versions.sh 3.13                      python3.13, with the newest allowed versions
 #   ./scripts/versions.sh lowest tests/actors/mvcc  some tests only
 #   ./scripts/versions.sh lowest short              the clients, and what leans on dependencies most, as in CI
-#   ./scripts/versions.sh 3.14 library              the clients and embedding, as in CI
+#   ./scripts/versions.sh 3.15 library              the clients and embedding, as in the sweep
 #
 # By default the scheduled cases are left out, and so are tests that need the tools in .venv.
 set -euo pipefail
@@ -20,7 +20,8 @@ source scripts/retries.sh
 which=$1
 shift
 SHORT=(tests/server/api/gateway tests/actors/auth tests/actors/backend tests/server/config tests/server/discovery
-    tests/wire/tls/test_{engine,endpoint}.py tests/wire/certificates/test_verification.py
+    tests/wire/tls/test_{engine,endpoint,settings}.py tests/wire/certificates/test_verification.py
+    tests/actors/backup/test_s3.py tests/server/api/observe/test_tracing.py
     tests/wire/test_websocket.py tests/wire/grpc/server/test_connection.py)
 LIBRARY=(tests/client tests/compat tests/blocking/test_{client,handles,programs}.py tests/testing/test_{asyncio_programs,nodes}.py
     tests/server/{node,startup}/test_embedded_*.py --ignore=tests/client/transport --ignore=tests/client/test_other_clients.py
@@ -28,16 +29,16 @@ LIBRARY=(tests/client tests/compat tests/blocking/test_{client,handles,programs}
 [ "${1:-}" != library ] || set -- "${LIBRARY[@]}" "${@:2}"
 [ "${1:-}" != short ] || set -- "${SHORT[@]}" "${LIBRARY[@]}" "${@:2}"
 [ $# -gt 0 ] || set -- tests --ignore=tests/interop --ignore=tests/perf --ignore=tests/system \
-    --ignore=tests/promises/test_releases.py --ignore=tests/server/api/observe/test_tracing.py \
+    --ignore=tests/promises/test_releases.py \
     --ignore=tests/sim --ignore=tests/cli/ctl/ui --ignore=tests/architecture --ignore=tests/examples \
     --ignore=tests/fuzz --ignore=tests/typecheck --ignore=tests/deploy --ignore=tests/docs/test_{operate,pages}.py \
     --ignore-glob='tests/promises/test_old_*' -m "not scheduled"
 
 if [ "$which" = lowest ]; then
-    PYTHON=${PYTHON:-python3}
+    PYTHON=${PYTHON:-.venv/bin/python}
     resolution=lowest-direct
 elif [ "$which" = newest ]; then
-    PYTHON=${PYTHON:-python3}
+    PYTHON=${PYTHON:-.venv/bin/python}
     resolution=highest
 else
     PYTHON=$(./scripts/cpython.sh "$which")
@@ -45,7 +46,7 @@ else
 fi
 TOOLS=(pytest pytest-trio pytest-timeout pytest-xdist pytest-asyncio hypothesis anyio packaging grpcio
     aetcd uvloop fastapi uvicorn freezegun time-machine django gevent eventlet APScheduler
-    pyfakefs flask google-crc32c opentelemetry-sdk)
+    pyfakefs flask google-crc32c)
 # Tests run these two as programs. Another release of ruff might format the generated files differently.
 mapfile -t -O ${#TOOLS[@]} TOOLS < <(grep -E '^(ruff|uv)==' scripts/requirements.txt)
 
@@ -59,7 +60,7 @@ python=$work/venv/bin/python
 }
 "$PYTHON" -m venv --without-pip "$work/venv"
 # The package works with these libraries without depending on them, so their bounds are tested too.
-grep -oE '"(pydantic|pydantic-settings)>=[^"]+' pyproject.toml | tr -d '"' >"$work/optional.in"
+grep -oE '"(boto3|opentelemetry-[a-z-]+|pydantic|pydantic-settings)>=[^"]+' pyproject.toml | tr -d '"' >"$work/optional.in"
 needs=pyproject.toml
 if [ "$which" = newest ]; then
     needs=$work/needs.in

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.architecture.dependencies import PROJECT
 from tests.architecture.source import ROOT
 from tests.machines.stages import STAGES
 from tests.prerequisites import require_program
@@ -21,6 +22,7 @@ WITHOUT_DOWNLOADS = """
 install_tools() { :; }
 pypy_tests() { [ ! -e build/broken ]; }
 newest_python_tests() { :; }
+on_python() { echo "on Python $*"; }
 lowest_dependencies_tests() { :; }
 check_types_on() { :; }
 nproc() { echo 0; }
@@ -196,6 +198,15 @@ def test_a_release_needs_all_parts_on_one_unchanged_commit(repository):
     repository.run("scripts/sweep.sh --status")
     repository.commit()
     repository.run("scripts/sweep.sh --status", status=1)
+
+
+def test_ci_tests_the_newest_python_and_the_sweep_tests_all(repository):
+    pythons = re.findall(r"Python :: (3\.\d+)", " ".join(PROJECT["classifiers"]))
+    assert f"on Python {pythons[-1]} ./scripts/test.sh\n" in repository.run("scripts/slow-tests.sh")
+    printed = repository.run("scripts/sweep.sh")
+    assert re.findall(r"on Python (\S+) .*local-cluster.sh.*test.sh", printed) == pythons
+    image = re.findall(r"FROM python:([\d.]+)", (ROOT / "deploy/Containerfile").read_text())
+    assert re.findall(r"on Python (\S+) .* tests/(?:server|sim/planted) ", printed) == image
 
 
 def test_the_workflows_run_all_parts_before_a_release(repository):

@@ -27,6 +27,13 @@ jobs:
           - soak-1
           - soak-2
           - soak-3
+          - python-3.11
+          - python-3.12
+          - python-3.13
+          - python-3.14
+          - python-3.15
+          - image-python-server
+          - image-python-planted
           - pypy
           - newest-python
           - lowest-dependencies
