@@ -13,7 +13,6 @@ source scripts/environment.sh
 VENV=.venv-pypy
 LOCK=scripts/requirements.txt
 TOOLS=(pytest pytest-trio pytest-timeout pytest-xdist 'hypothesis<6.156') # newer: not on 7.3.19
-RELEASE=trixie # Debian 13
 PACKAGES=(pypy3 pypy3-lib pypy3-dev libc6 libbz2-1.0 libexpat1 libffi8 libgcc-s1 libgdbm6t64
     liblzma5 libncursesw6 libsqlite3-0 libssl3t64 libtinfo6 zlib1g)
 
@@ -24,26 +23,9 @@ is_suitable() {
 
 # Debian 13's PyPy in the folder $1; its packages come from the mirror that the machine uses.
 unpack_debian() {
-    local codename mirror home=$1 apt
-    codename=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
-    # shellcheck disable=SC2016 # apt-get puts in the URI
-    mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' \
-        "Release: $codename" 'Component: main' 2>/dev/null | grep -m 1 '/debian/$') || {
-        echo "no pypy3 for Python 3.11 here, and no Debian mirror to take it from" >&2
-        return 1
-    }
-    rm -rf "$home"
-    mkdir -p "$home/packages/lists/partial"
-    pushd "$home/packages" >/dev/null
-    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $RELEASE main" >sources
-    apt=(apt-get -qq -o Dir::Etc::SourceList="$PWD/sources" -o Dir::Etc::SourceParts=/dev/null
-        -o Dir::State::Lists="$PWD/lists" -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache=
-        -o APT::Sandbox::User="$(id -un)")
-    "${apt[@]}" update
-    "${apt[@]}" download "${PACKAGES[@]}"
-    for package in *.deb; do dpkg-deb -x "$package" ..; done
-    popd >/dev/null
-    rm -r "$home/packages" "$home/usr/bin/pypy3"
+    local home=$1
+    ./scripts/debian.sh "$home" "$(dpkg --print-architecture)" "${PACKAGES[@]}"
+    rm "$home/usr/bin/pypy3"
     cat >"$home/usr/bin/pypy3" <<LAUNCHER
 #!/bin/sh
 exec "$(echo "$home"/usr/lib/*/ld-linux-*.so.*)" --argv0 "\$0" \\
