@@ -41,6 +41,7 @@ other_environments() {
     pypy_tests -m "not scheduled"
     PYTEST_XDIST_AUTO_NUM_WORKERS=0 on_python "${PYTHONS[-1]}" ./scripts/test.sh
     lowest_dependencies_tests -n 0 -m "not slow"
+    windows_tests tests/platforms/{windows,portable}_tests.py -m "not scheduled"
     check_types_on win32
     echo "The other environments passed after $SECONDS seconds."
 }

@@ -84,7 +84,7 @@ install_tools() {
     .venv/bin/python -m compileall -q trioetcd actors wire
 }
 
-# The arguments of the next four functions are for pytest.
+# The arguments of the next five functions are for pytest.
 slow_tests() {
     stage "Slow tests"
     # One worker more than there are cores, because real-time tests wait for half of their time.
@@ -108,6 +108,20 @@ newest_python_tests() {
 lowest_dependencies_tests() {
     stage "The lowest versions of the dependencies"
     ./scripts/versions.sh lowest short "$@"
+}
+
+windows_tests() {
+    stage "Windows' Python under Wine"
+    if ./scripts/windows.sh; then
+        first_run windows ./scripts/windows.sh "$@"
+    else
+        skip "Wine, which could not be installed."
+    fi
+}
+
+arm_tests() {
+    stage "ARM under QEMU"
+    ./scripts/arm.sh && first_run arm .venv/bin/python -m "" tests/platforms/arm_tests.py
 }
 
 # Runs a command in a fresh copy of the working tree, with release $1 of CPython.

@@ -17,7 +17,7 @@ SOAK_PARTS=3
 PART_MINUTES=45 # without the installation; if a part comes close, raise the numbers above
 mapfile -t PARTS < <(seq -f tests-%g $TEST_PARTS && seq -f soak-%g $SOAK_PARTS)
 PARTS+=("${PYTHONS[@]/#/python-}" image-python-{server,planted})
-PARTS+=(pypy newest-python lowest-dependencies machines-{image,systemd,kubernetes,rollouts})
+PARTS+=(pypy newest-python lowest-dependencies windows-{1,2} arm machines-{image,systemd,kubernetes,rollouts})
 PROGRAMS+=("${FOR_MACHINES[@]}")
 SCHEDULED_ON_PYPY=(tests/server/node/test_embedded_node.py tests/actors/mvcc/test_store.py
     tests/actors/raft/test_{raft,thesis}.py tests/actors/wal/test_log.py)
@@ -76,6 +76,8 @@ run_part() {
     pypy) pypy_tests "${SCHEDULED_ON_PYPY[@]}" -m "" "$seeded" && second_runs ;;
     newest-python) newest_python_tests -m "not realtime" "$seeded" && check_types_on darwin && check_types_on win32 ;;
     lowest-dependencies) lowest_dependencies_tests -m "not realtime" "$seeded" ;;
+    windows-*) windows_tests -m "not slow or windows" --part="${1#windows-}/2" "$seeded" && second_runs ;;
+    arm) arm_tests && second_runs ;;
     machines-*) .venv/bin/python -m tests.machines "${1#machines-}" ;;
     esac
 }

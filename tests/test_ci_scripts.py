@@ -24,6 +24,8 @@ pypy_tests() { [ ! -e build/broken ]; }
 newest_python_tests() { :; }
 on_python() { echo "on Python $*"; }
 lowest_dependencies_tests() { :; }
+windows_tests() { :; }
+arm_tests() { :; }
 check_types_on() { :; }
 nproc() { echo 0; }
 """

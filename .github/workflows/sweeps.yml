@@ -37,6 +37,9 @@ jobs:
           - pypy
           - newest-python
           - lowest-dependencies
+          - windows-1
+          - windows-2
+          - arm
           - machines-image
           - machines-systemd
           - machines-kubernetes
