@@ -1,6 +1,6 @@
 """Compares the CPU time from the start of Python to a client's first put with aetcd's.
 
-    scripts/bench/clients/startup.py
+    python -m scripts.bench.clients.startup
 
 The last row only imports the libraries that every client needs, and so is the lower bound.
 """
