@@ -55,3 +55,11 @@ class StoreHistory:
 
 def oldest(state: State) -> Event | None:
     return min(state.values(), key=lambda one: one.create_revision, default=None)
+
+
+def ahead_of(refusal: Exception, state: State) -> list[bytes]:
+    """The line up to the rival that a refusal names.  The refused caller may never have joined."""
+    line = sorted(state, key=lambda key: state[key].create_revision)
+    while line and f"{line[-1].decode()} is ahead" not in str(refusal):
+        line.pop()
+    return line

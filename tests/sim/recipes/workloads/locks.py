@@ -10,7 +10,7 @@ from math import inf
 import trio
 
 from tests.sim.recipes.program import Program
-from tests.sim.recipes.store import oldest
+from tests.sim.recipes.store import ahead_of, oldest
 from tests.sim.recipes.violations import (
     TwoHolders,
     UnexpectedError,
@@ -46,7 +46,8 @@ class Lock(Workload):
                         raise JobFailed
             holder.check_normal_exit()
         except NotAcquired as error:
-            had_rival = any(len(state) > 1 for state in self.store.since(revision, self.prefix))
+            states = self.store.since(revision, self.prefix)
+            had_rival = any(ahead_of(error, state) for state in states)
             if trio.current_time() < deadline or not had_rival:
                 raise UnexpectedError(f"lock: {program.name} gave up without cause") from error
 

@@ -10,7 +10,7 @@ from math import inf
 import trio
 
 from tests.sim.recipes.program import Program, Trouble
-from tests.sim.recipes.store import State
+from tests.sim.recipes.store import State, ahead_of
 from tests.sim.recipes.violations import Stuck, TwoHolders, UnexpectedError, WrongToken
 from tests.sim.recipes.workloads.base import JobFailed, Workload
 from tests.sim.recipes.workloads.exclusion import Holder, work
@@ -19,6 +19,7 @@ from trioetcd.client import Hold
 from trioetcd.errors import NotAcquired
 
 WAKE_SECONDS = 1.0  # within which a waiter enters once it is its turn, if there is no trouble
+Block = AbstractAsyncContextManager[Hold]
 
 
 class SharedLock(Workload):
@@ -29,7 +30,8 @@ class SharedLock(Workload):
         self._entered: set[bytes] = set()
 
     @abstractmethod
-    def block(self, program: Program, wait: float) -> AbstractAsyncContextManager[Hold]: ...
+    def block(self, program: Program, wait: float) -> tuple[Block, bytes]:
+        """A block, and a key of the kind that it would create."""
 
     @abstractmethod
     def may_hold_together(self, keys: list[bytes]) -> bool: ...
@@ -42,11 +44,12 @@ class SharedLock(Workload):
         deadline, revision = trio.current_time() + wait, self.store.revision
         try:
             with self.owning_a_key(self.prefix):
-                async with self.block(program, wait) as hold:
+                block, own = self.block(program, wait)
+                async with block as hold:
                     await self._hold(program, hold, revision)
         except NotAcquired as error:
             states = self.store.since(revision, self.prefix)
-            had_room = all(self.may_hold_together(list(state)) for state in states)
+            had_room = all(self.may_hold_together([*ahead_of(error, one), own]) for one in states)
             if trio.current_time() < deadline or had_room:
                 raise UnexpectedError(f"{self.name}: {program.name} gave up too soon") from error
 
@@ -98,17 +101,19 @@ class Semaphore(SharedLock):
         super().__init__(world, name)
         self._size = self.rng.choice((1, 2, 2, 3))
 
-    def block(self, program: Program, wait: float) -> AbstractAsyncContextManager[Hold]:
-        return program.client.semaphore(self.name, self._size, ttl=TTL, wait=wait)
+    def block(self, program: Program, wait: float) -> tuple[Block, bytes]:
+        block = program.client.semaphore(self.name, self._size, ttl=TTL, wait=wait)
+        return block, self.prefix + b"slot"
 
     def may_hold_together(self, keys: list[bytes]) -> bool:
         return len(keys) <= self._size
 
 
 class ReadWriteLock(SharedLock):
-    def block(self, program: Program, wait: float) -> AbstractAsyncContextManager[Hold]:
-        side = program.client.write_lock if self.rng.random() < 0.4 else program.client.read_lock
-        return side(self.name, ttl=TTL, wait=wait)
+    def block(self, program: Program, wait: float) -> tuple[Block, bytes]:
+        if self.rng.random() < 0.4:
+            return program.client.write_lock(self.name, ttl=TTL, wait=wait), self.prefix + b"write"
+        return program.client.read_lock(self.name, ttl=TTL, wait=wait), self.prefix + b"read"
 
     def may_hold_together(self, keys: list[bytes]) -> bool:
         return len(keys) == 1 or all(key.startswith(self.prefix + b"read") for key in keys)
