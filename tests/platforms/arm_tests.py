@@ -32,10 +32,11 @@ def page_bytes_of(data_dir):
         return database.stat()["psize"]
 
 
-def test_a_data_directory_moves_to_arm_and_back(tmp_path, page_bytes):
-    """Each system reads the other's pages and log, and then rewrites the file with its own."""
+@pytest.mark.parametrize("origin", ["native", "arm"])
+def test_a_data_directory_moves_to_the_other_system_and_back(tmp_path, page_bytes, origin):
+    """The database keeps the page size of the system that has created it."""
     arm, written = f"arm:{page_bytes}", {}
-    for turn, kind in enumerate([NATIVE, arm, NATIVE]):
+    for turn, kind in enumerate([arm, NATIVE, arm] if origin == "arm" else [NATIVE, arm, NATIVE]):
         with (
             running(kind, tmp_path, peer_url="http://127.0.0.1:2380") as server,
             blocking.open_client(server.client_url) as client,
@@ -48,7 +49,7 @@ def test_a_data_directory_moves_to_arm_and_back(tmp_path, page_bytes):
                     client.maintenance.defragment()
                 client.put(key, value)
                 written[key] = value
-        if kind == arm:
+        if origin == "arm":
             assert page_bytes_of(server.data_dir) == min(page_bytes, LARGEST_LMDB_PAGE)
 
 
