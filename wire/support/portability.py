@@ -155,7 +155,10 @@ def clock_ticks() -> int:
 # Like `time.monotonic`, but it keeps running in tests that freeze time.  freezegun replaces that
 # function wherever a module refers to it.
 if sys.platform == "win32":
-    steady_seconds = partial(time.perf_counter)
+    from importlib.util import module_from_spec
+
+    # From a new copy of the module, because the time may be frozen during this import.
+    steady_seconds = partial[float](module_from_spec(time.__spec__).perf_counter)
 elif sys.platform == "darwin":
     steady_seconds = partial(time.clock_gettime, time.CLOCK_UPTIME_RAW)
 else:
