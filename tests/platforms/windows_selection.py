@@ -13,6 +13,12 @@ PATHS = [
     *(f"tests/{name}" for name in ("client", "blocking", "compat", "testing", "embedding")),
     *("tests/wire/tls", "tests/cli/ctl"),
 ]
+# The sweep runs the quick tests of all paths, and also the slow tests of these files.
+WHOLE_FILES = [
+    *OWN_FILES,
+    *(f"tests/client/lifecycle/test_{name}.py" for name in ("exit_handlers", "matrix", "signals")),
+    "tests/client/lifecycle/test_test_tools.py",
+]
 # Parts of the paths or IDs of the tests that are left out, by what those tests need.
 NEEDS = {
     "fork": ["fork", "a_child_process_has_its_own", "blocks_stay_with_the_process"],
@@ -40,7 +46,7 @@ _LEFT_OUT = re.compile("|".join(re.escape(part) for parts in NEEDS.values() for 
 
 
 def pytest_configure(config):
-    config.addinivalue_line("markers", "windows: is in one of the files for Windows")
+    config.addinivalue_line("markers", "windows: runs under Wine in the sweep, even if slow")
     if config.args_source is pytest.Config.ArgsSource.TESTPATHS:
         config.args[:] = PATHS
 
@@ -51,7 +57,7 @@ def pytest_ignore_collect(collection_path, config):
 
 
 def pytest_itemcollected(item):
-    if item.nodeid.partition("::")[0] in OWN_FILES:
+    if item.nodeid.partition("::")[0] in WHOLE_FILES:
         item.add_marker("windows")
     for what, parts in NEEDS.items():
         if any(part in item.nodeid for part in parts):
