@@ -86,7 +86,8 @@ def test_a_permission_on_no_range(cluster: MovingCluster):
             assert [(each.key, each.range_end) for each in found] == expected
 
 
-def test_a_lease_of_others_in_a_transaction(cluster: MovingCluster):
+def enable_users(cluster: MovingCluster) -> None:
+    """The user u may use only the key `own`."""
     for command in (
         "user add root:p",
         "user grant-role root root",
@@ -98,6 +99,31 @@ def test_a_lease_of_others_in_a_transaction(cluster: MovingCluster):
     ):
         cluster.etcdctl(*command.split())  # fmt: skip
     cluster.user = {"user": "root", "password": "p"}
+
+
+@pytest.mark.scheduled
+@pytest.mark.parametrize("gap", ["nested", "nospace"])
+def test_the_gaps_in_old_etcds_permission_checks_are_not_copied(gap, cluster: MovingCluster):
+    """Here the members do differ, as the manual says."""
+    cluster.etcdctl("put", "of others", "")
+    request = pb.TxnRequest()
+    inner = request.success.add().request_txn if gap == "nested" else request
+    inner.success.add().request_delete_range.key = b"of others"
+    if gap == "nospace":
+        alarm = pb.AlarmRequest(action=pb.AlarmRequest.ACTIVATE, alarm=pb.NOSPACE)
+        ask(cluster.any, "Maintenance/Alarm", alarm)
+    enable_users(cluster)
+    login = ask(cluster.any, "Auth/Authenticate", pb.AuthenticateRequest(name="u", password="p"))
+    token = pb.AuthenticateResponse.FromString(login).token
+    is_deleted = is_accepted(cluster.any, "KV/Txn", request, token)
+    assert is_deleted or cluster.release not in ("3.4.23", "3.5.1")
+    for server in cluster.members.values():
+        is_kept = bool(cluster.etcdctl("get", "of others", server=server))
+        assert is_kept == (server.kind == "trioetcd" or not is_deleted)
+
+
+def test_a_lease_of_others_in_a_transaction(cluster: MovingCluster):
+    enable_users(cluster)
     lease = int(cluster.etcdctl("lease", "grant", "1000").split()[1], 16)
     cluster.etcdctl("put", "of others", "", f"--lease={lease:x}")
     for server in cluster.members.values():
