@@ -34,6 +34,7 @@ pytest.register_assert_rewrite(
     "tests.client.contract.sweep",
     "tests.client.lifecycle.guarantees",
     "tests.client.recipes.settings_models",
+    "tests.interop.crossing.calls",
     "tests.interop.joining",
     "tests.server.api.gateway.websocket_service",
     "tests.server.api.services.permission_outcomes",
