@@ -77,11 +77,11 @@ def program(version: str, name: str = "etcd") -> str:
     Looks in TRIOETCD_EXTRA_ETCD, in the directory ETCD_3_4 or ETCD_3_5, next to this Python, and
     in PATH.  If there is none, the test ends with `missing`.
     """
+    if sys.platform == "win32" and version.startswith("3.4"):
+        pytest.skip("etcd 3.4 comes from Debian, which has no build for Windows")
     for path in _candidates(version, name):
         if path.exists() and f"{_release_of(path, name)}.".startswith(f"{version}."):
             return str(path)
-    if sys.platform == "win32" and version.startswith("3.4"):
-        pytest.skip("etcd 3.4 comes from Debian, which has no build for Windows")
     source = "`scripts/test.sh --all`" if version in INSTALLED else "TRIOETCD_EXTRA_ETCD"
     missing(f"{name} {version}, from {source}")
 
