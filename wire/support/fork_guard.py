@@ -12,8 +12,11 @@ may be stuck or fork.  Sections therefore never wait for each other, and every w
 from __future__ import annotations
 
 import logging  # its fork handler takes a lock, and runs after those that are registered later
+import os
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from types import FrameType
 
 from trioetcd.wire.support import portability
 from trioetcd.wire.support.gevent_patches import native
@@ -72,7 +75,30 @@ def _wait_for(running: dict[object, int]) -> None:
 
 def _before_fork() -> None:
     _forks[object()] = native("get_ident")()
-    _wait_for(_sections)
+    try:
+        _wait_for(_sections)
+    except BaseException as error:  # from a signal handler; Python would ignore it here
+        caller = sys._getframe().f_back
+        if caller is None or sys.getprofile() is not None:
+            raise
+        _raise_after_fork(error, caller)
+        _wait_for(_sections)
+
+
+def _raise_after_fork(error: BaseException, caller: FrameType) -> None:
+    """Raise the error in the parent once `caller` has moved on, as if the signal had come then.
+
+    A profile function is Python's only way to raise in code that has yet to run.
+    """
+    parent, position = os.getpid(), caller.f_lasti
+
+    def on_event(*_: object) -> None:
+        if caller.f_lasti != position:
+            sys.setprofile(None)
+            if os.getpid() == parent:
+                raise error
+
+    sys.setprofile(on_event)
 
 
 def _in_parent() -> None:

@@ -128,3 +128,28 @@ def test_a_child_can_use_the_recipe_that_the_client_was_importing(server):
 @pytest.mark.parametrize("handler", HANDLERS)
 def test_no_log_handler_blocks_a_fork(handler):
     assert statuses(HANDLERS[handler]) == ["0", "0"]
+
+
+SIGNALLED = """
+def emit(_):
+    is_busy.set()
+    while not fork_guard._forks:
+        time.sleep(0.01)
+    time.sleep(0.1)
+    os.kill(parent, signal.SIGTERM)
+    is_handled.wait()
+
+is_handled, fork_guard.WAIT_SECONDS = threading.Event(), 30
+signal.signal(signal.SIGTERM, lambda *_: (is_handled.set(), sys.exit()))
+handle_with(emit)
+start(log.error, "slow")
+is_busy.wait()
+try:
+    fork()
+except SystemExit:
+    print("exit", os.wait()[1], sys.getprofile(), flush=True)
+"""
+
+
+def test_a_signal_during_the_wait_raises_in_the_parent_alone():
+    assert statuses(SIGNALLED) == ["exit 0 None"]
