@@ -15,6 +15,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sized
 from contextlib import contextmanager
 from dataclasses import dataclass
 
+import trio
+
 from trioetcd.client.transport.callers import on_callers_thread
 from trioetcd.client.values import Value, value_bytes
 from trioetcd.wire.errors import EtcdError
@@ -28,6 +30,9 @@ OVERHEAD_BYTES = 48  # that a value needs in memory besides its length, even if 
 PART_VALUES = 1200  # in a part; a multiple of the items in one transaction
 PART_BYTES = 8 << 20  # of a part that is read between the writes
 PART_SECONDS = 0.25  # for reading such a part
+# The pause after a slow read, as a share of its time.  The keep-alives that the read has delayed
+# get their responses in it, and need not wait for the next slow read too.
+PAUSE_SHARE = 0.05
 
 
 @dataclass(slots=True)
@@ -52,11 +57,14 @@ class ValueStream:
         self.has_more = True  # to read
         self._unread = iter(values)
         self._ready = deque[bytes]()
+        self._read_seconds = 0.0  # of the last read
         self._read((lambda *_: False) if isinstance(values, Sized) else _has_read_ahead)
 
     async def next_part(self) -> list[bytes]:
         """The next values to write.  The list is empty at the end."""
         if self.has_more and not self._ready:
+            if self._read_seconds >= PART_SECONDS:
+                await trio.sleep(self._read_seconds * PAUSE_SHARE)
             try:
                 await on_callers_thread(self._read, _has_read_part)
             except Exception as error:
@@ -69,7 +77,8 @@ class ValueStream:
         for value in map(value_bytes, self._unread):
             self._ready.append(value)
             size += len(value) + OVERHEAD_BYTES
-            if is_enough(len(self._ready), size, steady_seconds() - began):
+            self._read_seconds = steady_seconds() - began
+            if is_enough(len(self._ready), size, self._read_seconds):
                 break
         else:
             self.has_more = False

@@ -224,3 +224,19 @@ def test_a_slow_generator_does_not_cost_the_callers_lock(etcd, library):
 
     trio.run(in_trio) if library == "trio" else asyncio.run(in_asyncio())
     assert etcd.run(stored) == list(range(65))
+
+
+@pytest.mark.parametrize("seconds", [0.0, 3.0])
+async def test_other_tasks_get_time_only_between_slow_reads(seconds, monkeypatch, autojump_clock):
+    def values():
+        for number in range(3):
+            times.append(trio.current_time())
+            yield number
+
+    times = []
+    monkeypatch.setattr(value_stream, "steady_seconds", lambda: len(times) * seconds)
+    monkeypatch.setattr(value_stream, "WHOLE_BYTES", 1)
+    with value_stream.open_values(values()) as stream:
+        while await stream.next_part():
+            pass
+    assert times == pytest.approx([0, seconds / 20, seconds / 10])
