@@ -51,7 +51,10 @@ def main(arguments: Sequence[str] | None = None, name: str = "trioetcd") -> int:
     if arguments is None:
         ensure_utf8()
         open_closed_streams()
-        portability.prepare_output()
+        if portability.NAME == "win32":
+            from trioetcd.cli.windows_output import prepare_output
+
+            prepare_output()
         arguments, name = sys.argv[1:], os.path.basename(sys.argv[0])
         if name.partition("-")[0] == "etcd":
             _show_as([name, *arguments])

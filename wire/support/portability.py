@@ -7,7 +7,6 @@ Functions raise OSError if a system call fails.
 
 from __future__ import annotations
 
-import atexit
 import errno
 import mmap
 import os
@@ -22,7 +21,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import lru_cache, partial
-from io import BufferedReader, FileIO, TextIOWrapper
+from io import BufferedReader, FileIO
 from typing import BinaryIO, Protocol
 
 if sys.platform != "win32":
@@ -514,23 +513,6 @@ def certificate_store() -> list[str]:
 TERMINATING_SIGNALS = [signal.SIGINT, signal.SIGTERM]
 if sys.platform != "win32":
     TERMINATING_SIGNALS += [signal.SIGHUP, signal.SIGQUIT]
-
-
-def prepare_output() -> None:
-    """Make a command's standard output and error take UTF-8 and escape codes, also on Windows."""
-    if sys.platform == "win32":
-        import ctypes
-        import msvcrt
-
-        kernel, mode = ctypes.windll.kernel32, ctypes.c_ulong()
-        escape_codes = 4  # ENABLE_VIRTUAL_TERMINAL_PROCESSING
-        for number, stream in enumerate((sys.stdout, sys.stderr), 1):
-            if isinstance(stream, TextIOWrapper):
-                stream.reconfigure(encoding="utf-8", errors=stream.errors)
-            handle = ctypes.c_void_p(msvcrt.get_osfhandle(number))
-            is_console = kernel.GetConsoleMode(handle, ctypes.byref(mode))
-            if is_console and kernel.SetConsoleMode(handle, mode.value | escape_codes):
-                atexit.register(kernel.SetConsoleMode, handle, mode.value)
 
 
 def standard_input() -> BinaryIO:
