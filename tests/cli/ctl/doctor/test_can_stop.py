@@ -7,7 +7,9 @@ import pytest
 
 from tests.cli.ctl.doctor.advice.operator import Operator, operate
 from tests.cli.ctl.doctor.samples import down, member
+from trioetcd.cli.ctl.doctor.availability import absent_members
 from trioetcd.cli.ctl.doctor.can_stop import decide
+from trioetcd.cli.ctl.doctor.stuck_members import timeouts
 from trioetcd.cli.ctl.monitor.cluster_facts import HIDDEN_BY_PROXY, ClusterFacts, MemberFacts
 from trioetcd.cli.ctl.session import TIMED_OUT
 from trioetcd.wire.pb import etcdserverpb
@@ -88,3 +90,11 @@ def test_the_command_takes_a_name_or_an_id_and_no_other_word():
         assert [await status(word) for word in ("m1", "m2", "m3", number)] == [1, 1, 0, 0]
 
     operate(play)
+
+
+def test_a_member_whose_login_times_out_is_not_taken_for_stopped():
+    late = replace(UNFIT["has not applied"], status=None, error=TIMED_OUT)
+    facts = ClusterFacts([voter(1), voter(2), late])
+    assert not list(absent_members(facts))
+    assert [finding.member for finding in timeouts(facts)] == ["m3"]
+    assert stoppable(*facts.members) == [3]

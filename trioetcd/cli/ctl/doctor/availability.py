@@ -98,7 +98,7 @@ def absent_members(facts: ClusterFacts) -> Iterator[Finding]:
     for one in facts.members:
         if not one.error or one.error in _REFUSALS or one.error.startswith(STARTING):
             continue
-        if one.has_hung_disk:  # a login has waited for it
+        if stuck_members.is_stuck(one, facts):  # its login has timed out
             continue
         if running := _why_running(one, facts):
             state, *fix = running

@@ -33,7 +33,8 @@ class Verdict:
 def decide(facts: ClusterFacts, member_id: int) -> Verdict:
     """Whether this voter, learner or replica can stop."""
     if facts.list_error:
-        return Verdict(False, "the voters are unknown", (), (f"the members: {facts.list_error}",))
+        reason = "the voters are unknown, so give another voter's own address in --endpoints"
+        return Verdict(False, reason, (), (f"the members: {facts.list_error}",))
     others = sorted(
         (one for one in facts.members if one.member_id not in (0, member_id)), key=name_of
     )
@@ -50,9 +51,12 @@ def decide(facts: ClusterFacts, member_id: int) -> Verdict:
 
     needed = facts.voter_count // 2 + 1
     can_stop = len(ready) >= needed
+    names = ", ".join(map(name_of, ready))
+    if not can_stop:
+        names = f"only {names}" if ready else "none"
     reason = (
         f"a majority needs {needed} of {facts.voter_count} voters; "
-        f"caught up and serving without it: {', '.join(map(name_of, ready)) or 'none'}"
+        f"caught up and serving without it: {names}"
     )
     if can_stop and not any(map(_leads, ready)):
         for one, peer in permutations(ready, 2):
@@ -93,7 +97,7 @@ def _why_unknown(one: MemberFacts) -> str:
 def _unchecked_disks(ready: list[MemberFacts]) -> Iterator[str]:
     """The log's disk has just worked, which is all that the next writes need."""
     if names := ", ".join(name_of(one) for one in ready if one.disk_stall is None):
-        yield f"the database disks of {names}, which do not report whether a disk hangs"
+        yield f"whether the database's disk hangs on {names}, whose metrics do not say"
 
 
 def _leads(one: MemberFacts) -> bool:

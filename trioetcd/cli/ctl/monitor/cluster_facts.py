@@ -346,6 +346,8 @@ async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
             await _ask_metrics(session, one)  # they need no login
             if one.metrics is not None and one.metrics.get("etcd_server_has_leader") == 0:
                 one.error = NO_LOGIN  # the status itself needs no leader
+            elif one.metrics is not None:
+                one.commit_error = one.error  # a login passes through the log
         return
     one.status, one.member_id = status, one.member_id or status.header.member_id
     with suppress(EtcdError, CommandFailed):
