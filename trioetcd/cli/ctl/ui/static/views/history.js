@@ -32,7 +32,7 @@ export async function showHistory({ cluster, parameters, body, signal, key, to, 
     return;
   }
   const pageLink = (text, last) => el("a", { class: "button small", href: to({ tab: "history", last, old: parameters.old, new: parameters.new }) }, text);
-  const end = versions.length ? "Older versions were compacted, or there are none." : "No history was found for this key.";
+  const end = versions.length || parameters.last ? "Older versions were compacted, or there are none." : "No history was found for this key.";
   fill(words, parameters.last && [pageLink("Newest versions"), " "], hasOlder ? pageLink("Older versions", versions[0].revision - 1) : end);
   const last = versions.at(-1)?.revision;
   const newer = Number(parameters.new ?? last);
