@@ -66,6 +66,7 @@ def original(tmp_path_factory) -> Path:
     assert not util(["migrate", f"--data-dir={home}/restored", f"--output={home}/restored.db"])
     shutil.copy(home / "whole.db", home / "restored/beginning.db")
     for name in ("whole", "restored"):  # without the preallocated space
+        (home / name / "member/snap/db").unlink()  # a copy would make it an intact spare
         log = home / name / LOG
         log.write_bytes(log.read_bytes().rstrip(b"\0") + bytes(PAGE))
     return home
@@ -251,3 +252,18 @@ def test_an_existing_file_and_a_wrong_directory_are_refused(run, original: Path,
         "not a trioetcd data directory"
         in run("salvage", tmp_path, "--output", tmp_path / "saved.db").err
     )
+
+
+@pytest.mark.slow
+async def test_a_result_with_doubts_is_restored_as_advised(original, run, tmp_path):
+    flip(damaged := shutil.copytree(original / "restored", tmp_path / "damaged"))
+    saved, new = tmp_path / "saved.db", tmp_path / "new"
+    done = run("salvage", damaged, "--output", saved)
+    assert "could not be fully verified; restore it with --bump-revision and --mark-c" in done.err
+    flags = "--bump-revision=1000", "--mark-compacted", f"--data-dir={new}"
+    assert run("snapshot", "restore", saved, *flags).status == 0
+    async with open_node(NodeSettings(data_dir=new)) as node, node.client() as client:
+        for prefix, count in (("old", 100), ("new", 30)):
+            for number in range(count):
+                is_intact = f"amount={number:04}" in await client.text(key := f"{prefix}/{number}")
+                assert is_intact or f'"{key}"' in done.out

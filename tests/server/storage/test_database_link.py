@@ -14,7 +14,7 @@ import pytest
 
 from tests.prerequisites import require_program
 from tests.server.storage.crash_states import crash_states, put_back
-from trioetcd import NodeSettings, StartError, op, open_node
+from trioetcd import NodeSettings, StartError, errors, op, open_node
 from trioetcd.actors.backend.database_link import PLACEHOLDER
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.snapshot.actor import Retention
@@ -235,9 +235,13 @@ async def test_a_member_does_not_begin_empty_next_to_a_backup(data_dir, tmp_path
     snap_of(tmp_path / "new").mkdir(parents=True)
     shutil.copy(snap_of(data_dir) / "db", backup := snap_of(tmp_path / "new") / "db")
     for _ in range(2):
-        with pytest.raises(StartError, match="a copy of a database without its log"):
+        with pytest.raises(StartError, match=r"without its log.*to start without data"):
             await value_in(tmp_path / "new")
     assert backup.read_bytes() == (snap_of(data_dir) / "db").read_bytes()
+    moved = backup.rename(tmp_path / "moved")
+    await write(tmp_path / "new", "anew")
+    restore(moved, tmp_path / "restored")
+    assert await value_in(tmp_path / "restored") == b"value"
 
 
 async def test_a_member_of_which_only_the_link_remains_recovers_from_its_peers(tmp_path):
@@ -290,7 +294,7 @@ async def restored(data_dir: Path, tmp_path: Path) -> Path:
 
 
 @pytest.mark.parametrize("accident", ACCIDENTS)
-async def test_a_spare_that_fits_the_log_is_used(restored, accident, tmp_path, capfd):
+async def test_a_spare_that_fits_the_log_is_used(restored, accident, tmp_path, capfd, caplog):
     shell(ACCIDENTS[accident], snap_of(restored))
     for command in (["verify"], ["defrag", "--data-dir"], ["migrate", "--back", "--in-place"]):
         assert util([*command, str(restored)]) != 0
@@ -298,6 +302,8 @@ async def test_a_spare_that_fits_the_log_is_used(restored, accident, tmp_path, c
     assert util(["salvage", str(restored), f"--output={tmp_path}/saved"]) == 0
     assert "saved revision 3" in capfd.readouterr().out
     assert await value_in(restored) == b"later"
+    assert "a database that fits the log" in caplog.text
+    assert "member/snap away" not in caplog.text
     assert not list(snap_of(restored).glob("db.unused*"))
 
 
@@ -359,14 +365,51 @@ async def test_a_spare_that_does_not_fit_is_kept_and_named(
     (snap_of(restored) / "db.lmdb").unlink()
     (snap_of(restored) / "db").write_bytes(spare)
     for _ in range(2):
-        with pytest.raises(StartError, match=rf"{why}.*rename it to db\.lmdb"):
+        with pytest.raises(StartError, match=rf"{why}.*rename it to db\.lmdb") as refused:
             await value_in(restored)
+        assert "member/snap away" not in str(refused.value)
     assert util(["salvage", str(restored), f"--output={tmp_path}/partial"]) != 0
     printed = capfd.readouterr().out
     assert "rename it to db.lmdb" in printed
     assert "earlier data are missing" in printed
     assert util(["defrag", f"--data-dir={restored}"]) != 0  # the startups have left an empty one
     assert (snap_of(restored) / "db").read_bytes() == spare
+
+
+async def write_with_refusals(data_dir: Path, value: str) -> None:
+    async with open_node(NodeSettings(data_dir=data_dir, bcrypt_cost=4)) as node:
+        async with node.client() as client:
+            await client.maintenance._alarm("ACTIVATE", node.member_id, "NOSPACE")
+            with pytest.raises(errors.NoSpace):
+                await client.put("full", "")
+            await client.maintenance._alarm("DEACTIVATE", node.member_id, "NOSPACE")
+            for name in ("root", "user"):
+                await client.auth.add_user(name, "secret")
+                await client.auth.add_role(name)
+                await client.auth.grant_role(name, name)
+            await client.auth.grant("user", prefix="key", access="readwrite")
+            await client.auth.enable()
+        async with node.client(user="user", password="secret") as client:
+            with pytest.raises(errors.PermissionDenied):
+                await client.put("denied", "")
+            await client.put("key", value)
+            await client.put("key/last", "the same in a twin")
+
+
+async def test_refused_puts_neither_exclude_a_spare_nor_admit_a_twin(restored, tmp_path):
+    twin = shutil.copytree(restored, tmp_path / "twin")
+    await write_with_refusals(restored, "own")
+    await write_with_refusals(twin, "other")
+    shutil.copy(snap_of(restored) / "db", snap_of(twin) / "db")
+    for directory in (restored, twin):
+        shell("rm -f db.lmdb db.unused", snap_of(directory))
+    with pytest.raises(StartError, match="the log has other writes"):
+        await value_in(twin)
+    async with (
+        open_node(NodeSettings(data_dir=restored)) as node,
+        node.client(user="user", password="secret") as client,
+    ):
+        assert await client.text("key") == "own"
 
 
 async def test_the_named_step_works_where_repairs_are_off(restored):

@@ -31,6 +31,10 @@ from trioetcd.server.storage.data_directory import Paths
 
 _UNKNOWN = Origin(is_settled=True)
 _RESTORE_BOTH = "restore into an empty directory, and use both its wal and its snap"
+BEFORE_A_COPY = (
+    "; before you put a copy back, which gives up the later writes, move member/wal and "
+    "member/snap away"
+)
 _OUTGROWN = (
     "its data are an earlier copy, from before its cluster grew (see "
     "docs/reference/data-directory.md, A copy from before the cluster grew)"
@@ -290,9 +294,8 @@ def _database_problem(facts: Facts) -> str:
     if database.position.index < log.position.index:
         return (
             f"the database in {facts.paths.snap} ends at log index {database.position.index}, "
-            f"but the log begins at {log.position.index}: a file is missing or was replaced; "
-            "before you put a copy back, which gives up the later writes, move member/wal and "
-            "member/snap away"
+            f"but the log begins at {log.position.index}: a file is missing or was replaced"
+            + BEFORE_A_COPY
         )
     return ""
 

@@ -3,8 +3,8 @@
 Its checksums have to hold, it has to list the log's member, and the log has to have its last entry
 with the same term.  That is all which a startup asks of `db.lmdb`.  But a spare may be the backup
 of an earlier cluster with the same names, whose ids, indexes and terms agree with ours.  So the
-latest puts are compared, too.  A put that the member has refused looks like a difference, which
-only leaves the decision to the operator.
+latest puts are compared, too.  A put may be absent if an alarm or the user's permissions explain
+that.  Any other refused put looks like a difference, which leaves the decision to the operator.
 
 Everything blocks, and no file changes.
 """
@@ -18,8 +18,11 @@ from pathlib import Path
 
 from google.protobuf.message import DecodeError
 
+from trioetcd.actors.auth.store import ROOT, AuthStore
+from trioetcd.actors.auth.tokens import NoTokens, Principal
 from trioetcd.actors.backend import buckets
-from trioetcd.actors.backend.engine import Row
+from trioetcd.actors.backend.backend import Backend
+from trioetcd.actors.backend.engine import MemoryEngine, Row
 from trioetcd.actors.backend.errors import UnusableDatabase
 from trioetcd.actors.backend.lmdb_engine import reading_rows
 from trioetcd.actors.cluster.member import format_id
@@ -29,9 +32,12 @@ from trioetcd.actors.snapshot.recovery import recover
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.actors.wal.tail import committed_entries
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 
 COMPARED_PUTS = 10_000  # the latest ones
+_REFUSING_ALARMS = etcdserverpb.NOSPACE, etcdserverpb.CORRUPT
+_OTHER_WRITES = "the log has other writes, or puts that were refused, for example by a quota"
 
 Rows = Callable[[str], Iterator[Row]]  # of a bucket, in no particular order
 
@@ -61,7 +67,7 @@ def _compare(rows: Rows, disk: Disk, wal: str, snap: str) -> str:
         return "it has a CORRUPT alarm"
     with closing(committed_entries(disk, wal, 1, index, term)) as slices:
         entries = (one for some in slices for one in some if one.index <= index)
-        return "" if _has_same_puts(rows, entries, index) else "the log has other writes"
+        return "" if _has_same_puts(rows, entries, index) else _OTHER_WRITES
 
 
 def _has_same_puts(rows: Rows, entries: Iterable[Entry], last_index: int) -> bool:
@@ -70,11 +76,18 @@ def _has_same_puts(rows: Rows, entries: Iterable[Entry], last_index: int) -> boo
     newest = None if stored is None else parse_row(stored[1])
     is_newest_logged, index = newest is None, 0
     latest = deque[tuple[bytes, int | None]](maxlen=COMPARED_PUTS)
+    auth, alarms = _auth_store(rows), set[tuple[int, int]]()
     for entry in entries:
         if entry.index != index + 1:  # a leader's snapshot has replaced the entries in between
             latest.clear()
+            alarms.clear()
         index = entry.index
-        for put, is_certain in _puts(entry):
+        request = _request(entry)
+        _follow_alarms(request.alarm, alarms)
+        for put, is_plain in _puts(request):
+            if is_plain and alarms:
+                continue
+            is_certain = is_plain and _was_permitted(request, auth)
             latest.append((put.key, hash(put.value) if is_certain else None))
             if newest is not None and put.key == newest.key:
                 is_newest_logged |= put.ignore_value or put.value == newest.value
@@ -95,14 +108,45 @@ def _has_values(rows: Rows, wanted: dict[bytes, int]) -> bool:
     return all(is_right for _, is_right in agrees.values())
 
 
-def _puts(entry: Entry) -> Iterator[tuple[etcdserverpb.PutRequest, bool]]:
-    """The puts of an entry, and whether each one stores its value without a condition."""
-    if entry.type:
-        return
+def _auth_store(rows: Rows) -> AuthStore:
+    copy = Backend(MemoryEngine())
+    for bucket in (buckets.AUTH, buckets.AUTH_USERS, buckets.AUTH_ROLES):
+        for key, value in rows(bucket):
+            copy.put(bucket, key, value)
+    return AuthStore(copy, NoTokens())
+
+
+def _was_permitted(request: etcdserverpb.InternalRaftRequest, auth: AuthStore) -> bool:
+    """Whether the database's users and roles prove that this put was permitted."""
+    user = Principal(request.header.username, request.header.auth_revision)
+    if user.username == ROOT or not auth.enabled:
+        return user.username in (ROOT, "")
     try:
-        request = etcdserverpb.InternalRaftRequest.FromString(entry.data)
-    except DecodeError:  # a request of etcd's v2 API
-        return
+        auth.require_write(user, request.put.key)
+    except EtcdError:
+        return False
+    return True
+
+
+def _follow_alarms(request: etcdserverpb.AlarmRequest, active: set[tuple[int, int]]) -> None:
+    if request.action == request.DEACTIVATE:
+        active.discard((request.memberID, request.alarm))
+    elif request.action == request.ACTIVATE and request.alarm in _REFUSING_ALARMS:
+        active.add((request.memberID, request.alarm))
+
+
+def _request(entry: Entry) -> etcdserverpb.InternalRaftRequest:
+    """The request of an entry; an empty one for a change of the members, or etcd's v2 API."""
+    try:
+        return etcdserverpb.InternalRaftRequest.FromString(b"" if entry.type else entry.data)
+    except DecodeError:
+        return etcdserverpb.InternalRaftRequest()
+
+
+def _puts(
+    request: etcdserverpb.InternalRaftRequest,
+) -> Iterator[tuple[etcdserverpb.PutRequest, bool]]:
+    """The puts of a request, and whether each one stores its value without a condition."""
     if (put := request.put).key:
         yield put, not (put.lease or put.ignore_value or put.ignore_lease)
     operations = [*request.txn.success, *request.txn.failure]
