@@ -1,7 +1,7 @@
 """Advice that several messages share.  Each text says which writes it gives up.
 
-`--force-new-cluster` removes all other voters, which then exit with the writes that the forced
-member has missed.  So it is advised only to a member without other voters, or if the cluster cannot
+`--force-new-cluster` removes all other members, which then exit with the writes that the forced
+member has missed.  So it is advised only to a member without any peers, or if the cluster cannot
 have a leader.  A member that cannot know refers to the manual, which begins with that check.
 
 Pure.  `tests/sim/operators/test_advice.py` follows these texts word by word.
@@ -25,8 +25,8 @@ STOP_OTHER_SIDE = (
 
 
 def how_to_keep_own_data(own: Own) -> str:
-    """The steps that end a lasting refusal, and keep all voters and writes of this side."""
-    if own.standing.voters == {own.id}:
+    """The steps that end a lasting refusal, and keep all members and writes of this side."""
+    if own.membership.members.keys() == {own.id}:
         return f"{STOP_OTHER_SIDE}, and then start this one once with --force-new-cluster"
     return (
         f"{STOP_OTHER_SIDE}, and then, one at a time, stop each member that still refuses clients, "
