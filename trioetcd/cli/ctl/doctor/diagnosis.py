@@ -53,8 +53,9 @@ _SAVE_EACH = (
 _MERGE = "# then choose the data to keep, replace the members that differ, and add what is missing"
 _STOP_ALL = "# a new member copies the leader, so stop all members that differ before replacing one"
 _CHOOSE = (
-    "# if all members respond, then choose the member whose data is right, and recover from it; "
-    "see docs/operate/recovery.md, The majority is lost"
+    "# if all members respond, then choose the member whose data is right, and restore its "
+    "snapshot on every member, which gives up all writes that this snapshot lacks; see "
+    "docs/operate/backup.md, Restore a snapshot"
 )
 _VERIFY = "# first restart the other members one at a time, to verify their own checksums"
 _STOP = "# if this member still differs, stop it and move its data away; then:"

@@ -77,7 +77,8 @@ _RULES = {
     ),
     "removed": (
         "has removed the other members from its list, but has no leader",
-        "# if it was started with --force-new-cluster by mistake, stop it; otherwise stop them",
+        "# if it was started with --force-new-cluster by mistake, stop it; otherwise stop them; "
+        "either gives up the writes that only the stopped side has",
     ),
     "forced-apart": _SEPARATE,
     "diverged": _SEPARATE,

@@ -57,8 +57,12 @@ def _trouble(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
     own = one.hash or (0, 0, 0)
     hashes = {other.hash[0] for other in facts.members if other.hash and other.hash[1:] == own[1:]}
     if hashes and own[0] not in hashes:
-        fix_data = "# stop it, and start it without data"
-        return "has data that differs from the voters'", f"at revision {own[1]}", fix_data
+        fix_data = (
+            "# keep its present data directory, which may be the only good copy",
+            "# if the voters' data is right, stop it, and start it without data, which gives up "
+            "its own",
+        )
+        return "has data that differs from the voters'", f"at revision {own[1]}", *fix_data
     return ()
 
 

@@ -1,14 +1,21 @@
-"""The operator of a simulated cluster, whose members are m1, m2 and so on."""
+"""The operator of a simulated cluster, whose members are m1, m2 and so on.
+
+Once `doctor` has printed a text that risky_advice.txt lists as `doctor`, clients write to every
+machine.  The test then fails if it loses one of their writes, or data that a member had at that
+time, unless it quotes the words that announce the loss.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
 import trio
 
+from tests.architecture.risky_advice import listed
 from tests.cli.ctl.doctor.advice.reader import Reader
+from tests.cli.ctl.doctor.advice.writers import Writers
 from tests.cli.ctl.terminal import say
 from tests.polling import until
 from tests.repeatability import SEED
@@ -17,9 +24,11 @@ from tests.sim.damage.images import Image
 from tests.sim.member import FaultyMember
 from tests.sim.simulation import first_error
 from trioetcd.actors.backend.buckets import KEY
+from trioetcd.wire.support.tasks import background_tasks
 
 CONNECTED_SECONDS = 6  # until the cluster accepts a change of its members
 JOIN = ("http://m1:2379",)
+RISKY = [entry.quote for entry in listed() if entry.kind == "doctor"]
 
 
 def operate(
@@ -35,13 +44,16 @@ def operate(
 
     async def begin(cluster: Cluster) -> None:
         cluster.observer.stop()  # it expects a single history
-        operator = Operator(cluster)
-        operator.start(*(member.name for member in cluster.members))
-        await cluster.until_serving(30)
-        await operator.ctl("put key value")
-        await operator.lead("m1")
-        with trio.fail_after(600):
-            await play(operator)
+        async with background_tasks() as nursery:
+            operator = Operator(cluster, Writers(cluster, nursery))
+            operator.start(*(member.name for member in cluster.members))
+            await cluster.until_serving(30)
+            await operator.ctl("put key value")
+            await operator.lead("m1")
+            with trio.fail_after(600):
+                await play(operator)
+            if operator.writers.have_begun:
+                await operator.writers.check()
 
     try:
         run_cluster(SEED, begin, lambda _: chosen, real_storage=real_storage, boot=False)
@@ -52,9 +64,10 @@ def operate(
 class Operator(Reader):
     """Looks at the cluster through m1, and starts and stops its machines."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, writers: Writers) -> None:
         super().__init__(cluster.network.host("terminal"))
         self.cluster, self.network = cluster, cluster.network
+        self.writers = writers
         self._usual = cluster.members[0].settings
         self.use("m1")
 
@@ -63,6 +76,20 @@ class Operator(Reader):
 
     def use(self, *names: str) -> None:
         self.flags = ("--endpoints=" + ",".join(f"http://{name}:2379" for name in names),)
+
+    # -- Writes
+
+    async def expect(self, *findings: str, advice: Sequence[str] = ()) -> None:
+        await super().expect(*findings, advice=advice)
+        if not self.writers.have_begun and any(quote in self.advice for quote in RISKY):
+            await self.writers.begin()
+
+    def give_up(self, *names: str, announced: str, prefix: bytes = b"") -> None:
+        """Allow the loss of the data below `prefix` that only these members had."""
+        assert announced in self.advice
+        held = self.writers.held
+        for name in names:
+            held[name] = {(key, value) for key, value in held[name] if not key.startswith(prefix)}
 
     # -- Machines
 

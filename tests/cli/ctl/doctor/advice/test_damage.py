@@ -1,12 +1,16 @@
 """Advice on damaged databases, incomplete logs and different data."""
 
+from dataclasses import replace
+from pathlib import Path
+
 import pytest
 import trio
 
 from tests.cli.ctl.doctor.advice.operator import JOIN, Operator, operate
 from tests.polling import until
+from tests.sim.checks.violations import LostWrite
 from tests.sim.damage.healing import damage
-from tests.sim.restores import snapshot_of
+from tests.sim.restores import restore_member, snapshot_of
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.wal.disk import Space
 from trioetcd.wire.pb import etcdserverpb
@@ -42,6 +46,21 @@ def test_a_damaged_database_is_repaired_once_it_has_space():
         await operator.expect_value("value", "m3")
 
     operate(play)
+
+
+@pytest.mark.scheduled
+def test_the_file_of_a_damaged_database_is_deleted():
+    async def play(operator: Operator) -> None:
+        await trio.sleep(2)
+        await operator.stop("m3")
+        snap = Path(operator.data_dir("m3"), "member/snap")
+        (snap / "db.lmdb").write_bytes(b"junk" * 9000)
+        operator.start("m3")
+        await operator.expect("m3 has repaired a damaged database")
+        (snap / "db.lmdb.damaged").unlink()
+        await operator.restart("m3")
+
+    operate(play, real_storage=True)
 
 
 @pytest.mark.sweep("False")
@@ -107,6 +126,7 @@ def test_a_member_with_other_data_is_replaced(has_alarm: bool):
         )
         await operator.restart("m2", "m1")
         await operator.expect("the data of m3 differs")
+        operator.give_up("m3", announced="may have acknowledged writes that the others lack")
         await operator.wipe("m3")
         operator.start("m3", join=JOIN, replace=True)
         await operator.expect_health()
@@ -135,26 +155,62 @@ def test_a_member_with_a_write_of_its_own_is_saved_and_replaced():
         operator.start("m3", join=JOIN, replace=True)
         await operator.expect_health()
         assert b"only here" in saved
+        await operator.ctl("put extra 'only here'")
 
     operate(play)
 
 
-def test_one_of_several_different_databases_is_chosen():
+@pytest.mark.sweep("m2-other-True")
+@pytest.mark.parametrize("has_alarm", [False, True])
+@pytest.mark.parametrize(("chosen", "value"), [("m1", "value"), ("m2", "other")])
+def test_one_of_several_different_databases_is_chosen(chosen: str, value: str, has_alarm: bool):
     async def play(operator: Operator) -> None:
         await operator.falsify("m2", b"other")
         await operator.falsify("m3")
+        if has_alarm:
+            await until(lambda: operator.ctl("alarm list"), interval=2)
         await operator.expect(
             "members hold different data at revision 2, and no majority agrees",
             advice=[
-                "may be the only good copy",
-                "then choose the member",
+                "any of them may be the only good copy",
+                "stop the writers",
+                "restore its snapshot on every member",
             ],
         )
-        await operator.recover_from("m1", "m2", "m3")
+        assert "The majority is lost" not in operator.advice
+        await operator.writers.pause()
+        names = "m1", "m2", "m3"
+        saved = {name: await snapshot_of(operator.cluster, operator[name]) for name in names}
+        operator.give_up(*{*names} - {chosen}, announced="gives up all writes that this snapshot")
+        await operator.stop(*names)
+        for member in operator.cluster.members:
+            member.settings = replace(member.settings, cluster_token="restored")
+            await restore_member(member, saved[chosen], bump_revision=10**9)
+        operator.start(*names)
         await operator.expect_health()
-        await operator.expect_value("value", "m2", "m3")
+        await operator.expect_value(value, *names)
 
-    operate(play)
+    operate(play, corrupt_check_interval=5.0 if has_alarm else 0.0)
+
+
+@pytest.mark.sweep("meanwhile")
+@pytest.mark.parametrize("lost", ["key", "meanwhile"])
+def test_a_loss_that_is_not_announced_fails(lost: str):
+    async def play(operator: Operator) -> None:
+        await operator.falsify("m2")
+        await operator.expect("no majority agrees", "an even number")
+        if lost == "key":
+            await operator.writers.pause()
+        else:
+            operator.give_up("m2", announced="gives up")
+        saved = await snapshot_of(operator.cluster)
+        await trio.sleep(2)
+        for member in operator.cluster.members:
+            await restore_member(member, saved)
+        operator.start("m1", "m2")
+
+    with pytest.raises(LostWrite, match=lost):
+        operate(play, 2)
 
 
 def test_a_corruption_alarm_without_a_cause_is_disarmed():

@@ -22,7 +22,6 @@ def reader_of(cluster: MovingCluster) -> Reader:
 
 async def test_a_member_of_etcd_that_has_lost_its_data_is_removed_and_added(tmp_path):
     with moving_cluster([ETCD] * 3, tmp_path) as (cluster, load):
-        load.stop()
         cluster.lead("m1")
         reader, lost = reader_of(cluster), cluster.members["m3"]
         lost.kill()
@@ -39,8 +38,11 @@ async def test_a_member_of_etcd_that_has_lost_its_data_is_removed_and_added(tmp_
             lost.flags.append(f"--{name.lower().replace('_', '-')}={value}")
         await reader.expect("has never started")
         lost.start()
+        load.stop()
         await reader.expect_no_finding()
         cluster.check_hashes()
+        assert load.acknowledged
+        assert not load.lost()
 
 
 async def test_a_move_from_etcd_is_finished(tmp_path):

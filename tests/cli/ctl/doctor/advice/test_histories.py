@@ -129,6 +129,7 @@ def test_the_second_of_two_voters_is_the_survivor_although_the_copy_has_the_high
             "m2:2380 has later data than this member's copy",
             advice=["if there are none, or they are lost, make that machine the survivor"],
         )
+        operator.give_up("m1", announced="give up this member's writes")
         await operator.recover_from("m2", "m1")
         await operator.expect_value("later", "m1", "m2")
 
@@ -157,6 +158,7 @@ def test_a_copy_from_before_the_growth_serves_alone_or_gives_way(keeps_copy: boo
             await operator.recover_from("m1")
             await operator.expect_value("given-up", "m1")
             return
+        operator.give_up("m1", announced="give up this member's writes")
         operator.start("m2", "m3")
         await operator.expect(
             "m1 has given up data from before its cluster grew",
@@ -173,6 +175,7 @@ def test_a_copy_from_before_the_growth_serves_alone_or_gives_way(keeps_copy: boo
         await restore_member(staging, files[path])
         operator.start("staging")
         await operator.expect_value("given-up", "staging")
+        await operator.stop("staging")
         operator["m1"].disk.unlink(path)
         await operator.expect("m1 has recovered lost log entries")
 
@@ -288,6 +291,7 @@ def test_a_member_that_was_forced_by_mistake_is_stopped():
         operator.network.cut(["m3"], ["m1", "m2"])
         await operator.restart("m3", force_new_cluster=True)
         operator.use("m3")
+        await operator.ctl("put key forced")
         await operator.ctl("member add absent --peer-urls=http://absent:2380")
         await trio.sleep(5)  # until it has lost its leadership
         operator.use("m1")
@@ -297,6 +301,7 @@ def test_a_member_that_was_forced_by_mistake_is_stopped():
             "m3 knows of no leader",
             advice=["--force-new-cluster by mistake"],
         )
+        operator.give_up("m3", announced="gives up the writes that only the stopped side has")
         await operator.wipe("m3")
         operator.start("m3", force_new_cluster=False)
         await operator.expect("m3 has recovered lost log entries")

@@ -97,8 +97,10 @@ def test_a_replica_with_other_data_is_started_empty():
     async def play(operator: Operator) -> None:
         await operator.falsify("r1")
         await operator.expect(
-            "the replica r1 has data that differs", advice=["stop it, and start it without data"]
+            "the replica r1 has data that differs",
+            advice=["keep its present data directory", "if the voters' data is right"],
         )
+        operator.give_up("r1", announced="which gives up its own")
         await operator.wipe("r1")
         await operator.restart("r1")
         await operator.expect_health()
@@ -116,6 +118,7 @@ def test_a_replica_with_writes_that_its_voter_has_lost_is_started_empty():
         await operator.expect(
             "the replica r1 has writes that the cluster lacks", advice=["save what you need"]
         )
+        operator.give_up("r1", announced="save what you need")
         await operator.wipe("r1")
         await operator.restart("r1")
         await operator.expect_health()

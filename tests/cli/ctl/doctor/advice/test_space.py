@@ -82,6 +82,7 @@ def test_keys_that_fill_a_disk_are_deleted():
             "a disk is nearly full: writes are refused",
             advice=["or delete keys", "deleted keys take space until"],
         )
+        operator.give_up("m1", announced="delete keys", prefix=b"large/")
         await operator.run_advised("del", PREFIX="large/")
         await operator.run_advised("reclaim")
         await operator.expect_health()
@@ -139,6 +140,7 @@ def test_live_keys_that_fill_the_database_are_deleted_or_get_a_larger_quota(way:
         )
         assert "large/" in await operator.ctl("du")
         if way == "delete":
+            operator.give_up("m1", announced="delete some", prefix=b"large/")
             await operator.run_advised("del", PREFIX="large/")
         else:
             await operator.restart("m1", quota_bytes=8 * MIB)
@@ -180,6 +182,7 @@ def test_kubernetes_objects_are_left_to_kubectl(full: str):
             assert "ctl del" not in said
             assert "with kubectl" in said
         assert '"/registry/configmaps/ci/": ' in (reclaim if full == "disk" else doctor)
+        operator.give_up("m1", announced="with kubectl", prefix=b"/registry/configmaps/ci/")
         await operator.ctl("del /registry/configmaps/ci/ --prefix")  # as kube-apiserver would
         await operator.ctl("reclaim")
         await operator.expect_health()
