@@ -1,6 +1,9 @@
 """risky_advice.txt lists every text that advises deleting, moving, forcing or restoring."""
 
+import ast
+
 from tests.architecture.risky_advice import in_source, listed
+from tests.architecture.source import ROOT, tree_of
 from tests.sim.operators.advised_states import STATES
 
 
@@ -18,11 +21,18 @@ def test_the_list_and_the_source_have_the_same_texts():
     assert not outdated, f"remove from risky_advice.txt: {outdated}"
 
 
+def source_of(test_id: str) -> str:
+    path, name = test_id.split("::")
+    [test] = (node for node in tree_of(ROOT / path).body if getattr(node, "name", "") == name)
+    return ast.unparse(test)
+
+
 def test_each_entry_names_its_test_or_its_reason():
     for entry in listed():
         is_valid = {
             "followed": entry.detail in STATES,
             "doctor": entry.path.startswith("trioetcd/cli/ctl/doctor/"),
+            "tested": entry.kind == "tested" and entry.quote in source_of(entry.detail),
             "argued": bool(entry.detail),
             "harmless": True,
         }

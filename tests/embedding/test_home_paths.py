@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from dataclasses import fields, replace
 from pathlib import Path
 
@@ -30,6 +31,22 @@ def test_data_that_an_earlier_release_put_below_a_tilde_stay_in_use(caplog):
     Path("~/x").mkdir(parents=True)
     assert expand_data_path("~/x") == Path.cwd() / "~/x"
     assert "move it there" in caplog.text
+
+
+@pytest.mark.slow
+async def test_data_that_are_moved_as_advised_stay_in_use(home, caplog):
+    async with (
+        open_node(NodeSettings(data_dir=Path.cwd() / "~/x")) as node,
+        node.client() as client,
+    ):
+        await client.put("key", "value")
+    (home / "x").mkdir()  # a move would put the data inside it
+    old = expand_data_path("~/x")
+    assert "stop the member and move it there, but first rename any directory" in caplog.text
+    (home / "x").rename(home / "away")
+    shutil.move(old, home / "x")
+    async with open_node(NodeSettings(data_dir="~/x")) as node, node.client() as client:
+        assert await client.text("key") == "value"
 
 
 def test_certificate_files_are_in_the_home_directory(home):

@@ -254,10 +254,14 @@ def test_an_embedded_replica_stops_and_does_not_start_when_its_voter_is_set_back
         disk = MemoryDisk()
         with pytest.raises(NodeStopped, match="lacks writes of this replica"):
             await run_through_it(cluster, disk)
-        with pytest.raises(StartError, match="lacks writes of this replica"), trio.fail_after(30):
+        with pytest.raises(StartError, match=r"to join it, delete.*gives up"), trio.fail_after(30):
             async with embedded(cluster, "app", disk=disk):
                 pass
         assert disk.list(Paths.of(settings_of(cluster, "app")).wal)
+        async with embedded(cluster, "app", disk=MemoryDisk()) as node, node.client() as local:
+            assert await local.text("a") != "the last copy"
+            async with library(cluster, cluster.members[0]) as voter:
+                assert await local.count("") == await voter.count("")
 
     run_scenario(play, members=1)
 

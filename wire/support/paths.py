@@ -21,7 +21,8 @@ def expand_data_path(path: str | os.PathLike[str]) -> Path:
         return literal.absolute()
     if os.path.exists(literal):
         logging.getLogger("trioetcd.node").warning(
-            "%s exists, and is used instead of %s; stop the member and move it there",
+            "%s exists, and is used instead of %s; stop the member and move it there, but first "
+            "rename any directory that is already there",
             literal.absolute(),
             expanded,
         )

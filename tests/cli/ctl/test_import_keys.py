@@ -54,6 +54,7 @@ async def test_an_older_file_needs_force(terminal, export):
     assert "at revision 10, but the later revision 20 has already been imported" in await imported(
         terminal, old
     )
+    assert "--force imports the older file" in await imported(terminal, old)
     assert await keys(terminal) == "a=2 b=1 c=2"
     back = await imported(terminal, old, "--force")
     assert back == (

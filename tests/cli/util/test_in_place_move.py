@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.interop.etcd_programs import program
-from tests.interop.processes import GO, Server
+from tests.interop.processes import GO, Server, running
 from tests.server.startup.storage import situation_of
-from trioetcd import NodeSettings, StartError
+from trioetcd import NodeSettings, StartError, blocking
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.backend.buckets import CLUSTER, MEMBERS
 from trioetcd.actors.backend.engine import MemoryEngine
@@ -106,6 +108,8 @@ def test_a_killed_member_moves_and_goes_back(run, member, kind):
     continued_as(server, "trioetcd")
     server.flags.pop()
     assert seen(server, ROOT) == before
+    [old] = re.findall("(.*) holds the old data: remove it when the member has caught up", done.out)
+    shutil.rmtree(old)
     write(server, "b", ROOT)
     before = seen(server, ROOT)
     server.stop()
@@ -260,6 +264,8 @@ def test_keys_of_the_v2_api_are_refused_until_they_are_gone(run, member, flags):
     done = run("migrate", "--in-place", server.data_dir)
     assert done.status == 1
     assert "ETCDCTL_API=2 etcdctl ls --recursive" in done.err
+    assert "keys of the v2 API" in done.err
+    assert not flags or "remove them, or move them" in done.err
     assert os.listdir(server.data_dir) == ["member"]
 
     server = member("etcd-3.4.23", "--enable-v2", "--snapshot-count=1")
@@ -270,6 +276,9 @@ def test_keys_of_the_v2_api_are_refused_until_they_are_gone(run, member, flags):
     server.stop()
     done = run("migrate", "--in-place", server.data_dir)
     assert (done.status, done.err) == (0, "")
+    server.flags.remove("--enable-v2")
+    continued_as(server, "trioetcd")
+    assert server.etcdctl("get", "a").stdout == "a\n2\n"
 
 
 def etcdctl_2(server: Server, *words: str) -> str:
@@ -340,6 +349,33 @@ def test_etcd_gets_no_entries_that_it_cannot_apply(run, member):
     assert run(*back, "3.5").status == 0
     continued_as(server, "etcd-3.5.1")
     assert seen(server) == before
+
+
+@pytest.mark.scheduled
+@pytest.mark.parametrize("step", ["quota remove", "remove the replicas"])
+def test_a_member_goes_back_once_its_quotas_or_replicas_are_removed(run, member, step, tmp_path):
+    server = member("trioetcd")
+    with blocking.open_client(url := f"http://{server.address}") as client:
+        client.put("limited/key", "value")
+        if step == "quota remove":
+            client.maintenance.set_quota("limited/", max_keys=1)
+        else:
+            with running("trioetcd", tmp_path / "r1", [f"--join={url}", "--replica"], name="r1"):
+                pass
+    server.stop()
+    back = "migrate", "--in-place", server.data_dir, "--back"
+    assert step in run(*back).err
+    server.start()
+    words = (
+        ["quota", "remove", "limited/"] if step == "quota remove" else ["member", "remove", "r1"]
+    )
+    ctl = [sys.executable, "-m", "trioetcd", "ctl", f"--endpoints={server.address}"]
+    subprocess.run([*ctl, *words], check=True)
+    server.stop()
+    done = run(*back, "--target-version=3.5")
+    assert (done.status, done.err) == (0, "")
+    continued_as(server, "etcd-3.5.1")
+    assert server.etcdctl("get", "limited/key").stdout == "limited/key\nvalue\n"
 
 
 def test_entries_that_releases_cannot_apply():

@@ -113,6 +113,15 @@ async def test_the_remains_of_an_interrupted_restore_are_named(
     assert main(words) == 1
     told = f"Error: an interrupted restore has left {left}; remove it\n"
     assert capsys.readouterr().err == told
+    (wal := tmp_path / "wal").mkdir()
+    words.append(f"--wal-dir={wal}")
+    assert main(words) == 1
+    assert f"{left}; remove it, and move {wal} away" in capsys.readouterr().err
+    left.rmdir()
+    wal.rename(tmp_path / "away")
+    assert main(words) == 0
+    async with open_node(NodeSettings(data_dir=left.parent, wal_dir=wal)) as node:
+        assert (await Caller(node).get(b"key", b"kez")).count == 10
 
 
 @pytest.mark.slow

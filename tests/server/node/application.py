@@ -56,7 +56,10 @@ class Application:
             await self._until(lambda host=host: host in self.ends)
             assert self.ends[host] is None
             if wipe:
-                del self._storage[host]
+                self.wipe(host)
+
+    def wipe(self, host):
+        del self._storage[host]
 
     async def _until(self, condition):
         await until(condition, 60, lambda: (self.nodes, self.ends), interval=0.1)

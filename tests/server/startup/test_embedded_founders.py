@@ -152,6 +152,9 @@ async def test_one_process_grows_to_a_cluster_and_another_with_data_is_refused(a
         assert type(app.ends["b"]) is StartError
         assert "choose the cluster to keep" in str(app.ends["b"])
         assert await app.text("c", "config/x") == "a"
+        app.wipe("b")
+        await app.serve("b")
+        assert [await app.text(host, "config/x") for host in "abc"] == ["a"] * 3
 
 
 @pytest.mark.slow
@@ -163,6 +166,24 @@ async def test_processes_that_ran_alone_do_not_run_as_two_clusters(order, autoju
         await trio.sleep(30)
         assert len({node.cluster_id for node in app.nodes.values()}) <= 1
         assert "another cluster" in str(app.ends)
+
+
+@pytest.mark.slow
+async def test_a_joiner_continues_once_one_of_two_clusters_is_given_up(autojump_clock, caplog):
+    async with application(started="") as app:
+        shared = app.settings
+        app.settings = lambda name: shared(name) if name == "c" else {"joinable": True}
+        await app.serve("a")
+        await app.put("config/x", "a")
+        await app.serve("b")
+        app.start("c")
+        await trio.sleep(40)
+        assert "keep the data of one cluster" in caplog.text
+        await app.stop("a")  # it gets the shared settings, too
+        await app.stop("b", wipe=True)
+        app.settings = shared
+        await app.serve("a", "b", wait_for="c")
+        assert [await app.text(host, "config/x") for host in "abc"] == ["a"] * 3
 
 
 @pytest.mark.slow

@@ -119,9 +119,12 @@ async def test_a_restored_log_without_its_database_is_refused_and_nothing_is_cre
     replace_folders(settings, restored(snapshot, settings))
     shutil.rmtree(settings.data_dir / "member/snap")
     before = contents(settings.data_dir)
-    with pytest.raises(StartError, match="holds the log of a restore, but"):
+    with pytest.raises(StartError, match=r"log of a restore, but.*restore into an empty directory"):
         await run(settings)
     assert contents(settings.data_dir) == before
+    (settings.data_dir / "member/snap").mkdir(exist_ok=True)
+    replace_folders(settings, restored(snapshot, settings))
+    assert await run(settings) == "a"
 
 
 @pytest.mark.slow

@@ -119,9 +119,13 @@ async def test_an_unreadable_row_without_checksums_is_reported_as_damage(tmp_pat
         with environment.begin(write=True) as transaction:
             transaction.drop(tree)
     path.write_bytes(path.read_bytes().replace(b"\x07balance", b"\x7fbalance"))
-    with pytest.raises(StartError, match=f"^{path} is damaged: a row is unreadable"):
+    with pytest.raises(StartError, match=f"^{path} is damaged: a row is unreadable; move the"):
         async with open_node(settings):
             pass
+    for file in (path, path.with_name("db")):
+        file.rename(tmp_path / file.name)
+    async with open_node(settings) as node, node.client() as client:
+        assert await client.text("balance") == "amount=1000"
 
 
 async def test_a_member_with_a_corrupt_alarm_is_the_last_source_of_a_database(autojump_clock):

@@ -17,6 +17,7 @@ from tests.interop.snapshots import restore
 from tests.server.storage.crash_states import crash_states, put_back, state_of
 from trioetcd import NodeSettings, StartError, open_node
 from trioetcd.actors.wal.disk import RealDisk
+from trioetcd.cli.util.main import util
 from trioetcd.server.node.seams import real_databases
 from trioetcd.server.storage.data_directory import DataDirectory
 from trioetcd.server.storage.restored_by_etcd import convert_if_never_run
@@ -157,9 +158,15 @@ async def test_an_unfinished_restore_is_refused(data_dir, snap, snapshot):
     shutil.copy(snapshot, snap / "db")
     await check_refused(data_dir, "is a database of etcd itself")
     shutil.rmtree(data_dir / "member" / "wal")
-    await check_refused(data_dir, "is a database of etcd itself")
+    await check_refused(data_dir, "is a database of etcd itself.*restore` and a new directory")
+    new = data_dir.with_name("new")
+    assert util(["snapshot", "restore", str(snap / "db"), f"--data-dir={new}"]) == 0
+    await check_serves(new)
 
 
-async def test_a_damaged_database_is_refused(data_dir, snap):
+async def test_a_damaged_database_is_refused(data_dir, snap, snapshot):
     os.truncate(snap / "db", 20_000)
     await check_refused(data_dir, "restore the snapshot again")
+    shutil.rmtree(data_dir)
+    restore(ETCD, snapshot, data_dir)
+    await check_serves(data_dir)

@@ -39,6 +39,12 @@ class Image:
             member.disk.poke(path, data)
         member._engine = self.database and _copy(self.database)
 
+    def put_back(self, member: FaultyMember) -> None:
+        """Like `install`, but replace only member/wal and member/snap."""
+        files = Image.of(member).files
+        kept = {path: files[path] for path in files if path.endswith(("log-end", "identity"))}
+        replace(self, files=self.files | kept).install(member)
+
     def path_of(self, file: str) -> str | None:
         suffix = {"snapshot file": ".snap"}.get(file, ".wal" if file in LOG_FILES else file)
         found = sorted(path for path in self.files if path.endswith(suffix))

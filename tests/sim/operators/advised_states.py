@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from typing import NamedTuple
 
 import trio
 
+from tests.sim.cluster import at_once
 from tests.sim.damage.healing import damage
 from tests.sim.damage.images import Image
 from tests.sim.operators.literal import Scene
-from tests.sim.operators.procedures import Operator
+from tests.sim.operators.procedures import Operator, list_each_other
 from tests.sim.operators.site import Machine, Site
 from tests.sim.operators.stories import cut, grow, rebuild, roll_back, stop, wipe
 from tests.sim.restores import restore_member, snapshot_of
@@ -29,9 +31,9 @@ class State(NamedTuple):
 STATES: dict[str, State] = {}
 
 
-def state(members: int, *, log: tuple[str, ...] = (), doctor: tuple[str, ...] = ()):
+def state(members: int, **choices: tuple[str, ...]):
     def register(arrange):
-        STATES[arrange.__name__] = State(arrange, members, {"log": log, "doctor": doctor})
+        STATES[arrange.__name__] = State(arrange, members, choices)
         return arrange
 
     return register
@@ -105,6 +107,14 @@ async def rebuilt_next_to_the_old_cluster(operator, site):
     scene = await rebuilt_next_to_an_old_machine(operator, site)
     scene.theirs.machines[1].start()
     return scene
+
+
+@state(1, log=BOTH, doctor=(KEEP,))
+async def rebuilt_with_a_learner(operator, site):
+    own, old = await rebuild(operator, site, 0)
+    await _add_learner(operator, own)
+    old[0].start()
+    return Scene(own.machines[0], own, site.copy("old", old), returning=own.machines[:1])
 
 
 @state(1, log=("stop it, and move",), doctor=("stop the process on that machine",))
@@ -294,3 +304,222 @@ async def one_is_down(operator, site):
 async def two_are_down(operator, site):
     await stop(*site.machines[1:])
     return Scene(site.machines[0], site)
+
+
+@state(3, alert=("if its data are lost, replace the member",))
+async def one_is_lost(operator, site):
+    await wipe(site.machines[-1])
+    return Scene(site.machines[-1], site)
+
+
+# -- Damaged files
+
+
+def _start_in_vain(machine: Machine, **settings: object) -> None:
+    machine.configure(**settings)
+    machine.member.may_fail = True
+    machine.start()
+
+
+@state(3, log=("restart the member with --auto-repair", "replace the member"))
+async def database_damaged_without_repairs(operator, site):
+    last = site.machines[-1]
+    await trio.sleep(2)
+    await damage(last.member, "database", kind="flipped")
+    _start_in_vain(last, auto_repair=False)
+    return Scene(last, site)
+
+
+@state(1, log=("restore a backup",))
+async def database_lost_by_the_only_member(operator, site):
+    [only], backup = site.machines, await snapshot_of(site.cluster)
+    await restore_member(only.member, backup)  # so that its log lacks the first writes
+    saved = site.copy("backup", [])
+    only.start()
+    await site.check()
+    copies = await _copies([only])
+    await site.check()
+    await damage(only.member, "database")
+    _start_in_vain(only)
+    return Scene(only, site, saved, backup, returning=[only], copies=copies)
+
+
+@state(1, log=("before you put a copy back",))
+async def database_lost_next_to_a_copy(operator, site):
+    scene = await database_lost_by_the_only_member(operator, site)
+    site.acknowledged = scene.theirs.acknowledged
+    return scene
+
+
+@state(3, log=("move the wrong log's files",))
+async def log_of_another_member(operator, site):
+    first, _, last = site.machines
+    await trio.sleep(2)
+    own, theirs = await damage(last.member), Image.of(first.member)
+    log = {path: data for path, data in theirs.files.items() if path.endswith(".wal")}
+    replace(own, files=own.files | log).install(last.member)
+    _start_in_vain(last)
+    return Scene(last, site)
+
+
+@state(3, log=("move its data directory away",))
+async def ids_lost(operator, site):
+    last = site.machines[-1]
+    await trio.sleep(2)
+    await damage(last.member, "identity", "database", "log-end")
+    files = Image.of(last.member).files
+    junk = {path: b"junk" * 1000 for path in files if path.endswith(".wal")}
+    Image(files | junk, None).install(last.member)
+    list_each_other([last])
+    _start_in_vain(last)
+    return Scene(last, site)
+
+
+# -- Earlier copies
+
+
+async def _copies(machines: list[Machine]) -> dict[Machine, Image]:
+    await trio.sleep(2)
+    return {one: Image.of(one.member) for one in machines}
+
+
+async def _put_back_after_writes(site: Site, copies: dict[Machine, Image]) -> None:
+    """Stop all members, and start only those that have these copies."""
+    await site.check()
+    await trio.sleep(2)
+    await stop(*site.machines)
+    for machine, copy in copies.items():
+        copy.put_back(machine.member)
+        machine.start()
+
+
+@state(3, log=("start each of them with its data",))
+async def copy_waits_for_the_later_data(operator, site):
+    await _put_back_after_writes(site, await _copies(site.machines[:1]))
+    return Scene(site.machines[0], site)
+
+
+@state(3, log=("to give up the later writes",))
+async def copy_waits_for_other_copies(operator, site):
+    own, copies = site.copy("earlier", site.machines), await _copies(site.machines[1:2])
+    await copy_waits_for_the_later_data(operator, site)
+    return Scene(own.machines[0], own, site.copy("later", []), copies=copies)
+
+
+async def _add_learner(operator: Operator, site: Site) -> Machine:
+    learner = operator.new_machine()
+    added = await site.require("MemberAdd", peerURLs=[learner.url], isLearner=True)
+    learner.id, learner.is_voter = added.member.ID, False
+    site.machines.append(learner)
+    list_each_other(site.machines)
+    learner.configure(joins=True)
+    learner.start()
+    await site.check()
+    return learner
+
+
+@state(2, log=("restart that member with an empty",))
+async def copies_behind_a_learner(operator, site):
+    learner = await _add_learner(operator, site)
+    own = site.copy("earlier", site.machines)
+    await _put_back_after_writes(site, await _copies(site.voters))
+    learner.start()
+    return Scene(own.machines[0], own, site.copy("later", [learner]))
+
+
+@state(1, log=("to recover without one",))
+async def copy_cannot_save_its_data(operator, site):
+    scene = await one_is_an_earlier_copy(operator, site)
+    healer = scene.this.member.node.parts.healer
+    healer.given_up = replace(healer.given_up, lack_of_room=lambda *_: "no space")
+    scene.theirs.machines[-1].start()
+    return scene
+
+
+# -- Forces
+
+
+@state(3, log=("start it without that flag",))
+async def forced_without_data(operator, site):
+    new = operator.new_machine()
+    await site.require("MemberAdd", peerURLs=[new.url])
+    site.machines.append(new)
+    list_each_other(site.machines)
+    new.configure(joins=True)
+    new.start()
+    await at_once(lambda: any(path.endswith(".wal") for path in Image.of(new.member).files), 10)
+    cut(site, [new], site.machines[:-1])
+    await trio.sleep(2)
+    await stop(new)
+    site.cluster.network.heal()
+    _start_in_vain(new, force_new_cluster=True)
+    return Scene(new, site)
+
+
+@state(3, log=("start this member without that flag",))
+async def replica_forced_by_mistake(operator, site):
+    [replica] = await grow(operator, site, 1, replica=True)
+    await replica.stop()
+    _start_in_vain(replica, force_new_cluster=True, replica=False)
+    return Scene(replica, site)
+
+
+@state(1, log=("stop them first",))
+async def replica_forced_on_purpose(operator, site):
+    await replica_forced_by_mistake(operator, site)
+    replica = site.machines.pop()
+    replica.is_voter = True
+    return Scene(replica, site.copy("forced", [replica]), site)
+
+
+@state(1, log=("first start it once",))
+async def clone_lists_a_replica(operator, site):
+    await grow(operator, site, 1, replica=True)
+    own = await operator.clone(site, "staging", forces=False, keeps_url=False)
+    [clone] = own.machines
+    response = await own.command("MemberUpdate", ID=clone.id, peerURLs=[clone.url])
+    return Scene(clone, own, bystanders=site, response=str(response))
+
+
+# -- Refused joins
+
+
+async def _join_instead_of_last(site: Site, new: Machine, **settings: object) -> Scene:
+    lost, site.machines[-1] = site.machines[-1], new
+    await wipe(lost)
+    join = site.machines[0].member.settings.client_urls
+    _start_in_vain(new, join=join, initial_cluster={}, **settings)
+    return Scene(new, site, named=lost)
+
+
+@state(3, log=("add --replace",))
+async def join_with_a_taken_name(operator, site):
+    return await _join_instead_of_last(site, operator.new_machine(), name="m3")
+
+
+@state(3, log=("to replace that member",))
+async def join_with_a_taken_url(operator, site):
+    return await _join_instead_of_last(site, site.machines[-1], name="another")
+
+
+@state(3, log=("remove the lost one",))
+async def join_with_an_ambiguous_name(operator, site):
+    last = site.machines[-1]
+    await last.stop()
+    last.configure(name="m2", initial_cluster={})
+    last.start()
+    await site.check()
+    return await _join_instead_of_last(site, operator.new_machine(), name="m2", replace=True)
+
+
+@state(3, log=("first remove the old member",))
+async def join_behind_nat(operator, site):
+    new = operator.new_machine()
+    site.cluster.network.block_dialing(new.member.name, new.member.name)
+    return await _join_instead_of_last(site, new, name="m3", replace=True)
+
+
+@state(1, log=("promote or remove it",))
+async def join_next_to_a_learner(operator, site):
+    await _add_learner(operator, site)
+    return await _join_instead_of_last(site, operator.new_machine())

@@ -17,9 +17,10 @@ import trio
 from tests.sim.checks.violations import LostWrite
 from tests.sim.cluster import until
 from tests.sim.damage.healing import damage, refusal
+from tests.sim.damage.images import Image
 from tests.sim.operators.procedures import Operator
 from tests.sim.operators.site import Machine, Site
-from tests.sim.operators.stories import wipe
+from tests.sim.operators.stories import roll_back, wipe
 from tests.sim.restores import restore_member
 from trioetcd.wire.support.tasks import background_tasks
 
@@ -30,6 +31,7 @@ _VERBS = re.compile(r"\b(stop|(re)?start|(re)?move|delete|restore|join|replace|f
 _GIVES_UP_OWN = re.compile("gives? up this member's writes|save what you need|lose the latest")
 _GIVES_UP_THEIRS = re.compile(
     "gives? up (that cluster's|the later|the forced cluster's) writes|the writes that only it has"
+    "|give those writes up"
 )
 
 
@@ -42,6 +44,10 @@ class Scene:
     theirs: Site | None = None  # the other side, if there is one
     backup: bytes = b""
     returning: list[Machine] = field(default_factory=list)  # of `own`; `theirs` lists them, too
+    copies: dict[Machine, Image] = field(default_factory=dict)  # earlier ones, of their volumes
+    named: Machine | None = None  # a further member that the message names
+    bystanders: Site | None = None  # another cluster, which the steps must not disturb
+    response: str = ""  # to the operator's last command
 
 
 def choice_in(text: str, beginning: str) -> str:
@@ -50,7 +56,7 @@ def choice_in(text: str, beginning: str) -> str:
     rest = text[text.index(beginning) :]
     rest = re.sub(r"\n\s*#   ", ", ", rest)  # `doctor` indents a continuation
     rest = re.sub(r" \(if .*?\)", "", rest)  # for another state
-    return re.split(r";|\n|, or (?=restart|check|move)| \w+=", rest)[0]
+    return re.split(r";|\n|, or (?=restart|check|move|stop|start|replace|save them)| \w+=", rest)[0]
 
 
 Step = Callable[["LiteralOperator"], Awaitable[None]]
@@ -85,11 +91,15 @@ class LiteralOperator:
             for side in filter(None, (self._scene.own, self._scene.theirs)):
                 for machine in side.machines:
                     nursery.start_soon(self._keep_writing, side, machine)
+            if self._scene.bystanders:
+                nursery.start_soon(self._scene.bystanders.watch)
             for phrase in phrases.findall(choice):
                 await trio.sleep(STEP_SECONDS)
                 await _PHRASES[phrase](self)
             await trio.sleep(STEP_SECONDS)
         await self._promised_by(choice).check()
+        if self._scene.bystanders:
+            await self._scene.bystanders.check()
 
     async def _keep_writing(self, side: Site, machine: Machine) -> None:
         while True:
@@ -157,7 +167,7 @@ class LiteralOperator:
         for machine in self._stopped:
             await wipe(machine)
 
-    @_on("make sure that it runs", "start the other members")
+    @_on("make sure that it runs", "start the other members", "start each of them with its data")
     async def start_others(self) -> None:
         self._start(self._theirs or self._own)
         await trio.sleep(STEP_SECONDS)
@@ -177,17 +187,20 @@ class LiteralOperator:
 
     @_on("move this one's data directory away and start it again", "start the replica without data")
     @_on("move this member's data directory away and start it again", "start it without data")
+    @_on("start it with an empty data directory")
     async def restart_empty(self) -> None:
         await wipe(self._this)
         self._this.start()
 
     @_on("start that member with an empty data directory")
     @_on("start that machine with an empty data directory")
+    @_on("restart that member with an empty data directory")
     async def restart_other_side_empty(self) -> None:
         await self.retire_other_side()
         self._start(self._theirs)
 
     @_on("move its data directory away, and start it with --join URL --replace")
+    @_on("replace the member")
     async def replace_member(self) -> None:
         self._this.configure(replace=True)
         self._survivor = self._others[0]
@@ -216,6 +229,7 @@ class LiteralOperator:
                 await trio.sleep(STEP_SECONDS)
 
     @_on("start this one once with --force-new-cluster")
+    @_on("first start it once with --force-new-cluster")
     async def force_this(self) -> None:
         await self._force(self._this)
 
@@ -261,3 +275,58 @@ class LiteralOperator:
     async def restore(self) -> None:
         await restore_member(self._this.member, self._scene.backup)
         self._this.start()
+
+    async def _restart(self, **settings: object) -> None:
+        await self._this.stop()
+        self._this.configure(**settings)
+        self._this.start()
+
+    @_on("add --replace")
+    async def restart_replacing(self) -> None:
+        await self._restart(replace=True)
+
+    @_on("to replace that member, use its --name")
+    async def take_name(self) -> None:
+        self._this.configure(name=self._this.member.name)
+
+    @_on("choose another --name")
+    async def restart_renamed(self) -> None:
+        await self._restart(name="another")
+
+    @_on("remove the lost one with `member remove`", "promote or remove it")
+    async def remove_named(self) -> None:
+        await self._scene.own.require("MemberRemove", through=self._own[0], ID=self._scene.named.id)
+
+    @_on("first remove the old member with `trioetcd ctl member remove`")
+    async def remove_and_repeat(self) -> None:
+        await self.remove_named()
+        await self._restart()
+
+    @_on("restart the member with --auto-repair")
+    async def restart_with_repairs(self) -> None:
+        await self._restart(auto_repair=True)
+
+    @_on("start this member without that flag", "start it without that flag")
+    async def restart_without_force(self) -> None:
+        await self._restart(force_new_cluster=False)
+
+    @_on("stop them first")
+    async def stop_other_side_and_repeat(self) -> None:
+        await self.stop_other_side()
+        await self._restart()
+
+    @_on("move the wrong log's files away")
+    async def restart_without_log(self) -> None:
+        await damage(self._this.member, "log")
+        self._this.start()
+
+    @_on("move member/wal and member/snap away")
+    async def put_copy_back(self) -> None:
+        await self._this.stop()
+        self._scene.copies[self._this].put_back(self._this.member)
+        self._this.start()
+
+    @_on("start each with its own copy or an empty data directory")
+    async def start_copies(self) -> None:
+        await roll_back({one: self._scene.copies.get(one, Image({}, None)) for one in self._others})
+        self._start(self._others)

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 import trio
 
+from tests.architecture.risky_advice import ALERTS
+from tests.architecture.source import ROOT
 from tests.cli.ctl.doctor.advice.reader import Reader
 from tests.sim.checks.violations import LostWrite, Stall
 from tests.sim.damage.healing import refusal
@@ -25,13 +29,15 @@ CASES = [
 
 
 async def printed(scene: Scene, source: str, trace: list[str]) -> str:
-    """The findings of `doctor`, or the member's health, last error and log, the latest first."""
+    """The findings of `doctor`, the alerts, or all that the member has said, the latest first."""
     member = scene.this.member
     if source == "doctor":
         terminal = Reader(scene.own.cluster.network.host("terminal")).terminal
         return (await terminal.run(f"--endpoints={member.address}", "doctor")).out
+    if source == "alert":
+        return (ROOT / ALERTS).read_text(encoding="utf-8")
     logged = [line for line in reversed(trace) if line.split()[1] == member.name]
-    return "\n".join([refusal(member), str(member.last_error), *logged])
+    return "\n".join([scene.response, refusal(member), str(member.last_error), *logged])
 
 
 def has_leader_and_other_voters(scene: Scene) -> bool:
@@ -52,7 +58,7 @@ def test_each_choice_loses_only_what_it_announces(name: str, source: str, beginn
                 break
             await trio.sleep(3)
         if has_leader_and_other_voters(scene):
-            assert FORCE not in text.replace(f"if {FORCE} removed", "")
+            assert FORCE not in re.sub(f"{FORCE} (removed|needs|would begin)", "", text)
         await LiteralOperator(operator, scene).follow(choice_in(text, beginning))
 
     run_production(1, STATES[name].members, play, Trace(trace.append))

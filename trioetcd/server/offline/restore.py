@@ -189,7 +189,9 @@ def _check_directories(task: RestoreTask, disk: Disk) -> None:
         held = ["what cannot be read"]
     if held == [RESTORING]:  # left by a run that was killed
         path = f"{task.data_dir}/{RESTORING}"
-        raise SnapshotRefused(f"an interrupted restore has left {path}; remove it")
+        # The log may be another member's, if the flag differs from that of the killed run.
+        log = f", and move {task.wal_dir} away" if _exists(task.wal_dir, disk) else ""
+        raise SnapshotRefused(f"an interrupted restore has left {path}; remove it{log}")
     if held:
         raise SnapshotRefused(f'data-dir "{task.data_dir}" not empty or could not be read')
     if _exists(task.wal_dir, disk):

@@ -70,6 +70,7 @@ def objection_to_force(settings: NodeSettings, disk: DiskState, survey: Survey) 
         reason = (
             f"--force-new-cluster would begin a second cluster next to the running voters {running}"
             ", which may have later writes: start this member without that flag, or stop them first"
+            ", which gives up the later writes"
         )
         return Plan(Action.REFUSE, "voters-run", reason)
     return None
