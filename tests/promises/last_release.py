@@ -35,9 +35,12 @@ RENAMED = {
     "replay._Reports.AFTER_EVENTS": "True",
     "replay._Reports.NEVER": "False",
 }
-# Setups that depend on chance, also with the release itself, as replacements of text.  They must
+# Setups that depend on chance or on a corrected fault, as replacements of text.  They must
 # leave the assertions as they are.
-STEADIED: dict[str, str] = {}
+STEADIED = {
+    # These tests need a damaged database, but `db` in their copy is intact, and salvage uses it.
+    "log = home / name / LOG": '(home / name / "member/snap/db").unlink(); log = home / name / LOG',
+}
 # Tests of internals, by the beginning of their IDs.
 INTERNAL = {
     "tests/cli/ctl/doctor/test_diagnosis.py::test_every_kind_of_long_step": "searches the source",
