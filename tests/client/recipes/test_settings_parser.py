@@ -440,7 +440,7 @@ def test_dataclasses_need_no_pydantic():
     program = (
         "import dataclasses, sys\n"
         "sys.modules['pydantic'] = None\n"
-        "from trioetcd.client.recipes.settings import parse_settings\n"
+        "from trioetcd.client.recipes.settings_parser import parse_settings\n"
         "print(parse_settings(dataclasses.make_dataclass('C', [('a', dict)]), {'a/b': b'1'}, ''))"
     )
     assert subprocess.check_output([sys.executable, "-c", program]) == b"C(a={'b': '1'})\n"
