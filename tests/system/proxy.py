@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import permutations
@@ -114,14 +115,18 @@ class Network:
         """The member whose socket has this local port."""
         inode = _inode_of(port)
         for member, pid in list(self._pids.items()):
-            folder = f"/proc/{pid}/fd"
-            try:
-                links = [os.readlink(f"{folder}/{name}") for name in os.listdir(folder)]
-            except OSError:
-                continue  # it has ended, or closed the file
-            if f"socket:[{inode}]" in links:
+            if f"socket:[{inode}]" in _open_files(pid):
                 return member
         return None
+
+
+def _open_files(pid: int) -> list[str]:
+    folder, found = f"/proc/{pid}/fd", []
+    with suppress(OSError):  # the process has ended
+        for name in os.listdir(folder):
+            with suppress(OSError):  # it has just closed this file
+                found.append(os.readlink(f"{folder}/{name}"))
+    return found
 
 
 def _inode_of(port: int) -> str:
@@ -129,6 +134,6 @@ def _inode_of(port: int) -> str:
         next(table)
         for line in table:
             columns = line.split()
-            if int(columns[1].partition(":")[2], 16) == port:
+            if int(columns[1].partition(":")[2], 16) == port and columns[9] != "0":  # not closed
                 return columns[9]
     return ""
