@@ -30,6 +30,12 @@ def database_of(node) -> Path:
     return Path(node.parts.rows.engine.name)
 
 
+def delete(path: Path) -> None:
+    """Delete both names of the database, since the member would use the other one."""
+    path.unlink()
+    path.with_name("db").unlink()
+
+
 def flip(path: Path) -> None:
     with path.open("r+b") as file:
         data = file.read().replace(b"amount=1000", b"amount=9000")
@@ -61,7 +67,7 @@ async def test_ctl_names_the_damage_instead_of_timing_out(autojump_clock):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fault", [Path.unlink, lambda path: path.write_bytes(b"junk" * 9000)])
+@pytest.mark.parametrize("fault", [delete, lambda path: path.write_bytes(b"junk" * 9000)])
 async def test_a_database_that_is_lost_is_fetched(tmp_path: Path, fault):
     settings = NodeSettings(data_dir=tmp_path, retention=Retention(snapshot_count=2))
     async with open_cluster(3, settings=settings) as cluster:
@@ -78,7 +84,7 @@ async def test_a_database_that_is_lost_is_fetched(tmp_path: Path, fault):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fault", [flip, Path.unlink, lambda path: path.write_bytes(b"")])
+@pytest.mark.parametrize("fault", [flip, delete, lambda path: path.write_bytes(b"")])
 async def test_a_member_without_peers_rebuilds_its_database(tmp_path: Path, fault):
     settings = NodeSettings(data_dir=tmp_path, retention=Retention(snapshot_count=2))
     async with open_node(settings) as node, node.client() as client:
