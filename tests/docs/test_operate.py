@@ -35,11 +35,18 @@ SESSIONS = {
         "backup.md#Restore a cluster",
         "backup.md#Look at the past",
         "backup.md#Save a snapshot",
+        "backup.md#Read one key of a snapshot",
         "backup.md#A snapshot every hour",
         "backup.md#Restore a snapshot",
     ),
     "year": year(seed=1),
-    "clones": ("install.md", "backup.md#Clone a cluster", "../reference/data-directory.md"),
+    "clones": (
+        "install.md",
+        "backup.md#Save a snapshot",
+        "backup.md#Read one key of a snapshot",
+        "backup.md#Clone a cluster",
+        "copies.md",
+    ),
     "tls": (
         "install.md#Install the program",
         "install.md#Certificates",
@@ -147,6 +154,7 @@ def texts_of_the_source() -> str:
 def messages() -> list[str]:
     pages = (OPERATE / "troubleshooting.md", ROOT / "docs" / "reference" / "messages.md")
     text = "".join(page.read_text(encoding="utf-8") for page in pages)
+    text += (OPERATE / "copies.md").read_text(encoding="utf-8").partition("\n## ")[0]
     cells = re.findall(r"^\| (`[^|]+) \|", text, re.MULTILINE)
     return [message for cell in cells for message in re.findall(r"`([^`]+)`", cell)]
 
