@@ -83,6 +83,28 @@ def distrust_watches(monkeypatch, *first_verdicts: bool) -> None:
     monkeypatch.setattr(replay, "has_reliable_watches", has_reliable_watches)
 
 
+@pytest.mark.parametrize("limit", [1, 2, 9])
+async def test_old_etcd_is_searched_only_once(limit, monkeypatch, autojump_clock):
+    searched, counts = [], replay.Replay._counts
+
+    async def noted_counts(self, revisions):
+        searched.extend(revisions)
+        return await counts(self, revisions)
+
+    distrust_watches(monkeypatch)
+    monkeypatch.setattr(replay, "COUNTS_PER_CALL", 1)
+    monkeypatch.setattr(replay.Replay, "_counts", noted_counts)
+    async with open_terminal() as terminal, terminal.client() as client:
+        for _ in range(2):
+            await client.put("k", "v")
+            await client.delete("k")
+            for _ in range(40):
+                last = (await client.put("other", "v")).revision
+        shown = await say(terminal, "history", "k", f"--limit={limit}")
+    assert len(shown.splitlines()) == min(limit, 4)
+    assert len(searched) <= len(set(searched)) + 1 <= last
+
+
 @pytest.mark.parametrize("page_keys", [1, 9])
 async def test_without_reports_a_range_is_exact(page_keys, monkeypatch, autojump_clock):
     async def export(since: int, user: str):

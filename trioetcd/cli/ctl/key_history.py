@@ -50,6 +50,8 @@ class KeyHistory:
         latest = deque[Version]()
         while len(latest) < min(count, SINGLE_READS) and start <= end:
             kv = await self._at(end)
+            if kv is None:
+                end = await Replay(self.session, self.key, b"", start, end).narrowed_last()
             if kv is None or kv.mod_revision < start:
                 break
             latest.appendleft(Version(kv.mod_revision, kv, False))

@@ -57,6 +57,14 @@ class Replay:
                     if event.revision <= self.last and self._has(event.key):
                         yield event
 
+    async def narrowed_last(self) -> int:
+        """A revision up to `last` after which the keys have not changed.
+
+        A caller that replays several times passes it as `last`, so that only one search is long.
+        """
+        found = None if await has_reliable_watches(self.session) else await self._last_change()
+        return self.last if found is None else found
+
     def _has(self, key: bytes) -> bool:
         return key == self.key or (key > self.key and (self.end == ALL or key < self.end))
 
