@@ -50,8 +50,7 @@ READING = [
     about_one_key("history app/mistyped", "found no version"),
     about_one_key("history app/mistyped --limit 1", "found no version"),
     about_one_key("history app/hot --limit 1 --who", f"version {HOT_VERSIONS}"),
-    # etcd 3.5.1 sends the first thousand versions before it is known when this key existed.
-    about_one_key("history app/was-hot --limit 2", f"version {HOT_VERSIONS}.*\n.*deleted", 2 * MB),
+    about_one_key("history app/was-hot --limit 2", f"version {HOT_VERSIONS}.*\n.*deleted"),
     about_one_key("history app/hot", f"version {HOT_VERSIONS}", 6 * MB),
     about_one_key(f"history {POD}", "version 1"),
     Case(f"diff app/ {EARLY} now", r"\+ app/config"),
@@ -125,7 +124,7 @@ WRITING = [
     Case("auth disable"),
     Case("auth enable"),
     Case("alarm disarm"),
-    Case("defrag", "Finished"),
+    about_members("defrag", "Finished"),
     Case("del users/ --prefix", "170000"),
     Case(f"compaction {RECENT}", "compacted"),
     Case("reclaim", "compacted|are kept", 250 * MB, 150),

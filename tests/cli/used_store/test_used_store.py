@@ -35,6 +35,7 @@ from trioetcd.cli.ctl.command import all_commands
 from trioetcd.cli.ctl.commands.export_format import FileHeader, Item, tail
 from trioetcd.cli.ctl.replay import COUNTS_PER_CALL
 from trioetcd.cli.ctl.ui.server import CHANGES, READS, STREAMS
+from trioetcd.cli.ctl.watchdog import LOOK_SECONDS
 from trioetcd.cli.util.command import CATALOG as UTIL
 from trioetcd.wire.net.network import RealNetwork
 from trioetcd.wire.support.tasks import background_tasks
@@ -45,6 +46,7 @@ PEER_URL = "http://localhost:2380"  # the default of a restore; it is only adver
 PATIENT = ("--election-timeout=10000",)
 FIRST_OUTPUT_SECONDS = 120.0  # of a command that does not end
 WAITING_PER_SECOND = Cost(500, 4)  # for the probes of a command that waits for long work
+LOOK = Cost(150_000, 8)  # of the watchdog at a member's metrics, during long work
 # Old releases of etcd are searched for the last change, with one count for each revision.
 SEARCH = Cost(16 * REVISIONS, REVISIONS // COUNTS_PER_CALL + 1)
 Outcome = tuple[bool, str]  # whether it has succeeded, and its output
@@ -152,6 +154,8 @@ class Sweep:
         if not is_right:
             self.faults.append(f"{case.line}: unexpected output {output[-500:]!r}")
         bytes_, calls = (round(seconds * rate) for rate in WAITING_PER_SECOND)
+        looks = int(seconds / LOOK_SECONDS)
+        bytes_, calls = bytes_ + looks * LOOK.bytes, calls + looks * LOOK.calls
         if self._is_searched and re.search(cases.SEARCHING, case.line):
             bytes_, calls = bytes_ + SEARCH.bytes, calls + SEARCH.calls
         if cost.bytes > case.bytes + bytes_ or cost.calls > case.calls + calls:
