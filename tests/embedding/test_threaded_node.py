@@ -212,6 +212,27 @@ def test_removal_reaches_every_thread_of_a_blocking_program(first, second):
 
 
 @pytest.mark.slow
+def test_removal_is_known_before_the_members_next_step():
+    """A client's thread can receive a refusal while the member's thread waits for a core."""
+
+    def remove_and_pause():
+        threaded.node.parts.removed.set()
+        steps.wait()
+        steps.wait()
+
+    node, steps = blocking.open_node(), threading.Barrier(2, timeout=PATIENCE)
+    threaded = node._member
+    threaded.raise_cause_of(trio.ClosedResourceError())  # nothing is wrong yet
+    threaded.thread.portal.loop.token.run_sync_soon(remove_and_pause)
+    steps.wait()
+    with pytest.raises(NodeStopped, match="removed"):
+        threaded.raise_cause_of(trio.ClosedResourceError())
+    steps.wait()
+    with pytest.raises(NodeStopped, match="removed"), node:
+        node.wait()
+
+
+@pytest.mark.slow
 def test_serve_reports_the_removal_of_its_member(first, second, caplog):
     with serve(settings=second) as server:
         [own] = [one for one in server.client.cluster.members() if one.name == "second"]

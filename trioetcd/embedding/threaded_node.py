@@ -39,7 +39,7 @@ class ThreadedNode:
         self.thread = MemberThread()
         self.node: Node  # once `start` has returned
         self.has_left = False
-        self._why_removed = ""
+        self._removed = trio.Event()  # `start` replaces it with the member's event
         self._network: SocketPairs
 
     @asynccontextmanager
@@ -86,8 +86,10 @@ class ThreadedNode:
             return
         if self.thread.failure is not None:
             raise NodeStopped(str(self.thread.failure)) from error
-        if self._why_removed:
-            raise NodeStopped(self._why_removed) from error
+        # A removed member fails calls for a moment before it stops.  The event is read from this
+        # thread, because a refusal can arrive before any task of the member has seen the event.
+        if self._removed.is_set():
+            raise NodeStopped(self.node.why_removed) from error
 
     # -- On the member's thread
 
@@ -97,9 +99,10 @@ class ThreadedNode:
         """Wait until the member has joined its cluster.  Raises what `open_node` raises."""
         gevent_support.refuse_data_directory(settings and settings.data_dir)
         self.node = await self.thread.enter(self._open(settings, listen, tls))
+        self._removed = self.node.parts.removed
 
     async def leave(self) -> None:
-        if self.thread.failure is not None and not self._why_removed:
+        if self.thread.failure is not None and not self._removed.is_set():
             raise self.thread.failure
         await self.node.leave()
         self.has_left = True
@@ -117,7 +120,6 @@ class ThreadedNode:
             async with (
                 open_node(settings, listen=listen, tls=tls) as node,
                 serve_clients(node, URL, network=self._network),
-                background_tasks(partial(self._note_removal, node)),
             ):
                 yield node
         except Exception as error:
@@ -131,11 +133,6 @@ class ThreadedNode:
 
         async with serve_locally(self.node) as connection:
             await direct.run(connection)
-
-    async def _note_removal(self, node: Node) -> None:
-        """A removed member fails calls for a moment before it stops."""
-        await node.parts.removed.wait()
-        self._why_removed = node.why_removed
 
 
 @asynccontextmanager
