@@ -50,9 +50,15 @@ class Server:
         self.processes = [self._start(number) for number in range(self.members)]
         self.wait_until_ready()
         took = time.perf_counter() - began
-        self.leader = 0 if self.join_url else self._find_leader()
+        self.leader = 0 if self.join_url else self.find_leader()
         self.port, _ = self._ports[(self.leader + self.is_asked_at_follower) % self.members]
         return took
+
+    def restart_member(self, number: int) -> None:
+        """Start a member that has been killed, and wait until it has caught up."""
+        self.processes[number].wait()
+        self.processes[number] = self._start(number)
+        self.wait_until_ready()
 
     def _peer_ports(self) -> list[int]:
         if not self._ports:
@@ -108,7 +114,7 @@ class Server:
                 if time.perf_counter() - began > READY_DEADLINE:
                     raise SystemExit(f"{self.name} is not ready") from None
 
-    def _find_leader(self) -> int:
+    def find_leader(self) -> int:
         for number, (port, _) in enumerate(self._ports):
             [status] = json.loads(etcdctl(port, "endpoint", "status", "-w=json", by=self.security))
             if status["Status"]["leader"] == status["Status"]["header"]["member_id"]:
@@ -127,9 +133,9 @@ class Server:
         answer = etcdctl(port, "get", "-w=json", "absent", by=self.security)
         return int(json.loads(answer)["header"].get("revision", 1))
 
-    def resident_bytes(self) -> int:
+    def resident_bytes(self, number: int = 0) -> int:
         """Of one member."""
-        status = Path(f"/proc/{self.processes[0].pid}/status").read_text()
+        status = Path(f"/proc/{self.processes[number].pid}/status").read_text()
         match = re.search(r"VmRSS:\s+(\d+) kB", status)
         assert match is not None
         return int(match[1]) * 1024

@@ -33,6 +33,24 @@ def test_too_few_keys_are_refused(capsys: pytest.CaptureFixture[str]):
     assert "--keys must be at least 6000" in capsys.readouterr().err
 
 
+@pytest.mark.parametrize(
+    "arguments", ["failover", "--members=2 failover-leader", "--members=3 failover@10"]
+)
+def test_a_failover_needs_a_surviving_majority_and_has_its_own_rate(arguments, capsys):
+    with pytest.raises(SystemExit):
+        compare.parse_arguments(arguments.split())
+    assert "needs --members 3 or more, and no rate or user" in capsys.readouterr().err
+
+
+def test_the_table_shows_leases_that_only_one_round_has_lost():
+    load, servers = Load("failover"), [Server("go", [], Path()), Server("ours", [], Path())]
+    others = dict.fromkeys(["caught up", "cpu time", "memory", "get median", "get p99"], 1.0)
+    for server, rounds in zip(servers, [(0, 0, 0), (0, 7, 0)], strict=True):
+        for lost in rounds:
+            compare.note(server, load, {**others, "leases lost": lost})
+    assert "| failover | Leases lost in all rounds | 0 | 7 |" in tables.table(servers, [load])
+
+
 def test_the_go_program_has_exactly_the_known_workloads():
     source = Path(compare.__file__).with_name("workloads.go").read_text()
     assert set(re.findall(r'^\t"([a-z-]+)": ', source, re.MULTILINE)) == set(compare.KNOWN)

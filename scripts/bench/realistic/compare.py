@@ -3,12 +3,16 @@
     python scripts/bench.py realistic                       # all loads
     python scripts/bench.py realistic --baseline COMMIT     # with a column for that commit
     python scripts/bench.py realistic --members 1 locks kubernetes@500 puts puts:user
+    python scripts/bench.py realistic --members 3 failover failover-leader
     python scripts/bench.py realistic --deployments zones,regions,loopback ycsb-a@300
     python scripts/bench.py realistic --round-trip 10 --sync-delay 1 ycsb-a@300
 
 A load is a workload of workloads.go, or `idle`.  It runs at full speed, unless `@RATE` gives the
 operations a second.  With `:user`, the client has logged in.  The servers get each load in turn,
 and the others are suspended meanwhile, because their background work would take CPU time.
+
+`failover` kills a follower that has 1,000 clients, and `failover-leader` kills such a leader.  Both
+take as long as the clients need to recover (failover.go).
 
 Members in `zones` have a round trip of 2 ms, and members in `regions` one of 30 ms.  In both, each
 sync takes 2 ms more, as on a cloud disk.
@@ -31,6 +35,7 @@ from scripts.bench.realistic.deployment import (
     relaying,
 )
 from scripts.bench.realistic.driver import (
+    FAILOVERS,
     IDLE,
     Driver,
     Figures,
@@ -56,7 +61,12 @@ MIN_KEYS = 6000  # with fewer, some callers of the Kubernetes workload would hav
 ORDINARY_RATE = 300  # operations a second
 FULL_SPEED = [Load(name) for name in WORKLOADS]
 DEFAULT_LOADS = {  # by the number of members
-    3: [IDLE, *(Load(name, ORDINARY_RATE) for name in WORKLOADS), *FULL_SPEED],
+    3: [
+        IDLE,
+        *(Load(name, ORDINARY_RATE) for name in WORKLOADS),
+        *FULL_SPEED,
+        *map(Load, FAILOVERS),
+    ],
     1: [
         Load("ycsb-a", ORDINARY_RATE),
         *FULL_SPEED,
@@ -91,7 +101,7 @@ def compare(
     options: argparse.Namespace,
 ) -> None:
     """Measure clusters of one size in each deployment, and print the tables."""
-    loads = options.loads or DEFAULT_LOADS.get(members, DEFAULT_LOADS[3])
+    loads = options.loads or DEFAULT_LOADS[3 if members >= 3 else 1]
     measured: dict[str, list[Server]] = {}
     for deployment in options.deployments:
         servers = measured[deployment.name] = [
@@ -111,7 +121,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("loads", nargs="*", type=Load.parse, help=" ".join(KNOWN))
+    parser.add_argument("loads", nargs="*", type=Load.parse, help=" ".join(KNOWN + FAILOVERS))
     parser.add_argument("--members", type=int, help="default: three, and then one")
     parser.add_argument("--keys", type=int, default=200_000, help="with 600 bytes on average")
     parser.add_argument("--rounds", type=int, default=3)
@@ -131,7 +141,10 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     if options.keys < MIN_KEYS:
         parser.error(f"--keys must be at least {MIN_KEYS}")
     for load in options.loads:
-        if load != IDLE and load.workload not in KNOWN:
+        if load.workload in FAILOVERS:
+            if load != Load(load.workload) or (options.members or 0) < 3:
+                parser.error(f"{load.workload} needs --members 3 or more, and no rate or user")
+        elif load != IDLE and load.workload not in KNOWN:
             parser.error(f"there is no workload {load.workload}")
     if min(options.round_trip, options.sync_delay) < 0:
         parser.error("a delay cannot be negative")
@@ -192,7 +205,7 @@ def measure_idle(servers: list[Server]) -> None:
     """Measure all servers at once, since they hardly disturb each other."""
     time.sleep(SETTLE_SECONDS)
     with ExitStack() as stack:
-        found = [stack.enter_context(measuring_cpu(server)) for server in servers]
+        found = [stack.enter_context(measuring_cpu(server.processes)) for server in servers]
         time.sleep(IDLE_SECONDS)
     for server, figures in zip(servers, found, strict=True):
         note(server, IDLE, figures)

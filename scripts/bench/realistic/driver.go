@@ -1,8 +1,9 @@
-// Runs one workload of workloads.go with etcd's Go client, for scripts/bench.py realistic.
+// Runs one workload with etcd's Go client, for scripts/bench.py realistic.
 //
 // The driver prepares the workload, prints "ready", and waits for a line of input. It then makes
 // its calls and prints the result as JSON, so that the caller can measure the servers' CPU time for
-// exactly these calls. Any failed call or missing watch event ends it with an error.
+// exactly these calls. Further lines may add figures. Any failed call or missing watch event ends
+// the driver with an error.
 package main
 
 import (
@@ -21,6 +22,8 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/clientv3"
+	"go.etcd.io/etcd/pkg/logutil"
+	"go.uber.org/zap"
 )
 
 const deadline = 20 * time.Second // of each call, and for the last watch events
@@ -31,7 +34,7 @@ const pacedCallers = 100
 
 var (
 	endpoints = flag.String("endpoints", "127.0.0.1:2379", "all members, separated by commas")
-	name      = flag.String("workload", "", "a workload of workloads.go, or fill")
+	name      = flag.String("workload", "", "a workload of workloads.go, failover, or fill")
 	keys      = flag.Int("keys", 200000, "records in the store")
 	rate      = flag.Float64("rate", 0, "operations a second with random arrivals; 0: full speed")
 	seconds   = flag.Float64("seconds", 2, "duration")
@@ -56,10 +59,20 @@ var expectedEvents, receivedEvents int64
 
 func main() {
 	flag.Parse()
-	if *name == "fill" {
+	logutil.DefaultZapLoggerConfig.Level.SetLevel(zap.ErrorLevel) // each retry is a warning
+	switch *name {
+	case "fill":
 		fill(newCallers(4, 1))
-		return
+	case "failover":
+		failover()
+	case "bystander":
+		standBy()
+	default:
+		runWorkload()
 	}
+}
+
+func runWorkload() {
 	workload, ok := workloads[*name]
 	if !ok {
 		log.Fatalf("there is no workload %q", *name)
@@ -70,9 +83,7 @@ func main() {
 	callers := newCallers(workload.callers, workload.clients)
 	operate := workload.prepare(callers)
 	arrivals := make(chan time.Time, 1<<20) // large, so it is allocated before the clock starts
-	fmt.Println("ready")
-	_, err := bufio.NewReader(os.Stdin).ReadString('\n')
-	check(err)
+	awaitStart()
 
 	began := time.Now()
 	end := began.Add(time.Duration(*seconds * float64(time.Second)))
@@ -89,6 +100,11 @@ func main() {
 	})
 	awaitEvents()
 	report(callers, time.Since(began))
+}
+
+func awaitStart() {
+	fmt.Println("ready")
+	must(bufio.NewReader(os.Stdin).ReadString('\n'))
 }
 
 // newCallers returns callers that share a few clients, each of which uses all endpoints.
@@ -171,8 +187,10 @@ func report(callers []*caller, took time.Duration) {
 		figures[kind+" median"] = found[len(found)/2]
 		figures[kind+" p99"] = found[len(found)*99/100]
 	}
-	check(json.NewEncoder(os.Stdout).Encode(figures))
+	printFigures(figures)
 }
+
+func printFigures(figures map[string]float64) { check(json.NewEncoder(os.Stdout).Encode(figures)) }
 
 func concurrently(callers []*caller, function func(*caller)) {
 	var group sync.WaitGroup

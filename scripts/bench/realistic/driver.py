@@ -18,6 +18,7 @@ from scripts.bench.tls import processor_seconds
 
 DEBIAN_GOPATH = Path("/usr/share/gocode")
 USER, ROOT_USER = "bench:secret", "root:secret"
+FAILOVERS = ("failover", "failover-leader")  # of failover.go: a follower or the leader is killed
 
 Figures = dict[str, float]
 """A run's `rate`, its `cpu` in cores, and latencies in seconds, such as `put median`."""
@@ -30,7 +31,7 @@ _seeds = count(1)  # no run repeats the keys of an earlier one
 
 @dataclass(frozen=True)
 class Load:
-    """A workload of workloads.go, and how it is run.  Written as `ycsb-a@300` or `puts:user`."""
+    """A workload, and how it is run.  Written as `ycsb-a@300` or `puts:user`."""
 
     workload: str
     rate: int = 0  # operations a second; 0 is full speed
@@ -70,24 +71,29 @@ class Driver:
 
     def run(self, server: Server, load: Load, seconds: float) -> Figures:
         """Call all members, and measure their CPU time."""
-        return self.run_at(server.addresses, load, seconds, measuring_cpu(server))
+        if load.workload in FAILOVERS:
+            return self._fail_over(server, load)
+        return self.run_at(server.addresses, load, seconds, measuring_cpu(server.processes))
 
     def run_at(self, addresses: list[str], load: Load, seconds: float, meter: Meter) -> Figures:
         """Call some members.  `meter` is entered when the workload has been prepared."""
         command = self._command(addresses, load.workload)
-        command += [f"-rate={load.rate}", f"-seconds={seconds}", f"-seed={next(_seeds)}"]
+        command += [f"-rate={load.rate}", f"-seconds={seconds}"]
         command += [f"-user={USER}"] if load.has_user else []
-        pipe = subprocess.PIPE
-        with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as process:
-            assert process.stdout is not None
-            result = ""
-            if process.stdout.readline():  # it is ready
-                with meter as figures:
-                    print(file=process.stdin, flush=True)
-                    result = process.stdout.readline()
-        if not result:
-            raise SystemExit(f"{load} has failed")
-        figures.update(json.loads(result))
+        return _measure(command, load, meter)
+
+    def _fail_over(self, server: Server, load: Load) -> Figures:
+        """Let the program kill a member, measure the other members, and restart the member."""
+        leader = server.find_leader()
+        victim = leader if load.workload == "failover-leader" else (leader + 1) % server.members
+        addresses, survivors = server.addresses, list(server.processes)
+        address, process = addresses.pop(victim), survivors.pop(victim)
+        command = self._command(addresses, "failover")
+        command += [f"-victim={address}", f"-victim-process={process.pid}"]
+        figures = _measure(command, load, measuring_cpu(survivors))
+        figures["cpu time"] = figures["cpu"] * figures["caught up"]
+        figures["memory"] = server.resident_bytes((victim + 1) % server.members)
+        server.restart_member(victim)
         return figures
 
     def _command(self, addresses: list[str], workload: str) -> list[str]:
@@ -95,12 +101,29 @@ class Driver:
         return [str(self.program), endpoints, f"-keys={self.keys}", f"-workload={workload}"]
 
 
+def _measure(command: list[str], load: Load, meter: Meter) -> Figures:
+    """Run the program, with the meter on from when it is ready until its first figures."""
+    pipe, seed = subprocess.PIPE, f"-seed={next(_seeds)}"
+    with subprocess.Popen([*command, seed], stdin=pipe, stdout=pipe, text=True) as process:
+        assert process.stdout is not None
+        if process.stdout.readline():  # it is ready
+            with meter as figures:
+                print(file=process.stdin, flush=True)
+                first = process.stdout.readline()
+            lines = [first, *process.stdout]
+    if process.returncode:
+        raise SystemExit(f"{load} has failed")
+    for line in lines:
+        figures.update(json.loads(line))
+    return figures
+
+
 @contextmanager
-def measuring_cpu(server: Server) -> Iterator[Figures]:
-    """Yield figures, whose `cpu` becomes the cores that all members have used during the block."""
+def measuring_cpu(members: list[subprocess.Popen[bytes]]) -> Iterator[Figures]:
+    """Yield figures, whose `cpu` becomes the cores that the members have used during the block."""
 
     def used() -> float:
-        return sum(processor_seconds(process.pid) for process in server.processes)
+        return sum(processor_seconds(process.pid) for process in members)
 
     figures: Figures = {}
     before, began = used(), time.monotonic()

@@ -6,7 +6,7 @@ import statistics
 from collections.abc import Iterator, Mapping
 
 from scripts.bench.compare import ratio
-from scripts.bench.realistic.driver import IDLE, Load
+from scripts.bench.realistic.driver import FAILOVERS, IDLE, Load
 from scripts.bench.servers import Server
 
 _MILLISECONDS, _CORES, _RATE = (1000, "{:.1f} ms"), (100, "{:.0f} % of a core"), (1, "{:,.0f}")
@@ -51,6 +51,9 @@ def table(servers: list[Server], loads: list[Load]) -> Iterator[str]:
             for at, own in enumerate(rounds[1:], 1):
                 cells[at] += f" ({ratio(own, rounds[0]):.2f})"
             yield f"| {load} | {title} | {' | '.join(cells)} |"
+        if load.workload in FAILOVERS:
+            cells = [f"{sum(server.figures[f'{load} leases lost']):.0f}" for server in servers]
+            yield f"| {load} | Leases lost in all rounds | {' | '.join(cells)} |"
         if load.has_user and not load.rate and Load(load.workload) in loads:
             shares = [
                 ratio(server.figures[f"{load} rate"], server.figures[f"{load.workload} rate"])
@@ -65,6 +68,14 @@ def _rows_of(load: Load) -> list[tuple[str, str, float, str]]:
     cpu = "CPU, % of a core", "cpu", 100, ".1f"
     if load == IDLE:
         return [cpu]
+    if load.workload in FAILOVERS:
+        return [
+            ("Until all watches have caught up, s", "caught up", 1, ".2f"),
+            ("CPU time of the other members, s", "cpu time", 1, ".2f"),
+            ("Memory of another member, MiB", "memory", 2**-20, ".0f"),
+            ("Median of a bystander's get, ms", "get median", 1000, ".1f"),
+            ("99th percentile of a bystander's get, ms", "get p99", 1000, ".1f"),
+        ]
     if not load.rate:
         return [("Operations a second", "rate", 1, ",.0f")]
     medians = [("Median, ms", "all median")]
