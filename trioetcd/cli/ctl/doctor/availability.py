@@ -26,6 +26,7 @@ from trioetcd.wire.errors import (
     LogIncomplete,
     MemberDamaged,
     MemberDiskFull,
+    NotSupportedForLearner,
     OtherHistory,
     PermissionDenied,
     UserEmpty,
@@ -35,6 +36,7 @@ from trioetcd.wire.pb import etcdserverpb
 MAY_BE_OLDER = (
     "# if the others were bootstrapped or restored without it, only this member has the old data"
 )
+_ASK_VOTER = "# a learner does not list the members: name a voter in --endpoints"
 _START = "# check its log, and start it again"
 _START_EMPTY = (
     "# if its data is lost, start it with its usual settings and an empty data directory: it "
@@ -110,7 +112,8 @@ def absent_members(facts: ClusterFacts) -> Iterator[Finding]:
         yield from (_unstarted(added, severity, facts) for added in facts.unstarted)
     is_explained = any(one.error for one in facts.members)
     if facts.list_error not in ("", HIDDEN_BY_PROXY) and not is_explained:
-        yield Finding(Severity.CRITICAL, "the members cannot be listed", facts.list_error)
+        advice = (_ASK_VOTER,) if facts.list_error == NotSupportedForLearner.text else ()
+        yield Finding(Severity.CRITICAL, "the members cannot be listed", facts.list_error, advice)
 
 
 def _starting(facts: ClusterFacts) -> Iterator[Finding]:

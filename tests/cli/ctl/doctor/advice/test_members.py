@@ -194,6 +194,20 @@ def test_a_learner_is_started_empty_and_promoted():
     operate(play, 2)
 
 
+def test_a_voter_is_asked_instead_of_a_learner():
+    async def play(operator: Operator) -> None:
+        await trio.sleep(CONNECTED_SECONDS)
+        added = await operator.ctl("member add m3 --learner --peer-urls=http://m3:2380")
+        start_as_printed(operator, added)
+        await operator.serving("m3")
+        operator.flags = ("--endpoints=m3:2379",)
+        await operator.expect("the members cannot be listed", advice=["name a voter"])
+        operator.flags = ("--endpoints=m3:2379,m1:2379",)
+        await operator.expect("m3 is a learner")
+
+    operate(play, 2)
+
+
 def test_members_with_different_versions_are_upgraded():
     async def play(operator: Operator) -> None:
         await operator.restart("m3", release="3.6.0")
