@@ -124,8 +124,13 @@ def check_version(source: Path, tag: str | None) -> str:
     version = str(project["version"])
     if tag is not None:
         require(tag == f"v{version}", f"the tag is {tag}, but the version is {version}")
-        sections = re.findall(r"(?m)^## (.*)", (source / "CHANGELOG.md").read_text("utf-8"))
-        require(sections[0] == version, f"CHANGELOG.md begins with {sections[0]}, not {version}")
+        latest = re.split(r"(?m)^## ", (source / "CHANGELOG.md").read_text("utf-8"))[1]
+        heading, _, notes = latest.partition("\n")
+        require(heading == version, f"CHANGELOG.md begins with {heading}, not {version}")
+        require(
+            re.match(r"\s*Released on \d{4}-\d\d-\d\d", notes),
+            f"the notes of {version} in CHANGELOG.md do not begin with `Released on YYYY-MM-DD`",
+        )
     return version
 
 

@@ -106,6 +106,15 @@ def test_a_tag_must_fit_the_version_and_the_changelog(tmp_path, tag, problem):
         check_version(tmp_path, tag)
 
 
+def test_a_release_needs_a_date_of_its_own(tmp_path):
+    (tmp_path / "pyproject.toml").write_text('project.version = "0.10.0"')
+    (tmp_path / "CHANGELOG.md").write_text("## 0.10.0\n\n## 0.9.0\n\nReleased on 2027-01-02.\n")
+    with pytest.raises(SystemExit, match="Released on YYYY-MM-DD"):
+        check_version(tmp_path, "v0.10.0")
+    (tmp_path / "CHANGELOG.md").write_text("# Changelog\n\n## 0.10.0\n\nReleased on 2027-01-03.\n")
+    assert check_version(tmp_path, "v0.10.0") == "0.10.0"
+
+
 def test_the_manifests_name_the_image_of_this_version():
     manifests = list(ROOT.glob("deploy/kubernetes/*.yaml"))
     assert manifests
