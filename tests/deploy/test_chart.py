@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import tomllib
 
 import pytest
@@ -10,13 +11,14 @@ import yaml
 from tests.architecture.source import ROOT
 from tests.deploy.api_server import CHART
 from tests.deploy.commands import Failed, run
+from tests.docs.machines import blocks
 from tests.prerequisites import require_program
 from trioetcd.server.config.server import load
 
 
-def render(*values: str) -> dict[str, dict]:
+def render(*values: str, flag: str = "--set") -> dict[str, dict]:
     """The resources, by kind and name."""
-    flags = [f"--set={value}" for value in values]
+    flags = [f"{flag}={value}" for value in values]
     text = run(require_program("helm"), "template", "etcd", CHART, "--namespace=shop", *flags)
     return {f"{one['kind']}/{one['metadata']['name']}": one for one in yaml.safe_load_all(text)}
 
@@ -44,6 +46,18 @@ def test_the_defaults_limit_disruptions_and_reclaim_space():
     assert spread["podAffinityTerm"]["labelSelector"] == members
     assert found["Service/etcd"]["spec"]["selector"] == pod["metadata"]["labels"]
     assert "--auto-reclaim" in container_of(found["StatefulSet/etcd"])["command"]
+
+
+@pytest.mark.slow
+def test_the_values_of_the_guide_spread_the_members_over_zones():
+    name = "topologySpreadConstraints"
+    examples = blocks(ROOT / "docs/operate/kubernetes.md", "yaml")
+    [values] = [yaml.safe_load(one.commands) for one in examples if name in one.commands]
+    found = render(f"{name}={json.dumps(values[name])}", flag="--set-json")
+    members = found["StatefulSet/etcd"]["spec"]
+    [spread] = members["template"]["spec"][name]
+    assert spread["labelSelector"] == members["selector"]
+    assert spread["minDomains"] == members["replicas"]
 
 
 @pytest.mark.slow
