@@ -367,6 +367,35 @@ def test_empty_members_get_the_data_of_a_restored_one_that_waits_for_them(with_f
     scenario(play, data_dir="data")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("with_join", [False, True])
+def test_empty_members_bootstrap_ahead_of_a_restored_one_unless_they_have_join(with_join):
+    """The warning in docs/operate/backup.md, and its precaution."""
+
+    async def play(cluster: Cluster) -> None:
+        snapshot, (restored, *empty) = await snapshot_of(cluster), cluster.members
+        allow_two_histories(cluster)
+        for member in empty:
+            await damage(member, "volume")
+            if with_join:
+                member.settings = replace(member.settings, join=restored.settings.client_urls)
+        alone = {restored.name: restored.settings.peer_urls}
+        restored.settings = replace(
+            restored.settings, initial_cluster=alone, cluster_token="new", joinable=True
+        )
+        await restore_member(restored, snapshot)
+        for member in empty:
+            member.boot()
+        await trio.sleep(LATE_SECONDS)
+        assert await outcome(restored) == ""
+        assert await keys_at(cluster, restored) == KEYS.keys()
+        for member in empty:
+            assert await outcome(member) == ""
+            assert await keys_at(cluster, member) == (KEYS.keys() if with_join else set())
+
+    scenario(play, data_dir="data")
+
+
 # -- A member restarts with its data under another name
 
 
