@@ -6,7 +6,7 @@ layer, then the committing one, then the database, so they always see everything
 applied.
 
 Nothing here writes to the database or waits for a sync: `actor.py` decides when to commit, and
-makes those calls.  Reads go to the engine, whose file is mapped into memory.
+`committer.py` makes those calls.  Reads go to the engine, whose file is mapped into memory.
 """
 
 from __future__ import annotations

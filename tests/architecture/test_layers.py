@@ -21,10 +21,15 @@ from tests.architecture.source import (
 KERNEL_MAY_IMPORT = {Path("wire/support/invariant.py")}  # a tool, not a layer
 # The backup actor has several tasks, which would be too much for its `actor.py`.
 BACKUP_TASKS = {Path(f"actors/backup/{name}.py") for name in ("access", "cleaning", "shipping")}
+# The backend actor has several jobs that wait for its executor.
+BACKEND_JOBS = {
+    Path(f"actors/backend/{name}.py")
+    for name in ("committer", "defragmenter", "installer", "state", "verifier")
+}
 
 
 def is_core(path: Path) -> bool:
-    knows_trio = path.name == "actor.py" or path in BACKUP_TASKS
+    knows_trio = path.name == "actor.py" or path in BACKUP_TASKS | BACKEND_JOBS
     return path.parts[0] == "actors" and path.parts[1] in CONCEPTS and not knows_trio
 
 

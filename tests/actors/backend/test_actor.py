@@ -12,16 +12,11 @@ import pytest
 import trio
 
 from tests.actors.backend.world import Times
-from trioetcd.actors.backend.actor import (
-    FREED_ROWS,
-    SLICE_BYTES,
-    SLICE_ROWS,
-    BackendActor,
-    CommitSchedule,
-    run_backend,
-)
+from trioetcd.actors.backend.actor import BackendActor, run_backend
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.backend.commit_schedule import CommitSchedule
+from trioetcd.actors.backend.committer import FREED_ROWS, SLICE_BYTES, SLICE_ROWS
 from trioetcd.actors.backend.engine import MapFull, MemoryEngine, Row
 from trioetcd.actors.kernel import ActorStopped, InlineExecutor
 from trioetcd.wire.errors import Refused

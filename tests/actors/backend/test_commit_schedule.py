@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from trioetcd.actors.backend.actor import FEW_BYTES, CommitSchedule
+from trioetcd.actors.backend.commit_schedule import FEW_BYTES, CommitSchedule
 
 
 @pytest.mark.parametrize(

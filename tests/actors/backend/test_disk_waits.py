@@ -13,8 +13,9 @@ import pytest
 import trio
 
 from tests.actors.backend.world import started
-from trioetcd.actors.backend.actor import LARGE_COMMIT_BYTES, READ_AHEAD_BYTES, Backend
+from trioetcd.actors.backend.actor import READ_AHEAD_BYTES, Backend
 from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.backend.committer import LARGE_COMMIT_BYTES
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 
 ROWS, VALUE_BYTES = 200, 100_000
@@ -106,8 +107,7 @@ async def test_a_large_commit_is_announced_while_it_is_written(
 
     monkeypatch.setattr(backend.engine, "commit", counted)
     async with trio.open_nursery() as nursery:
-        handle = await started(nursery, backend)
-        handle.large_writes = large_commit
+        handle = await started(nursery, backend, large_commit)
         backend.put_row(b"r1", b"v")
         await handle.flush()
         backend.put_row(b"r2", bytes(LARGE_COMMIT_BYTES))

@@ -11,9 +11,10 @@ import pytest
 import trio
 
 from tests.actors.backend.world import Times
-from trioetcd.actors.backend.actor import BackendActor, CommitSchedule, run_backend
+from trioetcd.actors.backend.actor import BackendActor, run_backend
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.backend.commit_schedule import CommitSchedule
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.snapshot.transfer import store_rows
@@ -98,7 +99,7 @@ async def test_a_received_database_is_installed_when_there_is_space(engine, auto
 async def test_a_database_that_is_quarantined_is_closed_so_that_deleting_it_frees_space(engine):
     async with trio.open_nursery() as nursery:
         handle = await start(nursery, engine)
-        handle.set_damage("a wrong checksum")
+        handle.state.set_damaged("a wrong checksum")
         await handle.quarantine()
         assert not engine.has_unused_files()
         nursery.cancel_scope.cancel()

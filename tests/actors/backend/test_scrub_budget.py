@@ -8,10 +8,11 @@ import pytest
 import trio
 
 from tests.actors.backend.world import Times
-from trioetcd.actors.backend import actor, scrub
-from trioetcd.actors.backend.actor import BackendActor, CommitSchedule, run_backend
+from trioetcd.actors.backend import scrub, verifier
+from trioetcd.actors.backend.actor import BackendActor, run_backend
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import KEY, LEASE
+from trioetcd.actors.backend.commit_schedule import CommitSchedule
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine
 from trioetcd.actors.backend.scrub import (
@@ -98,7 +99,7 @@ async def test_a_defragmentation_verifies_its_copy(bucket, is_original, tmp_path
 async def test_a_large_copy_is_verified_soon_and_delays_no_commit(
     then, tmp_path, monkeypatch, autojump_clock
 ):
-    monkeypatch.setattr(actor, "EARLY_VERIFIED_BYTES", 16 << 10)
+    monkeypatch.setattr(verifier, "EARLY_VERIFIED_BYTES", 16 << 10)
     monkeypatch.setattr(scrub, "SCRUB_BYTES", 4 << 10)
     with closing(LMDBEngine(tmp_path, fsync=False)) as engine:
         async with background_tasks() as nursery:

@@ -12,9 +12,10 @@ import pytest
 import trio
 
 from trioetcd.actors.backend import lmdb_environment
-from trioetcd.actors.backend.actor import BackendActor, CommitSchedule, run_backend
+from trioetcd.actors.backend.actor import BackendActor, run_backend
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import ALL, META
+from trioetcd.actors.backend.commit_schedule import CommitSchedule
 from trioetcd.actors.backend.engine import Row, Snapshot
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.kernel import InlineExecutor
@@ -95,7 +96,7 @@ async def test_a_slow_snapshot_does_not_fill_the_quota(tmp_path: Path, autojump_
 async def test_a_snapshot_releases_its_pages_at_once_near_the_quota(
     tmp_path: Path, autojump_clock, monkeypatch, free: int
 ):
-    monkeypatch.setattr("trioetcd.actors.backend.actor.MIN_COPY_BYTES", 1)  # as for a large file
+    monkeypatch.setattr("trioetcd.actors.backend.committer.MIN_COPY_BYTES", 1)  # as in a big file
     monkeypatch.setattr("trioetcd.wire.support.portability.free_bytes", lambda _: free)
     engine, quota = LMDBEngine(tmp_path, fsync=False), 14 * MIB
     async with running(engine, quota) as handle:

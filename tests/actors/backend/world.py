@@ -6,8 +6,10 @@ from contextlib import nullcontext
 
 import trio
 
-from trioetcd.actors.backend.actor import BackendActor, CommitSchedule, run_backend
+from trioetcd.actors.backend.actor import BackendActor, run_backend
 from trioetcd.actors.backend.backend import Backend
+from trioetcd.actors.backend.commit_schedule import CommitSchedule
+from trioetcd.actors.backend.committer import LargeWrites
 from trioetcd.actors.kernel.executor import ThreadExecutor
 from trioetcd.wire.support.log import NullLog
 
@@ -20,10 +22,12 @@ class Times:
         self.at.append(trio.current_time())
 
 
-async def started(nursery: trio.Nursery, backend: Backend) -> BackendActor:
+async def started(
+    nursery: trio.Nursery, backend: Backend, large_writes: LargeWrites = lambda **_: nullcontext()
+) -> BackendActor:
     async def run(*, task_status: trio.TaskStatus[BackendActor]) -> None:
         await run_backend(
-            BackendActor(backend, 100, lambda **_: nullcontext()),
+            BackendActor(backend, 100, large_writes),
             ThreadExecutor(1),
             schedule=CommitSchedule(0.01),
             times=Times(),

@@ -51,7 +51,8 @@ import trio
 
 from trioetcd.actors.apply.actor import AppliedProgress, run_mvcc
 from trioetcd.actors.apply.operation import request_id
-from trioetcd.actors.backend.actor import CommitSchedule, run_backend
+from trioetcd.actors.backend.actor import run_backend
+from trioetcd.actors.backend.commit_schedule import CommitSchedule
 from trioetcd.actors.kernel import Child, Strategy, Supervisor, TreeNode
 from trioetcd.actors.lease.actor import Lessor, run_lessor
 from trioetcd.actors.lease.ended import EndedLeases

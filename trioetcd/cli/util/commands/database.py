@@ -9,8 +9,8 @@ import json
 import sys
 import time
 
-from trioetcd.actors.backend.actor import log_defragmented, log_defragmenting
 from trioetcd.actors.backend.backend import Backend
+from trioetcd.actors.backend.defragmenter import log_defragmented, log_defragmenting
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.bolt.reader import BoltCorrupt
 from trioetcd.actors.bolt.snapshot_contents import rows_for_new_cluster
