@@ -78,9 +78,9 @@ async def test_only_the_leader_heals_and_only_the_process_at_the_peer_url(nodes,
     for token in (0, 7):
         request = b"%x %x" % (healthy.parts.core.id, token)
         with pytest.raises(NotLeader):
-            await follower.parts.healer.heal(request)
+            await follower.parts.healing_source.heal(request)
         with pytest.raises(Refused, match="another process runs under this member's name"):
-            await leader.parts.healer.heal(request)
+            await leader.parts.healing_source.heal(request)
     assert leader.parts.self_report.standing().healed_at == {}
 
 
@@ -174,7 +174,7 @@ async def test_a_leader_heals_no_member_whose_entries_it_lacks(nodes, autojump_c
     ):
         monkeypatch.setattr(member.self_report, "standing", lambda standing=standing: standing)
         with pytest.raises(Refused, match=why):
-            await leader.healer.heal(b"%x 7" % member.core.id)
+            await leader.healing_source.heal(b"%x 7" % member.core.id)
     assert leader.self_report.standing().healed_at == {}
 
 

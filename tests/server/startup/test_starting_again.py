@@ -11,7 +11,7 @@ from tests.polling import until
 from tests.server.node.application import application
 from tests.system.cluster import cluster_of
 from trioetcd.actors.wal.log_end import write_end
-from trioetcd.server.healing.healer import Healer
+from trioetcd.server.healing.source import HealingSource
 from trioetcd.wire.errors import NotLeader
 
 
@@ -34,7 +34,7 @@ async def test_an_embedded_copy_decides_again(autojump_clock, monkeypatch, caplo
     async with application() as app:
         await app.put("config/x", "1")
         with monkeypatch.context() as patch:
-            patch.setattr(Healer, "_check", refuse)
+            patch.setattr(HealingSource, "_check", refuse)
             await stop_as_copy("a")
             app.start("a")
             await trio.sleep(10)

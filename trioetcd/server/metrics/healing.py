@@ -20,7 +20,7 @@ def families(
     is_abstaining = bool(healer.reason)
     yield gauge("trioetcd_log_incomplete", "Whether the member abstains.", is_abstaining)
     yield counter("trioetcd_log_healings_total", "Incomplete logs replaced.", healer.healings)
-    saved = healer.given_up.count()
+    saved = healer.requester.given_up.count()
     yield gauge("trioetcd_given_up_snapshots", "Saved copies of data that were replaced.", saved)
     origin, own = gauge("trioetcd_origin_info", "The origin of the history, if known."), origins.own
     if own.is_settled and own.first:

@@ -58,7 +58,9 @@ from trioetcd.server.healing.inquiries import Inquiries
 from trioetcd.server.healing.origins import Origins
 from trioetcd.server.healing.own_address import OwnAddress
 from trioetcd.server.healing.request_digests import RequestDigests
+from trioetcd.server.healing.requester import HealingRequester
 from trioetcd.server.healing.self_report import SelfReport
+from trioetcd.server.healing.source import HealingSource
 from trioetcd.server.log_messages import ClusterLog
 from trioetcd.server.memory import without_collections
 from trioetcd.server.node.duties.compactor import ByAge, ByCount, Policy
@@ -424,28 +426,32 @@ class Components:
         )
 
     def _build_healer(self, storage: Storage, log: Log) -> None:
-        settings, directory, lack = (
-            self.settings,
-            storage.paths.member,
-            self.disk_space.lack_of_room,
-        )
-        self.healer = Healer(
-            self.raft,
-            self.core,
-            self.wal,
-            self.links,
+        settings, raft, core, links = self.settings, self.raft, self.core, self.links
+        directory, lack = storage.paths.member, self.disk_space.lack_of_room
+        requester = HealingRequester(
+            self.member_id,
+            links,
             self.origins,
             self.self_report,
             self.arbiter,
-            self.client_refusal,
             GivenUpData(self.backend, self.disk, directory, self.backend_executor, lack, log),
-            self.reads,
-            self.proposals,
+            may_be_alone=len(settings.bootstrap_cluster) == 1 and not settings.join,
+            has_unused_copy=storage.is_copy and core.abstainer is not None,
+        )
+        self.healer = Healer(
+            raft,
+            core,
+            self.wal,
+            links,
+            self.arbiter,
+            self.client_refusal,
+            requester,
             self.mvcc.wait_applied,
             log,
             is_enabled=settings.auto_repair,
-            may_be_alone=len(settings.bootstrap_cluster) == 1 and not settings.join,
-            is_copy=storage.is_copy,
+        )
+        self.healing_source = HealingSource(
+            raft, core, links, self.self_report, self.arbiter, self.reads, self.proposals, log
         )
 
     @property

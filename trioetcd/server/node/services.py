@@ -150,7 +150,7 @@ class Services:
         )
         others: dict[str, RPCHandler] = {
             STANDING: parts.self_report.respond,
-            HEAL: parts.healer.heal,
+            HEAL: parts.healing_source.heal,
             VOTER_FORMATS: partial(report_formats, parts.membership, parts.formats),
             DISK_SPACE: partial(answer_report, parts),
             DATABASE_SIZE: parts.reclaimer.report,

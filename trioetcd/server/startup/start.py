@@ -30,14 +30,9 @@ from trioetcd.actors.wal.disk import Disk
 from trioetcd.server.config.embedded_checks import log_doubtful_settings
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error
-from trioetcd.server.healing.healer import StartAgain
+from trioetcd.server.healing.obstacles import StartAgain
 from trioetcd.server.node.components import Components, Seams
-from trioetcd.server.node.embedded_node import (
-    StandardLog,
-    accepting,
-    ending_with,
-    peer_tls_of,
-)
+from trioetcd.server.node.embedded_node import StandardLog, accepting, ending_with, peer_tls_of
 from trioetcd.server.node.listening import bound
 from trioetcd.server.node.ports import PeerTLS, ServeLobby, serve_lobby_at, start_peer_ports
 from trioetcd.server.node.running_node import Node
@@ -162,7 +157,7 @@ async def _started(
     while not is_running:
         with may_start_again():
             async with start(hooks=hooks) as node:
-                if node.parts.healer.has_unused_copy:
+                if node.parts.healer.requester.has_unused_copy:
                     await _until_log_is_whole(node)
                 is_running = True
                 yield node

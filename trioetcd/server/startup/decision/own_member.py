@@ -10,8 +10,8 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.healing.decision.histories import already_bootstrapped
-from trioetcd.server.healing.healer import without_healing
 from trioetcd.server.healing.identity import Identity
+from trioetcd.server.healing.obstacles import without_healing
 from trioetcd.server.startup.plan import Action, Plan
 
 ASKING = Plan(Action.WAIT, "asking", "it has no data, and asks the other members for its cluster")

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.healing.decision.remedies import IF_MAJORITY_IS_LOST
-from trioetcd.server.healing.healer import LAST_RESORT, without_healing
 from trioetcd.server.healing.identity import Identity
+from trioetcd.server.healing.obstacles import LAST_RESORT, without_healing
 from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.startup.decision.earlier_copy import leaves_it_to_a_leader, why_copy_waits
 from trioetcd.server.startup.decision.own_member import started_member
