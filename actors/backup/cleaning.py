@@ -1,7 +1,8 @@
-"""The leader's task that lists the archive at intervals, and carries out the rules of retention.
+"""The leader's task that keeps the archive small, by the rules in `retention.py`.
 
-The listing also shows whether the archive still has what was shipped.  If it does not, the task
-drops the unshipped entries, so that shipping attaches again, or has a new snapshot uploaded.
+Each round begins with a checked listing (`listing.py`).  It removes the files that no restore
+within the retention period needs, and then merges small log files.  Files expire only behind a
+snapshot that has been read back intact, and a merged file is stored before its parts are removed.
 """
 
 from __future__ import annotations
@@ -16,14 +17,11 @@ from trioetcd.actors.backup.access import POLL_INTERVAL, ArchiveAccess
 from trioetcd.actors.backup.archive import BadFile
 from trioetcd.actors.backup.chain import Chain
 from trioetcd.actors.backup.destination import BackupError, DestinationError, FileLocked
-from trioetcd.actors.backup.layout import LOG, ORIGIN, File, History
+from trioetcd.actors.backup.layout import LOG, File, History
+from trioetcd.actors.backup.listing import ArchiveLister, Listing, WriterState
 from trioetcd.actors.backup.retention import Retention
 from trioetcd.actors.backup.shipment import Shipment
 from trioetcd.actors.backup.unshipped import UnshippedEntries
-
-# A listing is followed by a pause so many times as long, up to a limit in seconds.
-LISTING_PAUSES, MAX_LISTING_PAUSE = 30, 600.0
-CLOCK_FILES = 3  # the latest ones, whose stamps are compared with this member's clock
 
 
 class ArchiveCleaner:
@@ -40,20 +38,18 @@ class ArchiveCleaner:
         """`store_coverage` records in the archive from which position on files are kept."""
         self._access = access
         self._archive = access.archive
-        self._unshipped = unshipped
+        self._lister = ArchiveLister(access, unshipped, shipment)
         self._shipment = shipment
         self._retention_seconds = retention_seconds
         self._store_coverage = store_coverage
         self._damaged: set[File] = set()  # found by a merge, or before retention relies on them
         self._checked: tuple[Retention, File] | None = None  # the last snapshot found intact
-        self._listing_seconds = 0.0  # that the last one took
 
     async def run(self) -> None:
         access = self._access
         usual = max(min(access.check_interval, self._retention_seconds / 4), POLL_INTERVAL)
         while True:
-            pause = min(self._listing_seconds * LISTING_PAUSES, MAX_LISTING_PAUSE)
-            await trio.sleep(max(usual, pause))
+            await trio.sleep(max(usual, self._lister.pause))
             if self._shipment.retention is not None:
                 try:
                     await self._tidy(self._shipment.retention)
@@ -62,39 +58,20 @@ class ArchiveCleaner:
                     access.failed("retention", error)
 
     async def _tidy(self, kept: Retention) -> None:
-        """Check that the archive has what was shipped; then remove and merge files.
-
-        Files are also removed while nothing can be shipped: the destination may be full.
-        """
-        call, shipment, history = self._access.call, self._shipment, kept.history
-        shipment.begin_listing()
-        is_attached = self._unshipped.is_complete and shipment.tip != ORIGIN
-        snapshot, uploading, began = shipment.snapshot, shipment.uploading, trio.current_time()
-        try:
-            chain = await self._access.read_chain(history)
-        except DestinationError:
-            if not is_attached:
-                return  # shipping reports it
-            self._unshipped.stop()  # so that an idle member reports the failure, too
-            raise
-        self._listing_seconds = trio.current_time() - began
-        if is_attached and (chain.head not in shipment.recent_tips or history != shipment.history):
-            self._unshipped.stop()  # files were lost, or a copy of this cluster writes here, too
+        listing = await self._lister.read(kept.history)
+        if listing is None:
             return
-        if is_attached and chain.last_snapshot is None and snapshot == shipment.snapshot:
-            shipment.snapshot = None  # a file was lost
-        expired = await self._expired(chain, kept)
-        if is_attached and (expired or began - shipment.recorded_at > self._access.check_interval):
-            with suppress(DestinationError):  # shipping reports it, and removing files may help
-                await self._store_coverage()  # first, or `verify` would miss the expired files
-        await self._remove(history, [file.name for file in expired])
-        await self._remove(history, [file.name for file in retention.outdated(chain)])
-        await self._remove(history, await call(retention.abandoned, chain, shipment.term))
-        if is_attached:
-            self._compare_clocks(chain)
-            borders = {one for one in (uploading, shipment.uploading, shipment.snapshot) if one}
-            for files in await call(retention.merges, chain, borders, {*expired, *self._damaged}):
-                await self._merge(history, files)
+        expired = await self._expired(listing.chain, kept)
+        match listing.writer:
+            case WriterState.DETACHED:  # the destination may be full, so removing files may help
+                await self._remove_needless(kept.history, listing.chain, expired)
+            case WriterState.ATTACHED:
+                await self._record_retention(listing, expired)
+                await self._remove_needless(kept.history, listing.chain, expired)
+                self._lister.compare_clocks(listing.chain)
+                await self._merge_small_files(kept.history, listing, expired)
+
+    # -- Removing files
 
     async def _expired(self, chain: Chain, kept: Retention) -> list[File]:
         """The files before the latest snapshot that is old enough, and intact."""
@@ -118,24 +95,38 @@ class ArchiveCleaner:
             )
             self._damaged.add(snapshot)
             if self._shipment.snapshot == snapshot.end:
-                self._shipment.snapshot = None
+                self._shipment.request_snapshot()
             return False
         self._checked = kept, snapshot
         return True
+
+    async def _record_retention(self, listing: Listing, expired: list[File]) -> None:
+        """Record what is kept before any removal, or `verify` would miss the expired files."""
+        if expired or listing.began - self._shipment.recorded_at > self._access.check_interval:
+            with suppress(DestinationError):  # shipping reports it, and removing files may help
+                await self._store_coverage()
+
+    async def _remove_needless(self, history: History, chain: Chain, expired: list[File]) -> None:
+        await self._remove(history, [file.name for file in expired])
+        await self._remove(history, [file.name for file in retention.outdated(chain)])
+        abandoned = await self._access.call(retention.abandoned, chain, self._shipment.term)
+        await self._remove(history, abandoned)
 
     async def _remove(self, history: History, names: list[str]) -> None:
         with suppress(FileLocked):  # the later files are locked for longer
             for name in names:
                 await self._access.call(self._archive.destination.delete, f"{history.name}/{name}")
 
-    def _compare_clocks(self, chain: Chain) -> None:
-        """Measure for `doctor` what would make a restore refuse times."""
-        term = self._shipment.term
-        own = [(file.name, file.end.time) for file in chain.files if file.end.term == term]
-        covered = [(one.name, one.time) for one in chain.coverage if one.end.term == term]
-        latest = sorted((chain.stored[name].modified, time) for name, time in own + covered)
-        apart = [abs(stored - time) for stored, time in latest[-CLOCK_FILES:]]
-        self._access.status.clock_difference = min(apart, default=0.0)
+    # -- Merging files
+
+    async def _merge_small_files(
+        self, history: History, listing: Listing, expired: list[File]
+    ) -> None:
+        # A restore needs a log file that begins at its snapshot, and the listing may lack these.
+        snapshots = listing.uploading, self._shipment.uploading, self._shipment.snapshot
+        borders, left_out = {one for one in snapshots if one}, {*expired, *self._damaged}
+        for files in await self._access.call(retention.merges, listing.chain, borders, left_out):
+            await self._merge(history, files)
 
     async def _merge(self, history: History, files: list[File]) -> None:
         call = self._access.call
@@ -145,7 +136,7 @@ class ArchiveCleaner:
             self._damaged.add(error.file)
             snapshot = self._shipment.snapshot
             if snapshot is not None and snapshot.index < error.file.end.index:
-                self._shipment.snapshot = None  # a new one makes the present restorable again
+                self._shipment.request_snapshot()  # a new one makes the present restorable again
             raise
         merged = File(LOG, files[0].start, files[-1].end)
         await call(self._archive.destination.put, history.path(merged), b"".join(parts))

@@ -5,7 +5,7 @@ where the previous one ends.  The end of the chain is its *tip*.  A restore need
 log files after it, so one file that is deleted behind our back can make the backup useless.
 
 Two tasks of the leader work on the archive, and share one `Shipment`.  The writer (`shipping.py`)
-appends files, and the cleaner (`cleaning.py`) now and then lists the archive and checks it.  But a
+appends files, and the cleaner now and then lists the archive and checks it (`listing.py`).  But a
 listing takes time, and the writer does not wait for it.  The listed chain may thus end at any tip
 that existed meanwhile, or at a file that is stored although its upload has not returned yet.
 Comparing it with the current tip would raise false alarms, so all of those tips are remembered:
@@ -16,8 +16,8 @@ Comparing it with the current tip would raise false alarms, so all of those tips
     shipment.continue_at(history, end)      is_intact = chain.head in shipment.recent_tips
 
 If the chain ends elsewhere, files were lost or another cluster writes there, and the writer has to
-examine the archive again.  If no snapshot leads to the tip any more, the cleaner clears `snapshot`,
-which makes the writer upload a new one.
+examine the archive again.  If no snapshot leads to the tip any more, the cleaner requests a new
+snapshot from the writer.
 """
 
 from __future__ import annotations
@@ -55,6 +55,10 @@ class Shipment:
         self.history = history
         self.tip = self.next_tip = tip
         self.recent_tips.add(tip)
+
+    def request_snapshot(self) -> None:
+        """Have the writer upload a snapshot, because none in the archive leads to the tip."""
+        self.snapshot = None
 
     def begin_listing(self) -> None:
         """Forget the tips at which a listing that begins now cannot end."""

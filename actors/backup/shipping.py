@@ -17,12 +17,7 @@ from contextlib import ExitStack, closing
 import trio
 
 from trioetcd.actors.backend.engine import Snapshot
-from trioetcd.actors.backup.access import (
-    ATTACH_GRACE,
-    CHECK_INTERVAL,
-    POLL_INTERVAL,
-    ArchiveAccess,
-)
+from trioetcd.actors.backup.access import ATTACH_GRACE, CHECK_INTERVAL, POLL_INTERVAL, ArchiveAccess
 from trioetcd.actors.backup.chain import MAX_COVERAGE_INTERVAL, MIN_COVERAGE_INTERVAL, Chain
 from trioetcd.actors.backup.destination import BackupError, DestinationError
 from trioetcd.actors.backup.layout import (
@@ -270,7 +265,7 @@ class ArchiveWriter:
                 self._unshipped.stop()
                 return
             await self._extend_chain(history, GAP, self._header(head, end, is_gap=True), [])
-            self._shipment.snapshot = None
+            self._shipment.request_snapshot()
             self._start_upload(snapshot, opened)
         log = self._access.log.bind(history=history.id, revision=end.revision)
         if head == ORIGIN:

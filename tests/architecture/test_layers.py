@@ -20,7 +20,9 @@ from tests.architecture.source import (
 
 KERNEL_MAY_IMPORT = {Path("wire/support/invariant.py")}  # a tool, not a layer
 # The backup actor has several tasks, which would be too much for its `actor.py`.
-BACKUP_TASKS = {Path(f"actors/backup/{name}.py") for name in ("access", "cleaning", "shipping")}
+BACKUP_TASKS = {
+    Path(f"actors/backup/{name}.py") for name in ("access", "cleaning", "listing", "shipping")
+}
 # The backend actor has several jobs that wait for its executor.
 BACKEND_JOBS = {
     Path(f"actors/backend/{name}.py")
