@@ -40,7 +40,10 @@ def test_the_children_of_a_folder_form_no_import_cycle(folder: Path):
 
 @pytest.mark.parametrize(
     ("packages", "type_only"),
-    [(PACKAGES, False), (("wire", "actors", "trioetcd/server", "trioetcd/compat"), True)],
+    [
+        (PACKAGES, False),
+        (("wire", "actors", "trioetcd/server", "trioetcd/blocking", "trioetcd/compat"), True),
+    ],
 )
 def test_modules_form_no_import_cycle(packages: tuple[str, ...], type_only: bool):
     """Imports inside functions count; a package's `__init__.py` only re-exports names."""

@@ -66,7 +66,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/util/second_process.py": "a command that uses two cores",
         "wire/support/log_thread.py": "a log output may hang",
         "trioetcd/client/bridge/thread.py": "Trio beside a program that blocks",
-        "trioetcd/blocking/handles.py": "runs the callback of a watch, and starts threads for jobs",
+        "trioetcd/blocking/threads.py": "starts the threads of callbacks and jobs",
         "trioetcd/client/background/caller.py": "runs a job that blocks",
         "trioetcd/blocking/reopening.py": "threads may open one client at once",
         "trioetcd/blocking/reads.py": "waits for a response from a member's thread",

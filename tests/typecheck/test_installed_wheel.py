@@ -16,7 +16,7 @@ import pytest
 
 import trioetcd
 from tests.architecture.source import ROOT
-from trioetcd.blocking.handles import WatchOptions
+from trioetcd.blocking.callback_watch import WatchOptions
 
 pytestmark = pytest.mark.slow
 PROGRAMS = Path(__file__).with_name("programs.py")

@@ -34,7 +34,7 @@ from trioetcd.client.bridge.limits import timeout
 from trioetcd.wire.support.fork_guard import delaying_forks
 
 if TYPE_CHECKING:
-    from trioetcd.blocking.handles import CallbackWatch, Lock
+    from trioetcd.blocking.callback_watch import CallbackWatch
     from trioetcd.blocking.interface import (
         STM,
         Auth,
@@ -61,6 +61,7 @@ if TYPE_CHECKING:
         Watch,
         open_client,
     )
+    from trioetcd.blocking.lock import Lock
     from trioetcd.blocking.node import Node, open_node
 
 __all__ = [

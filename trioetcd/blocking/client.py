@@ -28,7 +28,8 @@ from typing import Any, Self, TypeVar, Unpack
 import trioetcd.client
 from trioetcd.blocking import reopening
 from trioetcd.blocking.blocks import Block
-from trioetcd.blocking.handles import CallbackWatch, Lock, WatchOptions
+from trioetcd.blocking.callback_watch import CallbackWatch, WatchOptions
+from trioetcd.blocking.lock import Lock
 from trioetcd.blocking.proxy import Proxy
 from trioetcd.blocking.reads import with_direct_path
 from trioetcd.blocking.reopening import CopyBlock, Reopened

@@ -6,7 +6,8 @@ from contextlib import AbstractContextManager
 from datetime import timedelta, tzinfo
 from google.protobuf.message import Message
 from os import PathLike
-from trioetcd.blocking.handles import CallbackWatch, Lock, WatchOptions
+from trioetcd.blocking.callback_watch import CallbackWatch, WatchOptions
+from trioetcd.blocking.lock import Lock
 from trioetcd.client.auth import Access, AuthStatus, Permission
 from trioetcd.client.cluster import Member
 from trioetcd.client.errors import InvalidSettings, LeaseLost

@@ -13,7 +13,7 @@ from typing import Any
 
 import trio
 
-from trioetcd.blocking.handles import start_thread
+from trioetcd.blocking.threads import start_thread
 from trioetcd.client.background.caller import JobCaller, JobFunction
 from trioetcd.client.background.work import CutOff, Work
 from trioetcd.client.bridge import limits

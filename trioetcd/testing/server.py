@@ -16,8 +16,8 @@ import trio
 
 from trioetcd import blocking
 from trioetcd.blocking.blocks import Block
+from trioetcd.blocking.callback_watch import callback_watches
 from trioetcd.blocking.client import Client as BlockingClient
-from trioetcd.blocking.handles import callback_watches
 from trioetcd.client.background.work import Work, drain
 from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.thread import Portal

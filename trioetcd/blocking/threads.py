@@ -1,0 +1,12 @@
+"""Starts the threads on which the blocking client calls the program's callbacks and jobs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextvars import Context
+from threading import Thread
+
+
+def start_thread(name: str, function: Callable[..., object], *arguments: object) -> None:
+    """Start a thread outside the caller's blocks, which it may inherit from Python 3.14 on."""
+    Thread(target=Context().run, args=(function, *arguments), name=name, daemon=True).start()
