@@ -77,6 +77,7 @@ from trioetcd.server.storage.disk_space import DiskSpace
 from trioetcd.server.storage.old_revisions import OldRevisionMeter
 from trioetcd.server.storage.rebuild import Rebuilder
 from trioetcd.server.storage.repair import Repair
+from trioetcd.server.storage.repair_source import RepairSource
 from trioetcd.server.storage.snapshots import BackendSource
 from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.server.storage.storage import Storage, log_quota, log_recovered
@@ -378,6 +379,9 @@ class Components:
             is_enabled=self.settings.auto_repair,
             give_up_proposals=self.dispatcher.pending.give_up,
             on_repaired=self.begin_revision_times,
+        )
+        self.repair_source = RepairSource(
+            self.backend, self.core, self.links, self.membership, self.alarms
         )
         if storage.rebuilt_after:
             self.repair.rebuilt_at_startup(storage.rebuilt_after)

@@ -146,7 +146,7 @@ class Services:
             parts.leases_router,
             self.maintenance.hash_kv_of,
             self.corruption.verified_hash,
-            parts.repair.send_database,
+            parts.repair_source.send_database,
         )
         others: dict[str, RPCHandler] = {
             STANDING: parts.self_report.respond,

@@ -25,10 +25,9 @@ import trio
 
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.raft.types import REPAIR, Message, MessageType, NodeID, Snapshot
-from trioetcd.server.peer.link import PeerLink
 from trioetcd.server.peer.protocol import SEND_DATABASE
 from trioetcd.server.storage.rebuild import CannotRebuild, Rebuilder
-from trioetcd.wire.errors import EtcdError, MemberDamaged, Refused, Status
+from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.pb import etcdserverpb
 
 if TYPE_CHECKING:
@@ -47,7 +46,6 @@ POLL_SECONDS = 0.05  # between looks at the progress of a repair
 FIRST_PAUSE, MAX_PAUSE = 0.1, 5.0  # seconds after all members have failed to send a copy
 WARNING_PAUSE = 1.0  # failures before so long a pause are normal: links are still being opened
 REBUILD_PAUSE = 60.0  # seconds after a failed rebuild; the disk may have been full
-ASKED_SECONDS = 3 * MAX_PAUSE  # for which a member that has asked for a copy counts as damaged
 _REPAIRED = "repaired the database; check the disk"
 
 
@@ -69,7 +67,7 @@ def without_peers(damage: str, error: CannotRebuild) -> str:
 
 
 class Repair:
-    """Repairs this member's database, and sends it to members that repair theirs."""
+    """Repairs this member's database.  `RepairSource` responds to its requests."""
 
     def __init__(
         self,
@@ -104,7 +102,6 @@ class Repair:
         self._give_up_proposals = give_up_proposals
         self._on_repaired = on_repaired
         self._found = trio.Event()
-        self._asked_at: dict[NodeID, float] = {}  # when members last asked for this database
         self._rebuild_at = -math.inf  # the earliest time for another attempt
         self.damage = ""  # from when it is found until clients are served again
         self.repairs = 0  # finished ones
@@ -239,7 +236,7 @@ class Repair:
 
     async def _disarm(self) -> None:
         """Clear this member's CORRUPT alarm: a comparison of hashes may have found it first."""
-        if self._is_blamed(self._core.id):
+        if self._alarms.is_raised(self._core.id, etcdserverpb.CORRUPT):
             request = etcdserverpb.AlarmRequest(
                 action=etcdserverpb.AlarmRequest.DEACTIVATE,
                 memberID=self._core.id,
@@ -249,46 +246,3 @@ class Repair:
                 await self._proposals.propose("alarm", request.SerializeToString())
             except EtcdError as refusal:
                 self._log.warning("failed to disarm alarm", error=str(refusal))
-
-    # -- The other side
-
-    async def send_database(self, request: bytes) -> bytes:
-        """The RPC: send a snapshot to a member, whose log begins after an index."""
-        try:
-            peer, first_index = (int(word, 16) for word in request.split())
-        except ValueError:
-            raise Refused(Status.INVALID_ARGUMENT, "not a member's id and an index") from None
-        link, applied = self._links.link(peer), self._backend.backend.applied_index
-        if self._backend.damage:
-            raise MemberDamaged
-        if peer in self._membership.members:
-            self._asked_at[peer] = trio.current_time()
-        if self._is_blamed(self._core.id) and (better := self._better_sources()):
-            why = f"it has a CORRUPT alarm, and {', '.join(better)} may have better data"
-            raise Refused(Status.UNAVAILABLE, why)
-        if applied < max(first_index, 1):
-            raise Refused(
-                Status.UNAVAILABLE,
-                f"it has only applied entry {applied}, but entry {first_index} is needed",
-            )
-        if not isinstance(link, PeerLink) or peer not in self._membership.members:
-            raise Refused(Status.UNAVAILABLE, "it does not know this member yet")
-        own, term = self._core.id, self._core.term
-        if not await link.transfer(Message(MessageType.SNAPSHOT, peer, own, term, context=REPAIR)):
-            raise Refused(Status.UNAVAILABLE, "the transfer failed; see the logs of both members")
-        return b""
-
-    def _is_blamed(self, member: NodeID) -> bool:
-        return self._alarms.is_raised(member, etcdserverpb.CORRUPT)
-
-    def _better_sources(self) -> list[str]:
-        """The voters that are neither blamed nor have lately asked for a database.
-
-        If there are none, checksums have proved the majority wrong that blamed this member.
-        """
-        lately = trio.current_time() - ASKED_SECONDS
-        return [
-            f"{voter.id:x}"
-            for voter in self._membership.voters
-            if not self._is_blamed(voter.id) and self._asked_at.get(voter.id, -math.inf) < lately
-        ]
