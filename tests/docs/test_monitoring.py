@@ -25,8 +25,8 @@ from trioetcd.server.metrics.disk_probe import DiskProbe
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import Transport
 from trioetcd.server.peer.protocol import Objection
+from trioetcd.server.storage.disk_meter import DiskMeter
 from trioetcd.server.storage.disk_policy import Usage
-from trioetcd.server.storage.disk_space import DiskSpace
 from trioetcd.wire.support.timing import long_steps
 
 ALERTS = ROOT / "deploy" / "monitoring" / "alerts.yaml"
@@ -53,7 +53,7 @@ async def test_every_metric_is_there(autojump_clock, monkeypatch, tmp_path):
     monkeypatch.setattr("trioetcd.server.metrics.page.RealDisk", object)
     monkeypatch.setattr(DiskProbe, "stalled_seconds", lambda _: 0.0)
     space = Space(1 << 40, 1 << 40, 0)
-    monkeypatch.setattr(DiskSpace, "usage", lambda _: Usage(space, space, 0, 0, 0, 0))
+    monkeypatch.setattr(DiskMeter, "usage", lambda _: Usage(space, space, 0, 0, 0, 0))
     async with three_members() as cluster:
         leader = await cluster.leader()
         assert leader.node is not None

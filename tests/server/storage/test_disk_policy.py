@@ -8,6 +8,7 @@ from itertools import product
 import pytest
 
 from trioetcd.actors.wal.disk import Space
+from trioetcd.server.storage.disk_meter import FreePages
 from trioetcd.server.storage.disk_policy import (
     Decision,
     DiskPolicy,
@@ -17,7 +18,6 @@ from trioetcd.server.storage.disk_policy import (
     Usage,
     lack_of_room_to_join,
 )
-from trioetcd.server.storage.disk_space import FreePages
 
 MIB = 1 << 20
 ROOMY, SHORT = Report(SpaceLevel.ROOMY, 500 * MIB), Report(SpaceLevel.SHORT, 0)

@@ -62,7 +62,7 @@ async def opened(disk, **more):
 
 async def slack(node):
     await node.parts.backend.flush()
-    return node.parts.disk_space.usage().copy_slack
+    return node.parts.disk_space.meter.usage().copy_slack
 
 
 async def fill(client, writers=16):
@@ -198,7 +198,7 @@ async def test_a_segment_that_is_being_created_is_not_needed_once_more(tmp_path)
         def create_and_measure(path, *more):
             file = create(path, *more)
             if "/wal/" in path:
-                exhausted.append(node.parts.disk_space.usage().is_exhausted)
+                exhausted.append(node.parts.disk_space.meter.usage().is_exhausted)
             return file
 
         disk.create = create_and_measure

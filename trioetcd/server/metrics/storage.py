@@ -39,7 +39,7 @@ def disks(measured: DiskSpace, is_aside: bool, steps_aside: int) -> Iterator[Fam
     size = gauge("trioetcd_disk_size_bytes", "Size of the file system of a directory.")
     room = gauge("trioetcd_disk_room_bytes", "Bytes left before the member stops writing.")
     missing = gauge("trioetcd_disk_missing_bytes", "Bytes that are missing from the reserve.")
-    usage = measured.usage()
+    usage = measured.meter.usage()
     for directory, space, left in usage.disks() if usage else ():
         free.add(space.free, directory=directory)
         size.add(space.size, directory=directory)
@@ -50,7 +50,7 @@ def disks(measured: DiskSpace, is_aside: bool, steps_aside: int) -> Iterator[Fam
     copy = usage.copy if usage else 0
     yield gauge(f"{disk}_copy_bytes", "Space that is kept free for a defragmentation.", copy)
     yield gauge(
-        f"{disk}_check_failed", "Whether free space cannot be measured.", bool(measured.error)
+        f"{disk}_check_failed", "Whether free space cannot be measured.", bool(measured.meter.error)
     )
     yield gauge(f"{disk}_aside", "Whether it has stopped writing for lack of space.", is_aside)
     yield counter(f"{disk}_aside_total", "How often it has stopped writing.", steps_aside)

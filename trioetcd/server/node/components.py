@@ -72,6 +72,7 @@ from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.direct_calls import DirectCalls
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.timeouts import PeerTimeouts
+from trioetcd.server.storage.disk_meter import DiskMeter
 from trioetcd.server.storage.disk_policy import DiskPolicy, Peers
 from trioetcd.server.storage.disk_space import DiskSpace
 from trioetcd.server.storage.old_revisions import OldRevisionMeter
@@ -283,16 +284,20 @@ class Components:
             storage.snapshot.index, retention, storage.log_writer.segments
         )
         self.monitor = Monitor()
-        self.disk_space = DiskSpace(
+        meter = DiskMeter(
             self.disk,
             storage,
             self.backend,
             self.snapshotter,
             self.core.log,
-            DiskPolicy(self.member_id),
             self.log,
             keeps_copy=settings.reserve_defrag_space,
             count_keys=lambda: len(self.store.index),
+        )
+        self.disk_space = DiskSpace(
+            meter,
+            storage,
+            DiskPolicy(self.member_id),
             peers=self._peers,
             proposed_bytes=lambda: self.dispatcher.unapplied_bytes(),
             on_change=self.monitor.decision_changed,

@@ -143,7 +143,7 @@ async def test_only_a_member_that_takes_writes_keeps_its_alarm(fate, autojump_cl
             await cluster.stop(cluster[2])
         elif fate == "is aside":
             full = Space(0, 300 << 20, 0)
-            monkeypatch.setattr(cluster[2].parts.disk_space, "_measure", lambda: (full, full))
+            monkeypatch.setattr(cluster[2].parts.disk_space.meter, "_measure", lambda: (full, full))
         else:
 
             async def reason(session: Session, endpoint: str) -> str:

@@ -167,7 +167,7 @@ async def test_stalled_receivers_are_dropped_and_concurrent_snapshots_are_limite
     await receivers.fill()
     disk = Space(int(copies * node.parts.rows.engine.size()), 0, 0)
     usage = Usage(disk, Space(1 << 40, 1 << 40, 1), 0, 0, 1 << 30, 0)
-    monkeypatch.setattr(node.parts.disk_space, "usage", lambda: usage)
+    monkeypatch.setattr(node.parts.disk_space.meter, "usage", lambda: usage)
 
     async with trio.open_nursery() as nursery:
         for _ in range(at_once + 1):

@@ -218,7 +218,7 @@ class _Monitor:
             self._log.info("this member writes and serves clients again", **self._disk_fields())
 
     def _disk_fields(self) -> dict[str, int]:
-        usage = self._space.usage()
+        usage = self._space.meter.usage()
         if usage is None:
             return {}
         return {
