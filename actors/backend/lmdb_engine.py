@@ -16,10 +16,9 @@ This module is the backend's only access to the disk, together with `lmdb_*.py` 
 from __future__ import annotations
 
 import errno
-import mmap
 import os
 import sys
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from itertools import islice
 from pathlib import Path
@@ -40,7 +39,22 @@ from trioetcd.actors.backend.lmdb_environment import (
     SnapshotCopy,
     open_environment,
 )
-from trioetcd.actors.backend.lmdb_format import DatabaseFile, check_database
+from trioetcd.actors.backend.lmdb_files import (
+    CONVERTED_NAME,
+    COPY_SUFFIX,
+    DAMAGED_SUFFIX,
+    INCOMING_NAME,
+    READ_BYTES,
+    REBUILT_NAME,
+    STAND_IN_SUFFIX,
+    check_file,
+    check_open_file,
+    lock_of,
+    mapped,
+    remove,
+)
+from trioetcd.actors.backend.lmdb_format import DatabaseFile
+from trioetcd.actors.backend.lmdb_kept import KeptDatabases
 from trioetcd.wire.support import portability
 from trioetcd.wire.support.durable_files import (
     create_file,
@@ -53,52 +67,8 @@ from trioetcd.wire.support.invariant import invariant
 from trioetcd.wire.support.log import Log, NullLog
 
 FIRST_MAP_BYTES = 16 << 30  # address space, not memory; doubled when it is too small
-INCOMING_NAME = "incoming.lmdb"  # another member's database while it is being received
-REBUILT_NAME = "rebuilt.lmdb"  # a database while it is being rebuilt from the log
-INCOMING_SYNC_BYTES = 1 << 20  # of either, written to the disk at once: a millisecond or two
-CONVERTED_NAME = "converted.lmdb"  # a database while it is being converted from etcd's
-COPY_SUFFIX = ".copy"  # copy of a slow snapshot; the file is unlinked as soon as it is open
-KEPT_SUFFIX = ".snap.lmdb"  # a received database, after its log index; etcd's is `.snap.db`
-DAMAGED_SUFFIX = ".damaged"  # the last database that was quarantined
-STAND_IN_SUFFIX = ".empty"  # stands in for a damaged database; unlinked as soon as it is open
+INCOMING_SYNC_BYTES = 1 << 20  # of a received or rebuilt database, synced at once: 1 to 2 ms
 STAND_IN_MAP_BYTES = 1 << 20
-READ_BYTES = 4 << 20  # read ahead in one call, which releases the GIL
-
-
-def check_file(path: Path) -> Sums:
-    """Check the file at `path` without LMDB, which would trust it, and return its checksums.
-
-    Raises:
-        UnusableDatabase: LMDB must not open the file.
-    """
-    with open(path, "rb") as file, naming(path):
-        return _check_open_file(file.fileno())
-
-
-@contextmanager
-def reading_rows(path: Path) -> Iterator[Callable[[str], Iterator[Row]]]:
-    """Like `check_file`, but yield a function that reads a bucket.  Nothing is written."""
-    check_file(path)
-    with open(path, "rb") as file, _mapped(file.fileno()) as data:
-        yield lambda bucket: DatabaseFile(data).rows(bucket)
-
-
-def _check_open_file(file: int) -> Sums:
-    try:  # first, because a sector that cannot be read through the map kills the process
-        for at in range(0, os.fstat(file).st_size, READ_BYTES):
-            portability.read_at(file, READ_BYTES, at)
-    except OSError as error:
-        if error.errno != errno.EIO:
-            raise
-        raise damaged(f"it cannot be read: {error.strerror}") from error
-    with _mapped(file) as data:
-        return check_database(data)
-
-
-def _mapped(file: int) -> mmap.mmap:
-    if not os.fstat(file).st_size:
-        raise damaged("it is empty")
-    return mmap.mmap(file, 0, access=mmap.ACCESS_READ)
 
 
 class LMDBEngine:
@@ -134,10 +104,8 @@ class LMDBEngine:
         self._fsync = fsync
         self._log = log or NullLog()
         self._map_bytes = map_bytes or FIRST_MAP_BYTES
-        self._checked: dict[Path, Sums] = {}  # the kept database that was checked last
         self._retired: list[Closeable] = []  # files and copies to close on the executor
-        # Received before a crash.  After the startup, nothing waits to install these.
-        self._abandoned = set(directory.glob("*" + KEPT_SUFFIX))
+        self._kept = KeptDatabases(directory)
         try:
             self._use(self._open())
         except DatabaseDamaged as error:
@@ -377,7 +345,7 @@ class LMDBEngine:
 
     def verify_copy(self) -> Generator[int, None, None]:
         assert self._next is not None
-        with naming(self._defragmented), _mapped(self._next.file) as data:
+        with naming(self._defragmented), mapped(self._next.file) as data:
             yield from self._next.checksums.scrub(DatabaseFile(data).parts)
 
     def discard_copy(self) -> None:
@@ -433,7 +401,7 @@ class LMDBEngine:
     # -- Damage
 
     def scrub(self) -> Generator[int, None, None]:
-        with naming(self._path), _mapped(self._opened.file) as data:
+        with naming(self._path), mapped(self._opened.file) as data:
             file = DatabaseFile(data)
             if file.transaction != max(self._recent_sums):
                 raise damaged("its meta pages have changed unexpectedly")
@@ -444,7 +412,7 @@ class LMDBEngine:
 
     def check(self) -> None:
         with naming(self._path):
-            checksums.compare(_check_open_file(self._opened.file), self._checksums.sums)
+            checksums.compare(check_open_file(self._opened.file), self._checksums.sums)
 
     def quarantine(self) -> None:
         if self._path.exists():
@@ -486,9 +454,7 @@ class LMDBEngine:
     def receive(self, durable_index: int, *, is_rebuilt: bool = False) -> LMDBEngine:
         directory, name = self._path.parent, REBUILT_NAME if is_rebuilt else INCOMING_NAME
         remove(directory / name)
-        for kept in directory.glob("*" + KEPT_SUFFIX):
-            if kept.name <= self._kept(durable_index).name:  # numbers of equal length
-                kept.unlink()
+        self._kept.remove_through(durable_index)
         incoming = _IncomingDatabase if self._fsync else LMDBEngine
         return incoming(directory, fsync=False, name=name)
 
@@ -506,29 +472,25 @@ class LMDBEngine:
                 received.sync()  # while it is open: Linux may forget the errors of a closed file
             received.close()
             lock_of(received._path).unlink(missing_ok=True)
-            replace_file(received._path, self._kept(index))
+            replace_file(received._path, self._kept.path(index))
         except OSError:
             self.discard(received)
             raise
-        self._abandoned.discard(self._kept(index))
-        sync_directory(self._path.parent)
-        while self._abandoned:
-            remove(self._abandoned.pop())
+        self._kept.make_durable(index)
 
     def open_kept(self, index: int) -> LMDBEngine | None:
-        kept = self._kept(index)
+        kept = self._kept.path(index)
         if not kept.exists():
             return None
         opened = LMDBEngine(kept.parent, fsync=False, name=kept.name)
-        self._checked = {kept: opened._checksums.sums}
+        self._kept.note_checked(index, opened._checksums.sums)
         return opened
 
     def prepare(self, index: int) -> bool:
-        kept = self._kept(index)
+        kept = self._kept.path(index)
         if not kept.exists():
             return False
-        sums = self._checked.pop(kept) if kept in self._checked else check_file(kept)
-        self._next = self._open_replacement(kept, sums)
+        self._next = self._open_replacement(kept, self._kept.check(index))
         return True
 
     def adopt(self, index: int) -> bool:
@@ -536,12 +498,9 @@ class LMDBEngine:
             return False
         assert self._next is not None
         opened, self._next = self._next, None
-        self._replace(self._kept(index), opened)
+        self._replace(self._kept.path(index), opened)
         database_link.replace_spare(self._path.parent, self._log)
         return True
-
-    def _kept(self, index: int) -> Path:
-        return self._path.parent / kept_name(index)
 
     def close(self) -> None:
         """Close the database.  Its snapshots must have been closed."""
@@ -612,25 +571,3 @@ def _store_sums(opened: OpenDatabase, transaction: lmdb.Transaction[bytes], sums
     index = transaction.get(CONSISTENT_INDEX, b"", db=opened.databases[META])
     stored = StoredSums(transaction.id(), int.from_bytes(index, "big") % (1 << 64), sums)
     transaction.put(checksums.ROW_KEY, stored.encode(), db=opened.databases[checksums.TREE])
-
-
-def has_database(directory: Path) -> bool:
-    """Whether a directory holds a database, also one that was received or quarantined."""
-    files = (*directory.glob("*.lmdb"), *directory.glob("*" + DAMAGED_SUFFIX))
-    return any(path.stat().st_size for path in files)
-
-
-def kept_name(index: int) -> str:
-    """The name of a received database that ends with this log entry."""
-    return f"{index:016x}{KEPT_SUFFIX}"
-
-
-def lock_of(path: Path) -> Path:
-    """Return the path of LMDB's table of readers."""
-    return path.with_name(path.name + "-lock")
-
-
-def remove(path: Path) -> None:
-    """Remove a database if it exists."""
-    path.unlink(missing_ok=True)
-    lock_of(path).unlink(missing_ok=True)

@@ -36,7 +36,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "actors/wal/disk.py": "the disk seam",
         "actors/backup/destination.py": "the seam of a backup's destination",
         "actors/backup/encryption.py": "the key file",
-        "actors/backend/lmdb_engine.py": "the backend's disk seam",
+        "actors/backend/lmdb_files.py": "the backend's disk seam: checking a file",
         "actors/backend/lmdb_environment.py": "the backend's disk seam: opening a database",
         "trioetcd/server/metrics/process.py": "/proc, which is no disk",
         "trioetcd/server/metrics/cpu_limit.py": "/proc and /sys, which are no disks",

@@ -32,6 +32,7 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 RENAMED = {
     "ctl.monitor.prometheus": "ctl.prometheus",
     'disk_space, "_measure"': 'disk_space.meter, "_measure"',
+    "lmdb_engine import has_database": "lmdb_files import has_database",
     "recipes.settings import parse_settings": "recipes.settings_parser import parse_settings",
     'replay, "_reports_of"': 'replay, "has_reliable_watches"',
     "replay._Reports.AFTER_EVENTS": "True",

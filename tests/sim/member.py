@@ -15,7 +15,7 @@ from tests.sim.real_storage import MirroredDisk, MountedLMDB
 from trioetcd import Node
 from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, META
 from trioetcd.actors.backend.engine import Engine
-from trioetcd.actors.backend.lmdb_engine import has_database
+from trioetcd.actors.backend.lmdb_files import has_database
 from trioetcd.actors.kernel import describe
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams

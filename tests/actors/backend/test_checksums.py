@@ -16,8 +16,9 @@ from trioetcd.actors.backend.buckets import ALL, AUTH_USERS, CONSISTENT_INDEX, K
 from trioetcd.actors.backend.checksums import checksum_of
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.backend.errors import DatabaseDamaged
-from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine, check_file
+from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine
 from trioetcd.actors.backend.lmdb_environment import LIB_VERSION
+from trioetcd.actors.backend.lmdb_files import check_file
 from trioetcd.actors.backend.lmdb_format import check_database
 
 PAGE = 4096

@@ -12,7 +12,7 @@ import pytest
 
 from tests.server.startup.storage import situation_of
 from trioetcd import NodeSettings, StartError, open_node
-from trioetcd.actors.backend.lmdb_engine import kept_name
+from trioetcd.actors.backend.lmdb_files import kept_name
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.snapshot.recovery import recover
 from trioetcd.actors.wal.disk import RealDisk

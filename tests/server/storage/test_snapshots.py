@@ -15,7 +15,8 @@ from tests.server.startup.member_files import database
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CONF_STATE, CONSISTENT_INDEX, KEY, META, TERM
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
-from trioetcd.actors.backend.lmdb_engine import INCOMING_SYNC_BYTES, KEPT_SUFFIX, LMDBEngine
+from trioetcd.actors.backend.lmdb_engine import INCOMING_SYNC_BYTES, LMDBEngine
+from trioetcd.actors.backend.lmdb_files import KEPT_SUFFIX
 from trioetcd.actors.cluster.member import conf_state_json
 from trioetcd.actors.raft.types import ConfState
 from trioetcd.actors.snapshot.transfer import SnapshotBroken, chunks, metadata_of, store_rows

@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from trioetcd import open_node
-from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine, lock_of
+from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine
+from trioetcd.actors.backend.lmdb_files import lock_of
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli.log_output import RotatingFile
 from trioetcd.cli.util.main import util

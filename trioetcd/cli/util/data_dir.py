@@ -13,7 +13,8 @@ from tempfile import TemporaryDirectory
 from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, META
 from trioetcd.actors.backend.database_link import HOW_TO_USE, LINK_NAME, is_foreign, spares
 from trioetcd.actors.backend.engine import Engine
-from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine, UnusableDatabase, lock_of
+from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine, UnusableDatabase
+from trioetcd.actors.backend.lmdb_files import lock_of
 from trioetcd.actors.backend.lmdb_format import MAGIC
 from trioetcd.actors.bolt.snapshot_contents import buckets_of
 from trioetcd.actors.bolt.writer import BoltWriter

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.actors.backend.engine import MemoryEngine
-from trioetcd.actors.backend.lmdb_engine import LMDBEngine, has_database
+from trioetcd.actors.backend.lmdb_engine import LMDBEngine
+from trioetcd.actors.backend.lmdb_files import has_database
 from trioetcd.actors.kernel import (
     DedicatedThread,
     Executor,

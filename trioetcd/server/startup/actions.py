@@ -13,7 +13,7 @@ from functools import partial
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CONF_STATE, META
-from trioetcd.actors.backend.lmdb_engine import kept_name
+from trioetcd.actors.backend.lmdb_files import kept_name
 from trioetcd.actors.cluster.initial_cluster import first_entries, initial_members
 from trioetcd.actors.cluster.member import cluster_id, conf_state_from_json
 from trioetcd.actors.cluster.origin import EMPTY, FIRST_TERM, Origin

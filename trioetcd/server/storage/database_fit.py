@@ -24,7 +24,7 @@ from trioetcd.actors.backend import buckets
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import MemoryEngine, Row
 from trioetcd.actors.backend.errors import UnusableDatabase
-from trioetcd.actors.backend.lmdb_engine import reading_rows
+from trioetcd.actors.backend.lmdb_files import reading_rows
 from trioetcd.actors.cluster.member import format_id
 from trioetcd.actors.mvcc.rows import is_tombstone, parse_row
 from trioetcd.actors.raft.types import Entry

@@ -9,17 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from trioetcd.actors.backend.actor import BackendActor
-from trioetcd.actors.backend.lmdb_engine import DAMAGED_SUFFIX, INCOMING_NAME, KEPT_SUFFIX
+from trioetcd.actors.backend.lmdb_files import DAMAGED_SUFFIX, INCOMING_NAME, KEPT_SUFFIX
 from trioetcd.actors.raft.core.log import Log as RaftLog
 from trioetcd.actors.snapshot.actor import Snapshotter
 from trioetcd.actors.wal.disk import Disk, Space
 from trioetcd.actors.wal.segments import SEGMENT_BYTES
-from trioetcd.server.storage.disk_policy import (
-    TIGHT_BYTES,
-    UNLIMITED,
-    Usage,
-    margin,
-)
+from trioetcd.server.storage.disk_policy import TIGHT_BYTES, UNLIMITED, Usage, margin
 from trioetcd.server.storage.storage import Storage
 from trioetcd.wire.support.log import Log
 

@@ -12,7 +12,8 @@ from tempfile import TemporaryDirectory
 
 from trioetcd.actors.backend.database_link import HOW_TO_USE, spares
 from trioetcd.actors.backend.engine import Engine
-from trioetcd.actors.backend.lmdb_engine import DAMAGED_SUFFIX, FILE_NAME, LMDBEngine
+from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine
+from trioetcd.actors.backend.lmdb_files import DAMAGED_SUFFIX
 from trioetcd.actors.bolt.snapshot_file import file_pieces
 from trioetcd.actors.wal.disk import Disk, write_file
 from trioetcd.cli.errors import CommandFailed, Exit
