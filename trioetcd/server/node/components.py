@@ -20,7 +20,7 @@ from trioetcd.actors.apply.operation import request_id
 from trioetcd.actors.auth.simple_tokens import SimpleTokens
 from trioetcd.actors.auth.tokens import JWTSettings, NoTokens
 from trioetcd.actors.backend.actor import BackendActor
-from trioetcd.actors.cluster.versions import QUOTAS, Formats, is_below
+from trioetcd.actors.cluster.versions import QUOTAS, Formats
 from trioetcd.actors.kernel import Executor, TimedExecutor
 from trioetcd.actors.lease.actor import Lessor
 from trioetcd.actors.lease.ended import EndedLeases
@@ -67,6 +67,7 @@ from trioetcd.server.node.duties.compactor import ByAge, ByCount, Policy
 from trioetcd.server.node.duties.monitor import Monitor
 from trioetcd.server.node.duties.reclaimer import Reclaimer
 from trioetcd.server.node.duties.timekeeper import Timekeeper
+from trioetcd.server.node.member_changes import MemberChanges
 from trioetcd.server.peer.catch_up import CatchUp
 from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.direct_calls import DirectCalls
@@ -145,7 +146,6 @@ class Components:
         self.file_executor = seams.file_executor or seams.wal_executor
         self.snapshot_directory = storage.snapshot_directory
         self.conf_state = storage.conf_state
-        self._alone_until = storage.alone_until
         self.rng = seams.rng
         self.unix_seconds = seams.unix_seconds
         self.rows = storage.backend
@@ -187,7 +187,7 @@ class Components:
         self.own_address = OwnAddress(
             storage.identity, self.membership, settings.peer_urls, settings.initial_peer_urls
         )
-        self._build_links(seams, log, is_joining)
+        self._build_links(storage, seams, log, is_joining)
         self._build_pipeline(settings)
         self._build_arbiter(storage, log, process=start)
         self._build_repair(storage, log)
@@ -488,13 +488,10 @@ class Components:
     def _count_puts(self) -> int:
         return self.store.counts.puts + self.applier.times.puts
 
-    def _build_links(self, seams: Seams, log: Log, is_joining: bool) -> None:
+    def _build_links(self, storage: Storage, seams: Seams, log: Log, is_joining: bool) -> None:
         """Build the links to the other members."""
         self.removed = trio.Event()  # set when this member was removed
         self.forced_out = trio.Event()  # and the member that says so lacks some of its writes
-        # At the last change of the membership:
-        self._cluster_version = self.membership.version
-        self._downgrade_target = self.membership.downgrade_target
         catch_up = CatchUp(self.core, self.disk, self.log_writer.directory, self.backend_executor)
         self.links = Links(
             LinkSettings(
@@ -524,6 +521,15 @@ class Components:
         )
         interval = self.settings.heartbeat_interval
         self.cluster_log = ClusterLog(self.membership, self.raft.status, log, interval)
+        self._member_changes = MemberChanges(
+            storage,
+            self.membership,
+            self.links,
+            self.snapshotter,
+            self.own_address,
+            self.cluster_log,
+            self.removed,
+        )
         self._follow_members()
 
     def _initial_urls(self) -> tuple[str, ...]:
@@ -563,25 +569,7 @@ class Components:
         self.snapshotter.drop_log()
 
     def _follow_members(self) -> None:
-        membership = self.membership
-        self.cluster_log.members_changed()
-        self.own_address.note_members()
-        before, self._cluster_version = self._cluster_version, membership.version
-        if membership.version and before and is_below(membership.version, before):
-            self.snapshotter.drop_log()  # older releases exit at an entry with a later version
-        target, self._downgrade_target = self._downgrade_target, membership.downgrade_target
-        if target == membership.version == "3.4.0" and not membership.downgrade_target:
-            self.snapshotter.drop_log()  # etcd 3.4 panics on the entry that ends the downgrade
-        is_alone = self.rows.applied_index < self._alone_until
-        # A new member replays the lists from before its addition.  If its cluster is a clone, they
-        # have the addresses of the original, so it only dials the members that call it meanwhile.
-        is_history = not membership.has_heard_of(self.member_id)
-        others = [] if is_alone or is_history else membership.all
-        if self.is_replica:  # replicas have nothing to tell each other
-            others = [one for one in others if not one.is_replica or one.id == self.member_id]
-        self.links.follow({member.id: member.peer_urls for member in others})
-        if membership.is_removed(self.member_id):
-            self.removed.set()
+        self._member_changes.follow()
 
     async def _let_leases_run_out(self, term: int) -> None:
         """A leader's duty: its lessor is the primary one, which lets leases expire.
