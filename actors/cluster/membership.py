@@ -131,6 +131,11 @@ class Membership:
         return sorted(self.members.values(), key=lambda one: one.id)
 
     @property
+    def has_history(self) -> bool:
+        """Whether any member has published its client URLs, and so may have served clients."""
+        return any(member.has_published for member in self.members.values())
+
+    @property
     def voters(self) -> list[Member]:
         return [one for one in self.all if not one.is_learner]
 

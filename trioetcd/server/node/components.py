@@ -216,7 +216,7 @@ class Components:
         Otherwise the others could commit it while this member has no request on its disk.  After a
         power loss, it would look like a member that has run and was then wiped or restored alone.
         """
-        return any(member.has_published for member in self.membership.members.values())
+        return self.membership.has_history
 
     def _build_state(self, settings: NodeSettings, seams: Seams) -> None:
         """Build the replicated state from the backend."""

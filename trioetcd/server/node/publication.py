@@ -86,7 +86,7 @@ class Publisher:
         """
         status, index = self.raft.status, self.raft.status.commit_index
         with trio.move_on_after(self.settings.election_timeout) as waiting:
-            while not (status.is_leader or any(one.has_published for one in self.membership.all)):
+            while not (status.is_leader or self.membership.has_history):
                 await self.reads.mvcc.wait_applied(index)
                 index += 1
         if waiting.cancelled_caught:

@@ -66,7 +66,7 @@ class RootSetup:
 
     def _is_due(self) -> bool:
         """A member without a password only finishes a setup that another member has begun."""
-        has_served = any(member.has_published for member in self._parts.membership.all)
+        has_served = self._parts.membership.has_history
         is_new = not has_served and self._parts.store.revision == FIRST_REVISION
         return is_new and self._is_unfinished() and bool(self._password or ROOT in self._auth.users)
 
