@@ -402,7 +402,8 @@ class StallDetector:
 
     def _cannot_store(self, voters: Sequence[Progress]) -> bool:
         log = self._log
-        # A voter cannot prove to be faster with entries that it is not sent.
+        # A slow write normally counts only if another voter has stored more than the leader.  While
+        # the leader withholds unsynced entries, no voter can be ahead, so the write alone counts.
         withholds = not self._raft.config.may_send_unsynced()
         is_late = log.oldest_write and any(withholds or one.match > log.stable for one in voters)
         limit = STUCK_DISK_TIMEOUTS if log.committed > log.stable else STUCK_COMMIT_TIMEOUTS
