@@ -112,7 +112,7 @@ async def start_with_hanging_leader(cluster: Cluster, monkeypatch, seconds: floa
 def test_a_power_loss_of_the_first_leader_needs_no_recovery(members, is_restored, monkeypatch):
     async def play(cluster: Cluster) -> None:
         if is_restored:
-            await until(lambda: len(cluster.serving) == members)
+            await cluster.until_serving(LATE_SECONDS)
             await expect_writes(cluster, cluster.members, 1, "before the restore")
             snapshot = await snapshot_of(cluster)
             allow_two_histories(cluster)
