@@ -37,6 +37,7 @@ RENAMED = {
     'replay, "_reports_of"': 'replay, "has_reliable_watches"',
     "replay._Reports.AFTER_EVENTS": "True",
     "replay._Reports.NEVER": "False",
+    "util.read_progress import REST_OF_LINE": "terminal import CLEAR_LINE as REST_OF_LINE",
 }
 # Setups that depend on chance or on a corrected fault, as replacements of text.  They must
 # leave the assertions as they are.

@@ -20,6 +20,7 @@ import trio
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import printable
 from trioetcd.cli.standard_streams import write_whole, writing
+from trioetcd.cli.terminal import CLEAR_LINE, HOME, REDRAW_SECONDS, REST_OF_LINE, REST_OF_SCREEN
 from trioetcd.cli.text_lines import INPUT_BYTES, TextLines, read_limited
 from trioetcd.wire.support import portability
 from trioetcd.wire.support.tasks import background_tasks
@@ -63,9 +64,6 @@ async def until_quit(console: Console) -> AsyncIterator[None]:
             yield
     for number in received:  # it has its usual effect, now that the terminal is restored
         signal.raise_signal(number)
-
-
-HOME, REST_OF_LINE, REST_OF_SCREEN = "\x1b[H", "\x1b[K", "\x1b[J"  # escape codes
 
 
 @dataclass
@@ -162,7 +160,6 @@ class Colours:
         return f"\x1b[{_CODES[colour]}m{text}\x1b[0m" if self.are_on else text
 
 
-REDRAW_SECONDS = 0.1
 WIDTH = 40  # characters of the bar
 
 
@@ -206,7 +203,7 @@ class ProgressBar:
     def _draw(self) -> None:
         if self._is_drawn and self._total:
             self._drawn_at = trio.current_time()
-            self._print(f"\r{REST_OF_LINE}{self.line()}")
+            self._print(f"{CLEAR_LINE}{self.line()}")
 
     def _print(self, text: str) -> None:
         with writing():

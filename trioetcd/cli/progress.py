@@ -7,11 +7,11 @@ from typing import Self
 
 import trio
 
-from trioetcd.cli.console import REDRAW_SECONDS, REST_OF_LINE, Console
+from trioetcd.cli.console import Console
 from trioetcd.cli.formatting import one_line
+from trioetcd.cli.terminal import CLEAR_LINE, LOGGED_SECONDS, REDRAW_SECONDS
 
 QUIET_SECONDS = 0.5  # before any progress is shown on a terminal
-LOGGED_SECONDS = 5.0  # between lines about the progress, if they do not go to a terminal
 
 
 class Progress:
@@ -58,5 +58,5 @@ class Progress:
     def _draw(self, text: str) -> None:
         self._is_drawn = bool(text)
         with suppress(OSError):  # the terminal has hung up, which must not stop the work
-            self._console.stderr.write(f"\r{REST_OF_LINE}{text}".encode(errors="replace"))
+            self._console.stderr.write(f"{CLEAR_LINE}{text}".encode(errors="replace"))
             self._console.stderr.flush()

@@ -9,8 +9,8 @@ from itertools import count
 import pytest
 
 from tests.cli.util.conftest import live
+from trioetcd.cli.terminal import CLEAR_LINE
 from trioetcd.cli.util import step_progress
-from trioetcd.cli.util.read_progress import REST_OF_LINE
 
 pytestmark = pytest.mark.slow
 VERIFYING = ["reading the log", "checking the rows: ", "replaying the log: ", "comparing the rows"]
@@ -38,7 +38,7 @@ async def test_only_long_work_shows_steps(command, steps, is_terminal, data_dir,
     assert (long.status, long.out) == (0, short.out)
     if is_terminal:
         assert [step for step in steps if step not in long.err] == []
-        assert long.err.endswith(REST_OF_LINE)
+        assert long.err.endswith(CLEAR_LINE)
     else:
         assert long.err == ""
 

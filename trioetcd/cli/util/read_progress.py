@@ -5,9 +5,9 @@ from __future__ import annotations
 import sys
 
 from trioetcd.actors.wal.disk import Disk, RealDisk, RealReader
+from trioetcd.cli.util.step_progress import StepProgress
 
 MIN_BYTES = 16 << 20  # smaller files are read within about a second
-REST_OF_LINE = "\r\x1b[K"  # escape code: clear the line
 
 
 def with_read_progress(disk: Disk) -> Disk:
@@ -24,6 +24,7 @@ class _ShownReader(RealReader):
     def __init__(self, path: str) -> None:
         super().__init__(path)
         self._path = path
+        self._progress = StepProgress()
         self._done = 0
         self._percent = 0
 
@@ -32,14 +33,9 @@ class _ShownReader(RealReader):
         self._done += len(data)
         if self.size >= MIN_BYTES and self._percent < (now := 100 * self._done // self.size):
             self._percent = now
-            self._say(f"reading {self._path}: {min(now, 100)} %")
+            self._progress.show(f"reading {self._path}", self._done, self.size)
         return data
 
     def close(self) -> None:
-        if self._percent:
-            self._say("")
+        self._progress.close()
         super().close()
-
-    def _say(self, text: str) -> None:
-        sys.stderr.write(f"{REST_OF_LINE}{text}")
-        sys.stderr.flush()

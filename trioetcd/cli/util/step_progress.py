@@ -8,9 +8,7 @@ from math import inf
 from time import monotonic
 
 from trioetcd.cli.formatting import one_line, printable
-from trioetcd.cli.util.read_progress import REST_OF_LINE
-
-REDRAW_SECONDS, LINE_SECONDS = 0.1, 5.0  # between updates of one step: on a terminal, in a log
+from trioetcd.cli.terminal import CLEAR_LINE, LOGGED_SECONDS, REDRAW_SECONDS
 
 
 class StepProgress:
@@ -19,7 +17,7 @@ class StepProgress:
     def __init__(self, *, only_if_long: bool = False) -> None:
         """With `only_if_long`, short work shows no steps, and neither does a file or a pipe."""
         self._is_terminal = sys.stderr.isatty()
-        self._pause = REDRAW_SECONDS if self._is_terminal else LINE_SECONDS
+        self._pause = REDRAW_SECONDS if self._is_terminal else LOGGED_SECONDS
         quiet_seconds = REDRAW_SECONDS if self._is_terminal else inf
         self._quiet_until = monotonic() + (quiet_seconds if only_if_long else 0)
         self._shown = ""
@@ -30,10 +28,14 @@ class StepProgress:
         now = monotonic()
         if now < self._quiet_until or (what == self._shown and now < self._next_at):
             return
-        self._shown = what
         self._next_at = now + self._pause
+        self.show(what, done, total)
+
+    def show(self, what: str, done: int, total: int) -> None:
+        """Show a step at once, for a caller that paces its own updates."""
+        self._shown = what
         text = one_line(f"{what}: {min(100 * done // total, 100)} %" if total else what)
-        self._write(f"{REST_OF_LINE}{text}" if self._is_terminal else f"{text}\n")
+        self._write(f"{CLEAR_LINE}{text}" if self._is_terminal else f"{text}\n")
 
     def note(self, text: str) -> None:
         self.close()
@@ -41,7 +43,7 @@ class StepProgress:
 
     def close(self) -> None:
         if self._is_terminal and self._shown:
-            self._write(REST_OF_LINE)
+            self._write(CLEAR_LINE)
         self._shown = ""
 
     def _write(self, text: str) -> None:
