@@ -10,11 +10,12 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable
+from enum import Enum, auto
 from http import HTTPStatus
 
 import trio
 
-from trioetcd.wire.back_pressure.backlog import REPORT_SECONDS, Backlogs
+from trioetcd.wire.back_pressure.backlog import Backlogs
 from trioetcd.wire.back_pressure.request_limits import LARGE_BYTES
 from trioetcd.wire.errors import TooManyRequests
 from trioetcd.wire.http import (
@@ -26,16 +27,17 @@ from trioetcd.wire.http import (
     ResponseSender,
     plain_refusal,
 )
+from trioetcd.wire.http1.paced_input import READ_BYTES, PacedInput
 from trioetcd.wire.http1.requests import BadRequest, BodyTooLarge, Head, NotHTTP, RequestReader
 from trioetcd.wire.http1.responses import CLOSE, LongLivedResponses, ResponseWriter, phrase_of
+from trioetcd.wire.http1.timer import ConnectionTimer
 from trioetcd.wire.http1.uploads import Uploads
 from trioetcd.wire.net.network import Peer
-from trioetcd.wire.net.streams import Receive, WaitReadable, end_and_drain, has_input, receiver_of
+from trioetcd.wire.net.streams import Receive, WaitReadable, end_and_drain, receiver_of
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import Catch
 from trioetcd.wire.websocket import VERSION, WebSocket, WebSocketHandler, acceptance
 
-READ_BYTES = 65536
 BODY_BYTES = 8 << 20  # of one request
 AHEAD_BYTES = 64 * 1024  # of later requests, that are read while one is answered
 REQUEST_SECONDS = 30.0  # for a request from its first byte, or for each LARGE_BYTES of its body
@@ -98,6 +100,14 @@ async def serve_http1(
         await trio.aclose_forcefully(stream)
 
 
+class _Phase(Enum):
+    """What the serving task is doing, which decides what the timer and a drain do."""
+
+    IDLE = auto()  # no request is under way, so both close the connection
+    RECEIVING = auto()  # the timer closes the connection, but a drain waits
+    ANSWERING = auto()  # the timer begins to watch for a disconnection, and a drain waits
+
+
 class _Connection:
     """One task serves the requests.  A timer task cancels it when the client is slow or gone."""
 
@@ -131,20 +141,18 @@ class _Connection:
         self._now = trio.lowlevel.current_clock().current_time
         self._serving = trio.CancelScope()
         self._backlog = sender.backlog(self._serving)  # of an unfinished request
-        self._unfinished = 0  # bytes of that request, while a read waits for its rest
-        self._is_uploading = False  # the latest read was for a large request
-        self._is_checking = False  # `_check_input` runs
-        self._is_idle = False  # no request is under way, so draining closes the connection
-        self._is_answering = False
+        self._phase = _Phase.RECEIVING
         self._eof = False
-        self._due = math.inf  # Trio time at which the timer acts
-        self._timer = trio.CancelScope()  # ends the timer's sleep, and later its reading
+        self._timer = ConnectionTimer()
+        self._watching = trio.CancelScope()  # ends the timer task's reading
         self._watched: trio.Event | None = None  # while the timer reads; set when it has stopped
 
     async def run(self, initial: bytes, answers_other_protocols: bool) -> None:
         self._reader.buffer += initial
         async with trio.open_nursery() as nursery:
-            self._nursery = nursery
+            self._input = PacedInput(
+                self._stream, self._read, self._uploads, self._backlog, self._timer, nursery
+            )
             nursery.start_soon(self._end_when_draining)
             nursery.start_soon(self._run_timer)
             with Catch(_GONE), self._serving:
@@ -170,7 +178,7 @@ class _Connection:
             idle_seconds = math.inf
             response = None
             if request.asks_for_websocket:
-                self._due = math.inf
+                self._timer.stop()
                 response = await self._handle(request)
                 if response.websocket is not None:
                     await self._serve_websocket(response, response.websocket)
@@ -184,20 +192,10 @@ class _Connection:
 
     # -- Timeouts
 
-    def _set_timer(self, seconds: float) -> None:
-        """Moving a scope's deadline is slow, so the timer may wake too early and sleep again."""
-        self._due = self._now() + seconds
-        if self._due < self._timer.deadline:
-            self._timer.deadline = self._due
-
     async def _run_timer(self) -> None:
         while True:
-            with trio.CancelScope(deadline=self._due) as self._timer:
-                await trio.sleep_forever()
-            if self._now() < self._due:
-                continue
-            self._due = math.inf
-            if self._is_answering:
+            await self._timer.wait()
+            if self._phase is _Phase.ANSWERING:
                 await self._watch_for_disconnect()
             else:
                 self._serving.cancel()
@@ -205,7 +203,7 @@ class _Connection:
     async def _watch_for_disconnect(self) -> None:
         """Read during a slow answer, and cancel it if the client closes the connection."""
         self._watched = watched = trio.Event()
-        with trio.CancelScope() as self._timer:
+        with trio.CancelScope() as self._watching:
             try:
                 while len(self._reader.buffer) <= AHEAD_BYTES and await self._receive():
                     pass
@@ -218,7 +216,7 @@ class _Connection:
 
     async def _end_when_draining(self) -> None:
         await self._draining.wait()
-        if self._is_idle:
+        if self._phase is _Phase.IDLE:
             self._serving.cancel()
         await self._long_lived.end()
 
@@ -229,12 +227,12 @@ class _Connection:
         reader, writer = self._reader, self._writer
         writer.request = None
         if not reader.buffer:
-            self._is_idle = True
-            self._set_timer(idle_seconds)
+            self._phase = _Phase.IDLE
+            self._timer.start(idle_seconds)
             if self._draining.is_set() or not await self._receive():
                 return None
-            self._is_idle = False
-        self._set_timer(REQUEST_SECONDS)
+            self._phase = _Phase.RECEIVING
+        self._timer.start(REQUEST_SECONDS)
         await self._turn()
         while (head := reader.read_head()) is None:
             if not await self._receive():
@@ -257,12 +255,12 @@ class _Connection:
                 await self._writer.inform(HTTPStatus.CONTINUE)
             if reader.buffered >= timed_bytes + LARGE_BYTES:
                 timed_bytes = reader.buffered
-                self._set_timer(REQUEST_SECONDS)
+                self._timer.start(REQUEST_SECONDS)
             if reader.is_paused:
                 await self._next_step()
             elif not await self._receive(reader.buffered):
                 raise BadRequest
-        self._due = math.inf
+        self._timer.stop()
         await self._uploads.finish(len(body))
         return bytes(body)
 
@@ -273,41 +271,10 @@ class _Connection:
 
     async def _receive(self, unfinished: int = 0) -> bool:
         """Add bytes to the reader's buffer; False if the client has closed its half."""
-        data = await self._read_more(unfinished)
+        data = await self._input.read(unfinished)
         self._reader.buffer += data
         self._eof = not data
         return not self._eof
-
-    async def _read_more(self, unfinished: int) -> bytes | bytearray:
-        """Read, with `unfinished` bytes of a request; a large one may wait, and may lag.
-
-        Raises:
-            TooManyRequests: once for a request; its rest can be read and dropped.
-        """
-        is_large = unfinished > LARGE_BYTES
-        was_uploading, self._is_uploading = self._is_uploading, is_large
-        if is_large and not was_uploading:
-            seconds, self._due = self._due - self._now(), math.inf
-            await self._uploads.wait()
-            self._set_timer(seconds)
-        if is_large and not self._is_checking:
-            self._is_checking = True
-            self._nursery.start_soon(self._check_input)
-        self._unfinished = unfinished
-        data = await self._read(READ_BYTES)
-        self._unfinished = 0
-        self._backlog.received += len(data)
-        return data
-
-    async def _check_input(self) -> None:
-        while self._is_checking:
-            began = self._now()
-            await trio.sleep(REPORT_SECONDS)
-            self._is_checking = self._unfinished > 0
-            is_behind = self._is_checking and has_input(self._stream)
-            if is_behind:  # the member's delay is not part of REQUEST_SECONDS
-                self._due += self._now() - began
-            self._backlog.check_input(self._unfinished, 0, is_behind, self._now)
 
     def _request(self, head: Head, body: bytes) -> HTTPRequest:
         return HTTPRequest(
@@ -318,12 +285,13 @@ class _Connection:
 
     async def _answer(self, request: HTTPRequest, response: HTTPResponse | None) -> bool:
         """Answer a request; False if none can follow.  Without `response`, call the handler."""
-        self._is_answering = True
-        self._set_timer(WATCH_SECONDS)
+        self._phase = _Phase.ANSWERING
+        self._timer.start(WATCH_SECONDS)
         is_whole = await self._respond(request, response or await self._handle(request))
-        self._is_answering, self._due = False, math.inf
+        self._phase = _Phase.RECEIVING
+        self._timer.stop()
         if self._watched is not None:
-            self._timer.cancel()
+            self._watching.cancel()
             await self._watched.wait()
         return is_whole and not self._eof
 
@@ -360,7 +328,7 @@ class _Connection:
         await self._writer.inform(HTTPStatus.SWITCHING_PROTOCOLS, tuple(headers))
         socket = WebSocket(
             self._stream,
-            self._read_more,
+            self._input.read,
             self._sender.send,
             self._next_step,
             self._uploads.finish,
@@ -405,8 +373,8 @@ class _Connection:
         Most clients send a whole request before they read.  Closing the socket any sooner would
         give them a broken pipe in place of the response.
         """
-        self._is_idle = True
-        self._set_timer(LINGER_SECONDS if self._draining.is_set() else REQUEST_SECONDS)
+        self._phase = _Phase.IDLE
+        self._timer.start(LINGER_SECONDS if self._draining.is_set() else REQUEST_SECONDS)
         if isinstance(self._stream, trio.abc.HalfCloseableStream):
             await self._stream.send_eof()
         has_input = True

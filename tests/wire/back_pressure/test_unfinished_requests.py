@@ -34,6 +34,7 @@ from trioetcd.wire.back_pressure.request_limits import UPLOADED_BYTES
 from trioetcd.wire.errors import RequestTimeout
 from trioetcd.wire.grpc.server.request_admission import OVERDRAFT
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse
+from trioetcd.wire.http1 import paced_input
 from trioetcd.wire.http1 import server as http1
 from trioetcd.wire.http2.frames import PREFACE
 from trioetcd.wire.http2.limits import Limits
@@ -289,7 +290,7 @@ async def test_a_request_does_not_time_out_while_it_waits_in_the_socket(
     autojump_clock, monkeypatch
 ):
     behind_until = trio.current_time() + 100
-    monkeypatch.setattr(http1, "has_input", lambda _: trio.current_time() < behind_until)
+    monkeypatch.setattr(paced_input, "has_input", lambda _: trio.current_time() < behind_until)
     async with open_clients() as clients:
         await clients.connect("upload", UNFINISHED["body"](SIZE))
         await trio.sleep_until(behind_until + http1.REQUEST_SECONDS - 2)
