@@ -46,8 +46,8 @@ GLOBAL = {
     "hex": Flag(False, "print byte strings as hex encoded strings"),
     "dial-timeout": Flag(2.0, "dial timeout for client connections"),
     "command-timeout": Flag(5.0, "timeout for short running command (excluding dial timeout)"),
-    "keepalive-time": Flag(2.0, "keepalive time for client connections"),
-    "keepalive-timeout": Flag(6.0, "keepalive timeout for client connections"),
+    "keepalive-time": Flag(2.0, "idle time before a ping; a time below 10s is raised to 10s"),
+    "keepalive-timeout": Flag(6.0, "how long to wait for the server's response to a ping"),
     "insecure-discovery": Flag(True, "accept insecure SRV records describing cluster endpoints"),
     "insecure-transport": Flag(True, "disable transport security for client connections"),
     "insecure-skip-tls-verify": Flag(

@@ -281,10 +281,10 @@ PUT_FLAGS = {
     "ignore-lease": Flag(False, "updates the key using its current lease"),
 }
 GET_FLAGS = {
-    "consistency": Flag("l", "Linearizable(l) or Serializable(s)"),
+    "consistency": Flag("l", "l for a linearizable read, or s for one that may be stale"),
     "order": Flag("", "Order of results; ASCEND or DESCEND (ASCEND by default)"),
     "sort-by": Flag("", "Sort target; CREATE, KEY, MODIFY, VALUE, or VERSION"),
-    "limit": Flag(0, "Maximum number of results", kind="int"),
+    "limit": Flag(0, "Maximum number of results (0: no limit)", kind="int"),
     "prefix": Flag(False, "Get keys with matching prefix"),
     "from-key": Flag(
         False, "Get keys that are greater than or equal to the given key using byte compare"
@@ -294,15 +294,15 @@ GET_FLAGS = {
         "revision or time of the read, such as 1234, 5m-ago, 2026-01-02T03:04:05Z",
         may_be_empty=False,
     ),
-    "rev": Flag(0, "Specify the kv revision", kind="int"),
+    "rev": Flag(0, "Read the keys as they were at this revision (0: the current one)", kind="int"),
     "keys-only": Flag(False, "Get only the keys"),
-    "count-only": Flag(False, "Get only the count"),
-    "stream": Flag(False, "Use the RangeStream RPC"),
+    "count-only": Flag(False, "Get only the number of keys; needs --write-out=fields"),
+    "stream": Flag(False, "Receive a large result in parts, with the RangeStream RPC"),
     "print-value-only": Flag(False, 'Only write values when using the "simple" output format'),
-    "min-create-rev": Flag(0, "Minimum create revision", kind="int"),
-    "max-create-rev": Flag(0, "Maximum create revision", kind="int"),
-    "min-mod-rev": Flag(0, "Minimum modification revision", kind="int"),
-    "max-mod-rev": Flag(0, "Maximum modification revision", kind="int"),
+    "min-create-rev": Flag(0, "Omit keys that were created before this revision", kind="int"),
+    "max-create-rev": Flag(0, "Omit keys that were created after this revision", kind="int"),
+    "min-mod-rev": Flag(0, "Omit keys that were last changed before this revision", kind="int"),
+    "max-mod-rev": Flag(0, "Omit keys that were last changed after this revision", kind="int"),
 }
 DEL_FLAGS = {
     "prefix": Flag(False, "delete keys with matching prefix"),

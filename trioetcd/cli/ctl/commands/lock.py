@@ -177,7 +177,7 @@ COMMANDS = [
         lock,
         "<lockname> [exec-command arg1 arg2 ...]",
         "",
-        {"ttl": Flag(10, "timeout for session", kind="int")},
+        {"ttl": Flag(10, "seconds after which the lock of a dead holder expires", kind="int")},
     ),
     Command(
         ("elect",),
@@ -185,7 +185,7 @@ COMMANDS = [
         elect,
         "<election-name> [proposal]",
         "",
-        {"listen": Flag(False, "observation mode", "l")},
+        {"listen": Flag(False, "print each leader and its proposal, without campaigning", "l")},
     ),
 ]
 

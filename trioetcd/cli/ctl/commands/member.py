@@ -242,7 +242,7 @@ COMMANDS = [
         "",
         {
             "peer-urls": Flag("", "comma separated peer URLs for the new member."),
-            "learner": Flag(False, "indicates if the new member is raft learner"),
+            "learner": Flag(False, "add a learner, which does not vote until it is promoted"),
             "auto-promote": Flag(False, "promote the learner once it has caught up"),
         },
     ),
@@ -253,7 +253,7 @@ COMMANDS = [
         "",
         "A member's line has its ID, status, name, peer URLs, client URLs, and whether it is a\n"
         "learner.",
-        {"consistency": Flag("l", "Linearizable(l) or Serializable(s)")},
+        {"consistency": Flag("l", "l for a linearizable read, or s for one that may be stale")},
     ),
     Command(
         ("member", "promote"),

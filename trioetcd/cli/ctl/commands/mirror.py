@@ -194,7 +194,9 @@ COMMANDS = [
         "compacted before they were mirrored.  Prints the number of keys written every 30 seconds.",
         {
             "prefix": Flag("", "Key-value prefix to mirror"),
-            "rev": Flag(0, "Specify the kv revision to start to mirror", kind="int"),
+            "rev": Flag(
+                0, "First revision to mirror (0: begin with a copy of all keys)", kind="int"
+            ),
             "max-txn-ops": Flag(
                 128,
                 "Maximum number of operations permitted in a transaction during syncing updates.",

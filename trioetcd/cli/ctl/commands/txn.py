@@ -227,6 +227,6 @@ COMMANDS = [
         txn,
         "[options]",
         LONG,
-        {"interactive": Flag(False, "Input transaction in interactive mode", "i")},
+        {"interactive": Flag(False, "Prompt for each part of the transaction", "i")},
     )
 ]

@@ -271,8 +271,8 @@ class Prompt:
 
 
 FLAGS = {
-    "interactive": Flag(False, "Interactive mode", "i"),
-    "prefix": Flag(False, "Watch on a prefix if prefix is set"),
+    "interactive": Flag(False, "Read `watch` and `progress` requests from standard input", "i"),
+    "prefix": Flag(False, "Watch all keys that begin with the argument"),
     "rev": Flag(0, "Revision to start watching", kind="int"),
     "prev-kv": Flag(False, "get the previous key-value pair before the event happens"),
     "progress-notify": Flag(False, "get periodic watch progress notification from server"),
