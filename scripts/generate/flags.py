@@ -18,11 +18,17 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
 from trioetcd.cli import pflag  # noqa: E402
+from trioetcd.cli.command import Catalog, Command, Run  # noqa: E402
+from trioetcd.cli.console import ABORTED  # noqa: E402
 from trioetcd.cli.ctl import command as ctl  # noqa: E402
 from trioetcd.cli.ctl.flags import GLOBAL  # noqa: E402
+from trioetcd.cli.errors import Exit  # noqa: E402
 from trioetcd.cli.proxies.gateway import FLAGS as GATEWAY_FLAGS  # noqa: E402
 from trioetcd.cli.proxies.grpc_proxy_flags import FLAGS as PROXY_FLAGS  # noqa: E402
+from trioetcd.cli.serve.main import FATAL, MISUSED  # noqa: E402
+from trioetcd.cli.subprocess_run import KILLED  # noqa: E402
 from trioetcd.cli.util import command as util  # noqa: E402
+from trioetcd.cli.util.main import GLOBAL as UTIL_GLOBAL  # noqa: E402
 from trioetcd.server.config import feature_gates  # noqa: E402
 from trioetcd.server.config.checks import NO_EFFECT, REFUSED  # noqa: E402
 from trioetcd.server.config.file import NO_KEYS, SECTIONS  # noqa: E402
@@ -61,8 +67,65 @@ name and an older name.
 COMMANDS = f"""{MADE}
 # Commands of `trioetcd ctl` and `trioetcd util`
 
-Add `--help` to a command for its full description. The flags that all commands of `ctl` share also
-have variables, such as `ETCDCTL_COMMAND_TIMEOUT` for `--command-timeout`.
+This page lists the commands by task, with their flags and [exit statuses](#exit-statuses). Add
+`--help` to a command for its full description. The flags that all commands of `ctl` share also have
+variables, such as `ETCDCTL_COMMAND_TIMEOUT` for `--command-timeout`.
+"""
+
+EXIT_STATUSES = """
+## Exit statuses
+
+`ctl` and `util` use the statuses of `etcdctl` and `etcdutl`:
+
+"""
+
+STATUSES = {
+    Exit.OK: "The command has succeeded. This includes a `get`, `del` or `history` that finds no "
+    "key, and a `txn` whose conditions do not hold.",
+    Exit.ERROR: "The command has failed for a reason that has no status of its own. For example, "
+    "the server refuses a request or does not respond, or a command or flag is unknown.",
+    Exit.BAD_CONNECTION: "An endpoint is malformed, or the server refuses the login. This is also "
+    "the status if `lease keep-alive` fails, if the server refuses `lease timetolive`, and if no "
+    "member responds to `top --once` or `reclaim`.",
+    Exit.INVALID_INPUT: "The input is unreadable or malformed, such as a line of `txn`. `check` "
+    "uses this status if its prefix already has keys.",
+    Exit.BAD_FEATURE: "The command does not support the value of a flag, such as `--write-out`.",
+    Exit.INTERRUPTED: "`snapshot save` has failed, or the server has cancelled a `watch`.",
+    Exit.BAD_ARGUMENTS: "An argument is missing or invalid, flags contradict each other, or a "
+    "file for TLS is unusable.",
+    ABORTED: "A signal has interrupted the prompt for a password.",
+}
+
+RESULTS = f"""
+Some commands also report their result in the status:
+
+| Command | Status | Meaning |
+| --- | --- | --- |
+| `ctl doctor` | 1 | The worst finding is a warning. |
+| `ctl doctor` | 2 | A finding is critical. |
+| `ctl doctor --can-stop` | 1 | It is not safe to stop the member. |
+| `ctl migrate check` | 1 | You should do something before the migration. |
+| `ctl migrate check` | 2 | The cluster cannot be moved yet. |
+| `ctl endpoint health` | 1 | At least one endpoint is unhealthy. |
+| `ctl check perf` | 1 | The cluster has failed the check. |
+| `ctl diff --exit-code` | 1 | At least one key differs. |
+| `ctl undo`, also with `--dry-run` | 1 | A key [cannot be put back](ctl.md#undo). |
+| `ctl import --dry-run` | 0 | The file is valid. The import [may be refused](ctl.md#dry-runs). |
+| `ctl lock` with a command | Any | This is the command's status, or {KILLED} if it was killed. |
+| `util verify`, `util wal dump` | 1 | The member's files are damaged. |
+| `util backup verify` | 1 | The archive is [damaged or outdated](archive.md#what-verify-reports). |
+| `util certs check` | 1 | A certificate expires soon, or has another fault. |
+
+`util salvage` exits with status 3 if it has written the snapshot, but
+[something is in doubt](data-directory.md#what-salvage-reports). With any status other than 0 or 3,
+it has written no snapshot.
+
+`serve` exits with status {MISUSED} if it cannot parse its command line, and with status {FATAL} if
+the member cannot start or fails later. A running member that is removed from its cluster exits with
+status 0. After SIGTERM or SIGINT, the member shuts down and then dies of that signal, as etcd does.
+A shell reports that as 143 or 130. As process 1 of a container, it exits with status 0 instead.
+
+`gateway` and `grpc-proxy` exit with status 0 after SIGTERM or SIGINT, and with 1 after an error.
 """
 
 FILE = """\
@@ -199,32 +262,44 @@ def flag_rows(flags: Mapping[str, pflag.Flag]) -> Iterator[tuple[str, str, str]]
         yield f"`--{name}`{short}", code(flag.shown_default.strip('"')), cell(flag.help)
 
 
+def flag_table(flags: Mapping[str, pflag.Flag]) -> str:
+    return table(("Flag", "Default", "Description"), flag_rows(flags))
+
+
 def commands_page() -> str:
-    parts = [COMMANDS, "\n## `trioetcd ctl`\n\n"]
-    rows = [
-        (f"`{command.name} {cell(command.usage)}".rstrip() + "`", cell(command.short), own(command))
-        for command in ctl.all_commands()
+    statuses = ((f"{status:d}", text) for status, text in STATUSES.items())
+    parts = [
+        COMMANDS,
+        *program_sections("ctl", ctl.CATALOG, GLOBAL),
+        *program_sections("util", util.CATALOG, UTIL_GLOBAL),
+        f"\n## `trioetcd gateway start`\n\n{flag_table(GATEWAY_FLAGS)}",
+        f"\n## `trioetcd grpc-proxy start`\n\n{flag_table(PROXY_FLAGS)}",
+        EXIT_STATUSES,
+        table(("Status", "Meaning"), statuses),
+        RESULTS,
     ]
-    head = ("Command", "Description", "Flags")
-    parts.append(table(head, iter(rows)))
-    parts.append("\n### Flags of every command\n\n")
-    parts.append(table(("Flag", "Default", "Description"), flag_rows(GLOBAL)))
-    parts.append("\n## `trioetcd util`\n\n")
-    rows = [
-        (f"`{' '.join(command.path)}`", cell(command.short), own(command))
-        for command in util.all_commands()
-    ]
-    parts.append(table(head, iter(rows)))
-    parts.append("\n## `trioetcd gateway start`\n\n")
-    parts.append(table(("Flag", "Default", "Description"), flag_rows(GATEWAY_FLAGS)))
-    parts.append("\n## `trioetcd grpc-proxy start`\n\n")
-    parts.append(table(("Flag", "Default", "Description"), flag_rows(PROXY_FLAGS)))
     return "".join(parts)
 
 
-def own(command: object) -> str:
-    flags = {**getattr(command, "inherited", {}), **getattr(command, "flags", {})}
-    return " ".join(f"`--{name}`" for name in flags)
+def program_sections(program: str, catalog: Catalog[Run], shared: pflag.Flags) -> Iterator[str]:
+    yield f"\n## `trioetcd {program}`\n"
+    for task, commands in catalog.by_task().items():
+        rows = (
+            (code(cell(f"{one.name} {one.usage}".rstrip())), cell(one.short)) for one in commands
+        )
+        yield f"\n### {task}\n\n{table(('Command', 'Description'), rows)}"
+        yield from flag_sections(program, commands)
+    yield f"\n### Flags of every `{program}` command\n\n{flag_table(shared)}"
+
+
+def flag_sections(program: str, commands: Sequence[Command[Run]]) -> Iterator[str]:
+    """A table for each command that has flags.  Commands with the same flags share a table."""
+    names: dict[str, list[str]] = {}
+    for command in commands:
+        if flags := {**command.inherited, **command.flags}:
+            names.setdefault(flag_table(flags), []).append(f"`{program} {command.name}`")
+    for text, sharing in names.items():
+        yield f"\n#### {', '.join(sharing)}\n\n{text}"
 
 
 def pages() -> dict[Path, str]:
