@@ -8,6 +8,9 @@ program's handlers are wrapped.  They still run at once, and only their exceptio
 An exception is raised from the client's block, if that block is around the code that uses the
 client.  An asyncio client may instead have been opened by another task, which may even have ended.
 The exception is then postponed to the first harmless place, as if the signal had come a bit later.
+
+Nothing is redirected if the signal arrives in one of the program's own coroutines, or while asyncio
+waits for events.  In asyncio, `SystemExit` and `KeyboardInterrupt` come out of the loop as usual.
 """
 
 from __future__ import annotations
