@@ -1,5 +1,8 @@
 """The scrub: verifies the database's checksums in short steps, within a small share of a CPU core.
 
+One checksum covers all keys, so a wrong value is noticed only at the end of a pass.  If a row is
+damaged just after the scrub has read it, that is the end of the next pass.
+
 The backend actor passes the clocks, and calls `step` when it is due.
 """
 
