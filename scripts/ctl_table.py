@@ -23,6 +23,8 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
+from packaging.version import Version
+
 from tests.interop.ctl_recording import record
 from tests.interop.ctl_table import VERSIONS, Table, compare, compare_random
 from tests.interop.ctl_terminals import MASKS
@@ -64,7 +66,8 @@ def main() -> int:
 
 def _server_of(version: str) -> str:
     """The etcd to compare an etcdctl at: that of its own release, but at least 3.5."""
-    return next(kind for kind in KINDS if kind.startswith(f"etcd-{max(version, '3.5')}."))
+    wanted = max(version, "3.5", key=Version)
+    return next(kind for kind in KINDS if kind.startswith(f"etcd-{wanted}."))
 
 
 def show(table: Table, idle: Sequence[str], *, with_equal: bool) -> None:

@@ -9,6 +9,8 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from packaging.version import Version
+
 from tests.interop.ctl_differences import differences, reason_of
 from tests.interop.ctl_random import random_lines
 from tests.interop.ctl_terminals import (
@@ -23,7 +25,8 @@ from tests.interop.ctl_words import FORMATS
 from tests.interop.etcd_programs import EXTRA, minor_version
 from tests.interop.processes import Server
 
-VERSIONS = ("3.5", "3.4", *(minor_version(one) for one in EXTRA if one >= "3.6"))  # of etcdctl
+# The releases of etcdctl.
+VERSIONS = ("3.5", "3.4", *(minor_version(one) for one in EXTRA if Version(one) >= Version("3.6")))
 
 
 class Row(NamedTuple):

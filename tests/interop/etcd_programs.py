@@ -17,6 +17,7 @@ from functools import cache
 from pathlib import Path
 
 import pytest
+from packaging.version import Version
 
 from tests.polling import NotInTime
 from tests.prerequisites import missing
@@ -67,7 +68,7 @@ def _release_of(path: Path, name: str) -> str | None:
 
 
 EXTRA = extra_releases(os.environ.get("TRIOETCD_EXTRA_ETCD", ""))
-VERSIONS = tuple(sorted({*INSTALLED, *map(minor_version, EXTRA)}))
+VERSIONS = tuple(sorted({*INSTALLED, *map(minor_version, EXTRA)}, key=Version))
 
 
 @cache

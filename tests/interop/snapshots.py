@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import trio
+from packaging.version import Version
 
 from tests.interop.etcd_programs import program
 from tests.interop.processes import GO, Server, clean_environment, running
@@ -114,4 +115,5 @@ KINDS = ("trioetcd", *GO)
 
 def restorers(kind: str) -> list[str]:
     """The kinds that start from a snapshot of this kind: etcd 3.6 rejects the schema of 3.7."""
-    return [one for one in KINDS if not (GO.get(one) == "3.6" and GO.get(kind, "") > "3.6")]
+    is_newer = kind in GO and Version(GO[kind]) > Version("3.6")
+    return [one for one in KINDS if not (GO.get(one) == "3.6" and is_newer)]

@@ -8,6 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from packaging.version import Version
 
 from tests.interop.processes import GO, EtcdFailed, Server, running
 from tests.interop.snapshots import PEER_URL, fill, restore, save, state_of
@@ -26,7 +27,7 @@ def test_a_directory_that_etcd_has_restored_serves_the_same_data(kind: str, tmp_
         assert state_of(server) == expected
         server.restart()
         assert state_of(server) == expected
-    if GO[kind] >= "3.6":
+    if Version(GO[kind]) >= Version("3.6"):
         restore(kind, snapshot, tmp_path / "bumped" / "data", *BUMP)
         with running("trioetcd", tmp_path / "bumped", peer_url=PEER_URL) as server:
             found = json.loads(server.etcdctl("get", "", "--prefix", "-w", "json").stdout)

@@ -14,6 +14,7 @@ from urllib.request import urlopen
 import lmdb
 import pytest
 import trio
+from packaging.version import Version
 
 from tests.cli.ctl.terminal import Terminal
 from tests.free_port import free_port
@@ -237,7 +238,12 @@ def can_downgrade(old: str, new: str) -> bool:
 
 
 @pytest.mark.parametrize(
-    ("old", "new"), [pair for pair in pairwise(sorted(GO)) if can_downgrade(*pair)]
+    ("old", "new"),
+    [
+        pair
+        for pair in pairwise(sorted(GO, key=lambda kind: Version(GO[kind])))
+        if can_downgrade(*pair)
+    ],
 )
 def test_etcd_is_downgraded_in_place_under_a_trioetcd_leader(old: str, new: str, tmp_path: Path):
     target = old.removeprefix("etcd-").rpartition(".")[0]

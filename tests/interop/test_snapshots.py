@@ -9,6 +9,7 @@ from pathlib import Path
 from subprocess import CalledProcessError
 
 import pytest
+from packaging.version import Version
 
 from tests.interop.broken_snapshots import refuse_broken
 from tests.interop.etcd_programs import VERSIONS, program
@@ -70,8 +71,8 @@ def test_every_tool_says_the_same_of_a_snapshot(kind: str, tmp_path: Path):
     # 3.6 counts keys that are alive, and names the release whose schema it is.
     assert ours["totalKey"] == alive
     version = GO.get(kind, "3.6")
-    assert ours["version"] == (f"{version}.0" if version >= "3.6" else "")
-    for newer in (one for one in VERSIONS if one >= "3.6"):
+    assert ours["version"] == (f"{version}.0" if Version(version) >= Version("3.6") else "")
+    for newer in (one for one in VERSIONS if Version(one) >= Version("3.6")):
         status = run(program(newer, "etcdutl"), "snapshot", "status", path, "-w", "json")
         assert ours == json.loads(status.stdout)
     shown = {

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from packaging.version import Version
 
 from tests.interop.etcd_programs import program
 from tests.interop.processes import GO, Server, running
@@ -126,7 +127,7 @@ def test_a_killed_member_moves_and_goes_back(run, member, kind):
     assert seen(server, ROOT) == before
 
 
-@pytest.mark.parametrize("kind", [kind for kind in GO if GO[kind] >= "3.6"])
+@pytest.mark.parametrize("kind", [kind for kind in GO if Version(GO[kind]) >= Version("3.6")])
 def test_a_member_of_3_6_or_later_moves_from_a_snapshot(run, member, kind):
     server = member(kind, "--snapshot-count=3")
     write(server, "a")

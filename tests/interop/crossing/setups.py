@@ -5,6 +5,8 @@ from __future__ import annotations
 from itertools import combinations, product
 from typing import NamedTuple
 
+from packaging.version import Version
+
 from tests.interop.processes import GO
 
 ETCD_OF = {version: kind for kind, version in GO.items()}
@@ -32,7 +34,7 @@ class Setup(NamedTuple):
     @property
     def is_possible(self) -> bool:
         if self.route == "replica":
-            return self.server == "trioetcd" and self.version >= "3.6"
+            return self.server == "trioetcd" and Version(self.version) >= Version("3.6")
         if self.server == "trioetcd":
             return True
         # Under NOSPACE, etcd before 3.6 can apply deletions without checking the permission.

@@ -10,6 +10,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from packaging.version import Version
+
 from tests.wire.certificates import forge as f
 from tests.wire.certificates.forge import BOTH, DAY, Issued, authority, make, names
 
@@ -40,7 +42,7 @@ class Case:
     def verdicts(self, release: str = "") -> tuple[bool, bool]:
         """As a client's and as a server's: in a release such as "3.5", or else in trioetcd."""
         if release:
-            is_known = self.only in ("", min(release[:3], "3.6"))
+            is_known = self.only in ("", min(".".join(release.split(".")[:2]), "3.6", key=Version))
             return self.client and is_known, self.server and is_known
         return (
             self.client if self.client_here is None else self.client_here,
