@@ -31,8 +31,8 @@ from trioetcd.server.storage.data_directory import Paths
 
 _UNKNOWN = Origin(is_settled=True)
 _RESTORE_BOTH = "restore into an empty directory, and use both its wal and its snap"
-BEFORE_A_COPY = (
-    "; before you put a copy back, which gives up the later writes, move member/wal and "
+_BEFORE_A_COPY = (
+    "before you put a copy back, which gives up the later writes, move member/wal and "
     "member/snap away"
 )
 _OUTGROWN = (
@@ -92,9 +92,16 @@ class DiskState:
     is_blank: bool = False  # the member has joined, but has never received data
     # The incomplete log is readable and includes the database, as in a copy of a running member.
     log_fits_database: bool = False
-    database_problem: str = ""  # also where the log is incomplete
+    database_fault: str = ""  # why the database is unusable, also where the log is incomplete
+    database_advice: str = ""  # what an operator has to know before acting on that fault
     last_entry: tuple[int, int] = (0, 0)  # the term and the index, if the log fits the database
     is_outgrown: bool = False  # the only listed voter has given way by the rule `outgrown`
+
+    @property
+    def database_problem(self) -> str:
+        """The database's fault with its advice, for messages; empty if there is no fault."""
+        fault, advice = self.database_fault, self.database_advice
+        return f"{fault}; {advice}" if fault and advice else fault
 
     @property
     def member_id(self) -> NodeID:
@@ -139,12 +146,14 @@ def classify(facts: Facts | None, settings: NodeSettings) -> DiskState:
     if problem := _mismatch(facts, settings):
         return DiskState(Condition.UNUSABLE, problem)
     database, log, identity = facts.database, facts.log, _identity(facts)
+    fault, advice = _database_fault(facts)
     state = DiskState(
         Condition.INTACT,
         identity=identity,
         origin=_origin(facts, identity),
         members=_members(facts),
-        database_problem=_database_problem(facts),
+        database_fault=fault,
+        database_advice=advice,
     )
     if log is None:
         return replace(state, condition=Condition.LOG_INCOMPLETE, problem=facts.log_error)
@@ -156,8 +165,8 @@ def classify(facts: Facts | None, settings: NodeSettings) -> DiskState:
         if fits and facts.log_end.is_abandonment and state.voters == {state.member_id}:
             state = replace(state, is_outgrown=True, problem=_OUTGROWN)
         return _as_earlier_copy(state, log) if fits else state
-    if state.database_problem:
-        return replace(state, condition=Condition.DATABASE_DAMAGED, problem=state.database_problem)
+    if fault:
+        return replace(state, condition=Condition.DATABASE_DAMAGED, problem=fault)
     return replace(state, is_blank=not (log.log.last_index or database.position.index))
 
 
@@ -283,21 +292,22 @@ def _at_end(facts: Facts, log: Recovered, why: str) -> str:
 # -- The database
 
 
-def _database_problem(facts: Facts) -> str:
+def _database_fault(facts: Facts) -> tuple[str, str]:
+    """Why the database is unusable, and the advice on that.  Either may be empty."""
     database, log = facts.database, facts.log
     if database.has_successor:
-        return ""
+        return "", ""
     if database.damage or log is None:
-        return database.damage
+        return database.damage, ""
     if _is_foreign(facts, log):
-        return f"{database.name} is the database of another cluster"
+        return f"{database.name} is the database of another cluster", ""
     if database.position.index < log.position.index:
-        return (
+        fault = (
             f"the database in {facts.paths.snap} ends at log index {database.position.index}, "
             f"but the log begins at {log.position.index}: a file is missing or was replaced"
-            + BEFORE_A_COPY
         )
-    return ""
+        return fault, _BEFORE_A_COPY
+    return "", ""
 
 
 def _is_foreign(facts: Facts, log: Recovered) -> bool:

@@ -11,7 +11,7 @@ from dataclasses import replace
 from trioetcd.actors.backend.database_link import HOW_TO_USE
 from trioetcd.server.errors import as_start_error
 from trioetcd.server.startup.actions import Situation
-from trioetcd.server.startup.disk_state import BEFORE_A_COPY, classify
+from trioetcd.server.startup.disk_state import classify
 from trioetcd.server.startup.inspection import inspect
 
 
@@ -23,7 +23,7 @@ def with_spare_database(situation: Situation) -> Situation:
     directory, facts, state = situation.directory, situation.facts, situation.state
     if facts is None or facts.database.has_successor:
         return situation
-    if facts.database.position.index and not state.database_problem:
+    if facts.database.position.index and not state.database_fault:
         return situation
     steps = []
     with as_start_error():
@@ -34,14 +34,9 @@ def with_spare_database(situation: Situation) -> Situation:
     if not (steps and state.problem):  # without a problem, the log has all data
         return situation
     situation.log.warning(step := "; ".join(steps))
-    of_database = state.database_problem and f"{_cause(state.database_problem)}; {step}"
-    state = replace(state, problem=f"{_cause(state.problem)}; {step}", database_problem=of_database)
+    # The step takes the place of the usual advice, which would move the spare away.
+    state = replace(state, problem=f"{state.problem}; {step}", database_advice=step)
     return replace(situation, state=state)
-
-
-def _cause(problem: str) -> str:
-    """The problem without its usual advice, which would move the spare away."""
-    return problem.replace(BEFORE_A_COPY, "")
 
 
 def _objection(situation: Situation, spare: str) -> str:
@@ -55,7 +50,7 @@ def _objection(situation: Situation, spare: str) -> str:
 def _use(situation: Situation, spare: str) -> Situation:
     directory, settings, log = situation.directory, situation.settings, situation.log
     directory.use_spare_database(spare, log)
-    problem = _cause(situation.state.problem) or "it is missing or empty"
+    problem = situation.state.problem or "it is missing or empty"
     log.warning("replaced db.lmdb by a database that fits the log", path=spare, error=problem)
     facts = inspect(directory, settings)
     return replace(situation, facts=facts, state=classify(facts, settings))

@@ -54,7 +54,7 @@ EMPTY = DiskState(Condition.EMPTY)
 BLANK = DiskState(Condition.INTACT, identity=Identity(REPLICA.id, CLUSTER), is_blank=True)
 VOTER = DiskState(Condition.INTACT, "", Identity(A.id, CLUSTER), (A, B, C), ORIGIN)
 OF_REPLICA = replace(VOTER, identity=Identity(REPLICA.id, CLUSTER), members=(REPLICA, B, C))
-DAMAGED = replace(VOTER, condition=Condition.DATABASE_DAMAGED, database_problem="a bad page")
+DAMAGED = replace(VOTER, condition=Condition.DATABASE_DAMAGED, database_fault="a bad page")
 NO_IDS = DiskState(Condition.LOG_INCOMPLETE, "a lost segment")
 CUT = replace(VOTER, condition=Condition.LOG_INCOMPLETE, problem="a lost segment")
 COPY = replace(CUT, log_fits_database=True, last_entry=(2, 9))
@@ -236,7 +236,7 @@ COPIES = [lists(A, B, C, by=peer, standing=EARLIER) for peer in (B, C)]
         ("alone", COPY, heard(*COPIES), "earlier-copy", Action.RESUME),
         (
             "alone",
-            replace(COPY, database_problem="x"),
+            replace(COPY, database_fault="x"),
             heard(*COPIES),
             "earlier-copy",
             Action.RECOVER,

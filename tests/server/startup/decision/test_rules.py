@@ -51,10 +51,10 @@ def disks():
         cut = replace(cut, last_entry=(2, 9))
         yield intact
         yield replace(intact, origin=Origin())
-        yield replace(intact, condition=Condition.DATABASE_DAMAGED, database_problem="damaged")
+        yield replace(intact, condition=Condition.DATABASE_DAMAGED, database_fault="damaged")
         yield cut
         yield replace(cut, log_fits_database=True)
-        yield replace(cut, log_fits_database=True, database_problem="behind the log")
+        yield replace(cut, log_fits_database=True, database_fault="behind the log")
 
 
 def responses(peer: Member):
