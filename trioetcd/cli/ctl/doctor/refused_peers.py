@@ -8,19 +8,19 @@ from typing import NamedTuple
 
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, name_of
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.server.healing.decision.remedies import (
+    EMPTY_OWN_SIDE,
+    FORGET_EVIDENCE,
+    RETURN_TOGETHER,
+    STOP_OTHER_SIDE,
+)
 
 _STOP = (
     "# stop the process on that machine, and move its data directory away, which gives up the "
     "writes that only it has"
 )
-_FORGET = (
-    "#   then, one at a time, stop each member that still refuses clients, delete its file "
-    "member/identity, and start it again"
-)
-_EMPTY_COPIES = (
-    "#   stop all members that share this one's data, move their data directories away, start the "
-    "other members, and then start the emptied ones"
-)
+_FORGET = f"#   then, {FORGET_EVIDENCE}"
+_EMPTY_COPIES = f"#   {EMPTY_OWN_SIDE}, start the other members, and then start the emptied ones"
 # Simpler steps for a member without peers.  A force would remove any peers, with their writes.
 _IF_ALONE = {
     _FORGET: "#   then, if this member still refuses clients, start it once with "
@@ -39,12 +39,9 @@ _RULES = {
     "other-history": ("runs with data from another bootstrap or restore", _STOP),
     "older-history": (
         "belongs to the cluster from before this member was bootstrapped or restored",
-        "# to keep this member's data and give up that cluster's writes, stop the machines that "
-        "have that cluster's data, and move their data directories away",
+        f"# {STOP_OTHER_SIDE}",
         _FORGET,
-        "# to give up this member's writes and return to that cluster, make sure that it runs, "
-        "stop all members that share this one's data, move their data directories away, and then "
-        "start those that were in that cluster",
+        f"# {RETURN_TOGETHER}",
     ),
     "outgrown": (
         "has later data than this member's copy, but no leader",

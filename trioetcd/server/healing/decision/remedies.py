@@ -1,4 +1,4 @@
-"""Advice that several messages share.  Each text says which writes it gives up.
+"""Advice that messages and `doctor` share.  Each choice says which writes it gives up.
 
 `--force-new-cluster` removes all other members, which then exit with the writes that the forced
 member has missed.  So it is advised only to a member without any peers, or if the cluster cannot
@@ -9,7 +9,10 @@ Pure.  `tests/sim/operators/test_advice.py` follows these texts word by word.
 
 from __future__ import annotations
 
-from trioetcd.server.healing.decision.facts import Own
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:  # `doctor` needs only the texts
+    from trioetcd.server.healing.decision.facts import Own
 
 IF_MAJORITY_IS_LOST = (
     "if most voters are lost for good, see docs/operate/recovery.md, The majority is lost"
@@ -22,22 +25,24 @@ STOP_OTHER_SIDE = (
     "to keep this member's data and give up that cluster's writes, stop the machines that have "
     "that cluster's data, and move their data directories away"
 )
+FORGET_EVIDENCE = (
+    "one at a time, stop each member that still refuses clients, delete its file member/identity, "
+    "and start it again"
+)
+EMPTY_OWN_SIDE = "stop all members that share this one's data, move their data directories away"
+_TO_RETURN = "to give up this member's writes and return to that cluster, make sure that it runs"
+RETURN_TOGETHER = f"{_TO_RETURN}, {EMPTY_OWN_SIDE}, and then start those that were in that cluster"
 
 
 def how_to_keep_own_data(own: Own) -> str:
     """The steps that end a lasting refusal, and keep all members and writes of this side."""
     if own.membership.members.keys() == {own.id}:
         return f"{STOP_OTHER_SIDE}, and then start this one once with --force-new-cluster"
-    return (
-        f"{STOP_OTHER_SIDE}, and then, one at a time, stop each member that still refuses clients, "
-        "delete its file member/identity, and start it again"
-    )
+    return f"{STOP_OTHER_SIDE}, and then, {FORGET_EVIDENCE}"
 
 
 def how_to_return(own: Own) -> str:
     """The steps that take a member with a newer history back to its older cluster."""
-    goal = "to give up this member's writes and return to that cluster, make sure that it runs"
     if len(own.membership.members) > 1:  # they would give the newer history back to this member
-        goal += ", stop all members that share this one's data, move their data directories away"
-        return f"{goal}, and then start those that were in that cluster"
-    return f"{goal}, and then move this one's data directory away and start it again"
+        return RETURN_TOGETHER
+    return f"{_TO_RETURN}, and then move this one's data directory away and start it again"

@@ -17,6 +17,7 @@ from trioetcd.cli.ctl.command import all_commands
 from trioetcd.cli.ctl.flags import GLOBAL
 from trioetcd.cli.util.command import all_commands as all_util_commands
 from trioetcd.server.config.flags import BY_NAME
+from trioetcd.server.healing.decision import remedies
 
 pytestmark = pytest.mark.slow
 DOCTOR, TESTS = ROOT / "trioetcd/cli/ctl/doctor", Path(__file__).parent
@@ -39,13 +40,18 @@ def texts(nodes: Iterable[ast.AST]) -> Iterator[str]:
     """The string literals in these nodes."""
     for node in nodes:
         if isinstance(node, ast.JoinedStr):
-            yield "".join(
-                one.value if isinstance(one, ast.Constant) else FIELD for one in node.values
-            )
+            yield "".join(map(text_of, node.values))
         elif isinstance(node, ast.Constant) and isinstance(node.value, str):
             yield node.value
         else:
             yield from texts(ast.iter_child_nodes(node))
+
+
+def text_of(part: ast.Constant | ast.FormattedValue) -> str:
+    """A part of an f-string.  The advice that `doctor` shares with the members is filled in."""
+    if isinstance(part, ast.Constant):
+        return part.value
+    return getattr(remedies, ast.unparse(part.value), FIELD)
 
 
 def nodes_of(kind: type, trees: Iterable[ast.AST]) -> list:
