@@ -47,12 +47,17 @@ async def examine(invocation: Invocation, facts: ClusterFacts) -> tuple[list[Fin
     certificates = _certificates(invocation, facts)
     certificates += _reported_certificates(facts, certificates)
     found = diagnose(facts, certificates, datetime.datetime.now(datetime.UTC))
-    console = invocation.session.console
-    program = program_name() if console.is_process else NAME
-    shell = shell_of(invocation.parsed, console.environ, program)
+    shell = shell_for(invocation)
     return [
         replace(finding, fix=tuple(map(shell.runnable, finding.fix))) for finding in grouped(found)
     ], shell
+
+
+def shell_for(invocation: Invocation) -> Shell:
+    """The shell in which suggested commands reach the same cluster as this command."""
+    console = invocation.session.console
+    program = program_name() if console.is_process else NAME
+    return shell_of(invocation.parsed, console.environ, program)
 
 
 async def _auth_enabled(invocation: Invocation) -> bool | None:

@@ -28,6 +28,7 @@ from trioetcd.cli.ctl.doctor.disk_space import (
     used_of,
     ways_to_free_a_disk,
 )
+from trioetcd.cli.ctl.doctor.examination import shell_for
 from trioetcd.cli.ctl.doctor.findings import format_mib, name_of
 from trioetcd.cli.ctl.doctor.prefix_tree import KUBERNETES
 from trioetcd.cli.ctl.endpoints import reason_of
@@ -122,7 +123,7 @@ async def reclaim(invocation: Invocation) -> None:
     if full:
         report.announce("the database is still full; looking for the largest prefixes")
         report.show()
-        raise CommandFailed(await _what_fills(session, full))
+        raise CommandFailed(await _what_fills(invocation, full))
     short = [one for one in facts.members if _is_disk_full(one)]
     unseen, is_refused = await _disarm(session, facts, short, report, at_first)
     report.show()
@@ -132,7 +133,7 @@ async def reclaim(invocation: Invocation) -> None:
         contents = await contents_of(session)
         facts.is_kubernetes = contents.is_kubernetes
         ways = [line.removeprefix("# ") for line in ways_to_free_a_disk(facts)]
-        lines = [*disks, *ways, *_indented(contents)]
+        lines = [*disks, *map(shell_for(invocation).runnable, ways), *_indented(contents)]
         raise CommandFailed("\n".join([f"a disk is still nearly full, so {outcome}", *lines]))
     if unseen:
         raise CommandFailed(
@@ -314,15 +315,16 @@ async def _alarm(
     return await session.call_at(endpoint, path, request, etcdserverpb.AlarmResponse)
 
 
-async def _what_fills(session: Session, full: Sequence[MemberFacts]) -> str:
+async def _what_fills(invocation: Invocation, full: Sequence[MemberFacts]) -> str:
     """Show the largest prefixes, if nothing can be reclaimed."""
     sizes = ", ".join(
         f"{name_of(one)} has {format_mib(size_of(one))} of "
         + (format_mib(quota_of(one)) if quota_of(one) else "an unknown quota")
         for one in full
     )
-    contents = await contents_of(session)
-    advice = FULL_ADVICE.format(DELETE_OBJECTS if contents.is_kubernetes else DELETE_KEYS)
+    contents = await contents_of(invocation.session)
+    deletion = DELETE_OBJECTS if contents.is_kubernetes else DELETE_KEYS
+    advice = FULL_ADVICE.format(shell_for(invocation).runnable(deletion))
     return "\n".join([f"live keys fill the database: {sizes}", *_indented(contents), advice])
 
 

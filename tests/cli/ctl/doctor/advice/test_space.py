@@ -83,6 +83,8 @@ def test_keys_that_fill_a_disk_are_deleted():
             advice=["or delete keys", "deleted keys take space until"],
         )
         operator.give_up("m1", announced="delete keys", prefix=b"large/")
+        refused = await operator.terminal.run(*operator.flags, "reclaim")
+        assert f"trioetcd ctl {operator.flags[0]} del PREFIX" in refused.err
         await operator.run_advised("del", PREFIX="large/")
         await operator.run_advised("reclaim")
         await operator.expect_health()
@@ -179,7 +181,7 @@ def test_kubernetes_objects_are_left_to_kubectl(full: str):
             await operator.expect("the database is full", advice=["Kubernetes' objects fill"])
         doctor, reclaim = (await ctl("doctor")).out, (await ctl("reclaim")).err
         for said in (doctor, reclaim):
-            assert "ctl del" not in said
+            assert " del " not in said
             assert "with kubectl" in said
         assert '"/registry/configmaps/ci/": ' in (reclaim if full == "disk" else doctor)
         operator.give_up("m1", announced="with kubectl", prefix=b"/registry/configmaps/ci/")
@@ -188,3 +190,28 @@ def test_kubernetes_objects_are_left_to_kubectl(full: str):
         await operator.expect_health()
 
     operate(play, 1, **({"quota_bytes": 4 * MIB} if full == "database" else {}))
+
+
+@pytest.mark.scheduled
+@pytest.mark.parametrize("writes", [7, 100], ids=["nearly full", "full"])
+@pytest.mark.parametrize("step", ["delete keys", "delete Kubernetes' objects"])
+def test_keys_are_deleted_as_reclaim_advises(step: str, writes: int):
+    prefix = "large/" if step == "delete keys" else "/registry/configmaps/ci/"
+
+    async def play(operator: Operator) -> None:
+        if "Kubernetes" in step:
+            for key in ("compact_rev_key", "/registry/apiregistration.k8s.io/a"):
+                await operator.ctl(f"put {key} k8s\0")
+        await operator.writers.begin()  # all writes from before `fill` have to stay
+        await fill(operator, keys=100, writes=writes, prefix=prefix)
+        done = await operator.terminal.run(*operator.flags, "reclaim")
+        operator.advice = done.out + done.err
+        assert step in operator.advice
+        if "PREFIX" in operator.advice:
+            await operator.run_advised("del", PREFIX=prefix)
+        else:
+            await operator.ctl(f"del {prefix} --prefix")
+        await operator.ctl("reclaim")
+        await operator.expect_health()
+
+    operate(play, 1, quota_bytes=4 * MIB)
