@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
+import re
 
 import pytest
 import trio
 
 from tests.cli.ctl.terminal import Terminal, open_terminal
+from tests.writing import under_writes
 from trioetcd.cli.ctl.commands import export_import
 from trioetcd.cli.ctl.commands.export_format import FileHeader, Item, tail
 from trioetcd.cli.ctl.commands.import_notes import IMPORTED, OLD_IMPORTED, OLD_RECORD, RECORD
@@ -320,3 +322,26 @@ async def test_a_dry_run_ends_with_the_refusal_and_promises_no_deletions(termina
     assert condition.endswith("would be refused, and change and delete nothing")
     assert warning.startswith("warning: the import would be refused")
     assert (await terminal.run(*words, "--force")).out == f"{summary}\n"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("revision", "since", "announced"),
+    [
+        (10, 0, "--force imports the older file.*overwrites.*that other clients have written"),
+        (40, 30, "--force imports this file.*overwrites keys that other clients have written"),
+        (30, 20, '--force overwrites them., such as key "b"'),
+    ],
+    ids=["older", "after a gap", "in order"],
+)
+async def test_force_overwrites_only_what_it_announces(
+    terminal, export, revision, since, announced
+):
+    await imported(terminal, export("a=1 b=1", 20))
+    file = export("a=2 b=2", revision, since)
+    async with terminal.client() as client, under_writes(client, pause=0.001):
+        for key in "bc":
+            await client.put(key, "mine")
+        assert re.search(announced, await imported(terminal, file))
+        await imported(terminal, file, "--force")
+        assert [await client.text(key) for key in "abc"] == ["2", "2", "mine"]

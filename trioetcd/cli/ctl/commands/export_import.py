@@ -294,12 +294,14 @@ def _check_order(path: str, head: FileHeader, here: int | None) -> None:
     if head.since and (here or UNFINISHED) < head.since:
         raise CommandFailed(
             f"{path} has the changes after revision {head.since}, but the last imported revision "
-            f"is {here or UNFINISHED}: import the files in order (--force imports this file anyway)"
+            f"is {here or UNFINISHED}: import the files in order (--force imports this file "
+            "anyway, and overwrites keys that other clients have written)"
         )
     if here is not None and here > head.revision:
         raise CommandFailed(
             f"{path} was exported at revision {head.revision}, but the later revision {here} has "
-            "already been imported (--force imports the older file anyway)"
+            "already been imported (--force imports the older file anyway, and overwrites later "
+            "values, including those that other clients have written)"
         )
 
 
