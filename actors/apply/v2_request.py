@@ -32,8 +32,8 @@ class UnknownEntry(Exception):
     def __init__(self, index: int, what: str) -> None:
         super().__init__(
             f"log entry {index} cannot be applied: {what}; the entry has not changed the data "
-            "directory: upgrade or replace this member, so that it runs a release that supports "
-            "the entry"
+            "directory: upgrade this member to a release that supports the entry, or replace the "
+            "member with one that does if the other members have a leader"
         )
 
 

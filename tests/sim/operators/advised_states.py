@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import NamedTuple
 
+import pytest
 import trio
 
 from tests.sim.cluster import at_once
@@ -16,6 +17,7 @@ from tests.sim.operators.procedures import Operator, list_each_other
 from tests.sim.operators.site import Machine, Site
 from tests.sim.operators.stories import cut, grow, rebuild, roll_back, stop, wipe
 from tests.sim.restores import restore_member, snapshot_of
+from trioetcd.actors.apply.operation import FIELDS
 
 KEEP, GIVE_UP = "to keep this member's data", "to give up this member's writes"
 BOTH = KEEP, GIVE_UP
@@ -312,6 +314,41 @@ async def one_is_lost(operator, site):
     return Scene(site.machines[-1], site)
 
 
+@state(1, log=("first add another voter", "to end the cluster"))
+async def the_only_voter_leaves(operator, site):
+    [only] = site.machines
+    with pytest.raises(RuntimeError) as refused:
+        await only.member.node.leave()
+    return Scene(only, site, response=str(refused.value))
+
+
+@state(3, migration=("promote or remove it first",))
+async def learner_before_a_migration(operator, site):
+    return Scene(site.machines[0], site, named=await _add_learner(operator, site))
+
+
+# -- Entries of a later release
+
+
+async def _meet_unknown_entry(site: Site, outdated: list[Machine]) -> Scene:
+    """These members do not know lease grants until they restart, which stands for an upgrade."""
+    for machine in outdated:
+        machine.member.may_fail = True
+        del machine.member.node.parts.state.applier._apply[FIELDS["lease_grant"]]
+    await site.call(site.machines[0], "Lease/LeaseGrant", TTL=1000)
+    return Scene(outdated[-1], site)
+
+
+@state(3, log=("upgrade this member", "replace the member"))
+async def entry_unknown_to_one(operator, site):
+    return await _meet_unknown_entry(site, site.machines[-1:])
+
+
+@state(1, log=("upgrade this member", "replace the member"))
+async def entry_unknown_to_the_only_member(operator, site):
+    return await _meet_unknown_entry(site, site.machines)
+
+
 # -- Damaged files
 
 
@@ -328,6 +365,11 @@ async def database_damaged_without_repairs(operator, site):
     await damage(last.member, "database", kind="flipped")
     _start_in_vain(last, auto_repair=False)
     return Scene(last, site)
+
+
+@state(1, log=("restart the member with --auto-repair", "replace the member"))
+async def only_database_damaged_without_repairs(operator, site):
+    return await database_damaged_without_repairs(operator, site)
 
 
 @state(1, log=("restore a backup",))

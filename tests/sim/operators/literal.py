@@ -112,6 +112,8 @@ class LiteralOperator:
     def _promised_by(self, choice: str) -> Site:
         """The members and writes that a reader of the choice expects to have afterwards."""
         own, theirs = self._scene.own, self._scene.theirs
+        if "to end the cluster and give up all of its writes" in choice:
+            return own.copy("ended", [])
         if theirs is None:
             return own
         if _GIVES_UP_OWN.search(choice):
@@ -206,6 +208,32 @@ class LiteralOperator:
         self._survivor = self._others[0]
         await self._join([self._this])
 
+    @_on("replace the member if the other members have a leader")
+    @_on("replace the member with one that does if the other members have a leader")
+    async def replace_if_others_lead(self) -> None:
+        """Otherwise the message leaves only its other choice, which is a restart with the data."""
+        if any(one.member in self._scene.own.cluster.leaders for one in self._others):
+            await self.replace_member()
+        else:
+            await self.restart_with_repairs()
+
+    @_on("upgrade this member")
+    async def upgrade(self) -> None:
+        await self._restart()
+
+    @_on("first add another voter")
+    async def grow_and_leave(self) -> None:
+        new = self._operator.new_machine()
+        await self._join([new])
+        await self._scene.own.require_write(new)
+        self._operator.abandon(self._this)
+        await self._this.member.node.leave()
+        self._own[:] = [new]
+
+    @_on("stop this member and delete its data")
+    async def delete_this(self) -> None:
+        await wipe(self._this)
+
     @_on("to join as a new member, delete its data directory")
     async def join_anew(self) -> None:
         self._survivor = self._others[0]
@@ -296,6 +324,12 @@ class LiteralOperator:
     @_on("remove the lost one with `member remove`", "promote or remove it")
     async def remove_named(self) -> None:
         await self._scene.own.require("MemberRemove", through=self._own[0], ID=self._scene.named.id)
+
+    @_on("promote or remove it first")
+    async def remove_running_learner(self) -> None:
+        self._own.remove(self._scene.named)
+        self._operator.abandon(self._scene.named)
+        await self.remove_named()
 
     @_on("first remove the old member with `trioetcd ctl member remove`")
     async def remove_and_repeat(self) -> None:

@@ -20,6 +20,7 @@ from trioetcd.testing.trace import Trace
 
 pytestmark = pytest.mark.slow
 FORCE = "--force-new-cluster"
+COMMANDS = {"doctor": ["doctor"], "migration": ["migrate", "check"]}
 CASES = [
     (name, source, beginning)
     for name, state in STATES.items()
@@ -29,11 +30,11 @@ CASES = [
 
 
 async def printed(scene: Scene, source: str, trace: list[str]) -> str:
-    """The findings of `doctor`, the alerts, or all that the member has said, the latest first."""
+    """The findings of a command, the alerts, or all that the member has said, the latest first."""
     member = scene.this.member
-    if source == "doctor":
+    if source in COMMANDS:
         terminal = Reader(scene.own.cluster.network.host("terminal")).terminal
-        return (await terminal.run(f"--endpoints={member.address}", "doctor")).out
+        return (await terminal.run(f"--endpoints={member.address}", *COMMANDS[source])).out
     if source == "alert":
         return (ROOT / ALERTS).read_text(encoding="utf-8")
     logged = [line for line in reversed(trace) if line.split()[1] == member.name]

@@ -158,7 +158,10 @@ class Node:
         if parts.removed.is_set():
             return True
         if [voter.id for voter in parts.membership.voters] == [self.member_id]:
-            raise RuntimeError("the only voter cannot leave: stop it, and delete its data")
+            raise RuntimeError(
+                "the only voter cannot leave: first add another voter; to end the cluster and give "
+                "up all of its writes instead, stop this member and delete its data"
+            )
         if is_last_founder(parts.settings, parts.membership, self.member_id):
             raise RuntimeError(
                 "the last founder cannot leave, because founders that start without data would "

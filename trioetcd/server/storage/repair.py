@@ -53,7 +53,7 @@ def without_repairs(damage: str) -> str:
     """The message with which a member exits if repairs are turned off."""
     return (
         f"{damage}; --auto-repair is off: restart the member with --auto-repair, or replace the "
-        "member"
+        "member if the other members have a leader"
     )
 
 
