@@ -25,8 +25,8 @@ class HasV2Keys(ValueError):
     def __init__(self, path: str) -> None:
         super().__init__(
             f"the cluster holds keys of the v2 API under {path!r}, which trioetcd cannot keep: "
-            "`ETCDCTL_API=2 etcdctl ls --recursive --sort` shows them; remove them, or move them "
-            "to the v3 API"
+            "stop the programs that use that API, list the keys with `ETCDCTL_API=2 etcdctl ls "
+            "--recursive --sort`, and remove them, or move them to the v3 API"
         )
 
 

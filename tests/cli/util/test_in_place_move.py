@@ -7,7 +7,6 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -15,9 +14,9 @@ import pytest
 from packaging.version import Version
 
 from tests.interop.etcd_programs import program
-from tests.interop.processes import GO, Server, running
+from tests.interop.processes import GO, Server
 from tests.server.startup.storage import situation_of
-from trioetcd import NodeSettings, StartError, blocking
+from trioetcd import NodeSettings, StartError
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.backend.buckets import CLUSTER, MEMBERS
 from trioetcd.actors.backend.engine import MemoryEngine
@@ -350,33 +349,6 @@ def test_etcd_gets_no_entries_that_it_cannot_apply(run, member):
     assert run(*back, "3.5").status == 0
     continued_as(server, "etcd-3.5.1")
     assert seen(server) == before
-
-
-@pytest.mark.scheduled
-@pytest.mark.parametrize("step", ["quota remove", "remove the replicas"])
-def test_a_member_goes_back_once_its_quotas_or_replicas_are_removed(run, member, step, tmp_path):
-    server = member("trioetcd")
-    with blocking.open_client(url := f"http://{server.address}") as client:
-        client.put("limited/key", "value")
-        if step == "quota remove":
-            client.maintenance.set_quota("limited/", max_keys=1)
-        else:
-            with running("trioetcd", tmp_path / "r1", [f"--join={url}", "--replica"], name="r1"):
-                pass
-    server.stop()
-    back = "migrate", "--in-place", server.data_dir, "--back"
-    assert step in run(*back).err
-    server.start()
-    words = (
-        ["quota", "remove", "limited/"] if step == "quota remove" else ["member", "remove", "r1"]
-    )
-    ctl = [sys.executable, "-m", "trioetcd", "ctl", f"--endpoints={server.address}"]
-    subprocess.run([*ctl, *words], check=True)
-    server.stop()
-    done = run(*back, "--target-version=3.5")
-    assert (done.status, done.err) == (0, "")
-    continued_as(server, "etcd-3.5.1")
-    assert server.etcdctl("get", "limited/key").stdout == "limited/key\nvalue\n"
 
 
 def test_entries_that_releases_cannot_apply():

@@ -39,7 +39,7 @@ from trioetcd.actors.bolt.snapshot_file import open_database
 from trioetcd.actors.bolt.writer import BoltWriter
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import DOWNGRADE_KEY, VERSION_KEY, Membership
-from trioetcd.actors.cluster.v2_store import V2Store, read_v2_store, write_v2_store
+from trioetcd.actors.cluster.v2_store import HasV2Keys, V2Store, read_v2_store, write_v2_store
 from trioetcd.actors.cluster.versions import Version, parse_version
 from trioetcd.actors.raft.core.configuration import Configuration
 from trioetcd.actors.raft.types import (
@@ -66,11 +66,16 @@ _VERSION, _ATTRIBUTES = FIELDS["cluster_version_set"], FIELDS["cluster_member_at
 _KNOWN = frozenset({*FIELDS.values(), DOWNGRADE_VERSION_TEST}) - {FIELDS["ID"], FIELDS["v2"]}
 
 
+_NEW_SNAPSHOT = "then restart etcd with --snapshot-count=1, put two keys and stop it"
 _V2_IN_LOG = (
-    "the log holds requests for keys of the v2 API ({}), which trioetcd cannot keep: start etcd, "
-    "list the remaining keys with `ETCDCTL_API=2 etcdctl ls --recursive --sort`, and remove them; "
-    "then restart etcd with --snapshot-count=1, put two keys and stop it, so that a snapshot "
-    "replaces the old log entries"
+    "the log holds requests for keys of the v2 API ({}), which trioetcd cannot keep: stop the "
+    "programs that use that API, start etcd, list the remaining keys with `ETCDCTL_API=2 etcdctl "
+    "ls --recursive --sort`, write those that are needed with the v3 API, and remove them all; "
+    f"{_NEW_SNAPSHOT}, so that a snapshot replaces the old log entries"
+)
+_ADD_AGAIN = (
+    "if the other members have a leader, remove this member, and add it again with an empty data "
+    "directory; otherwise keep its files"
 )
 
 
@@ -96,7 +101,7 @@ def read_member(disk: Disk, wal: str, snap: str) -> StoppedMember:
 
     Raises:
         CannotMove: it has what trioetcd cannot keep, or files that do not fit together.
-        BoltCorrupt, LogCorrupt, SegmentsBroken, HasV2Keys, OSError
+        BoltCorrupt, LogCorrupt, SegmentsBroken, OSError
     """
     recovered = recover(disk, wal, snap)
     start = SnapshotMetadata() if recovered.snapshot is None else recovered.snapshot.metadata
@@ -105,8 +110,7 @@ def read_member(disk: Disk, wal: str, snap: str) -> StoppedMember:
     if index > last:
         raise CannotMove(
             f"{database} includes log entry {index}, but {wal} ends at {last}: a part of the log "
-            "is lost; if the other members have a leader, add this one again with an empty data "
-            "directory; otherwise keep its files"
+            f"is lost; {_ADD_AGAIN}"
         )
     state = recovered.hard_state
     applied = recovered.entries[: index - start.index]
@@ -116,6 +120,8 @@ def read_member(disk: Disk, wal: str, snap: str) -> StoppedMember:
         later.version = members.version
         for entry in recovered.entries[len(applied) :]:
             _check(entry, later)
+    except HasV2Keys as error:
+        raise CannotMove(f"{error}; {_NEW_SNAPSHOT}, so that it saves a new snapshot") from error
     except (DecodeError, Malformed) as error:
         raise CannotMove(f"{wal} has an entry that trioetcd cannot apply: {error}") from error
     return StoppedMember(
@@ -147,8 +153,7 @@ def _database(disk: Disk, snap: str, start: int) -> tuple[str, int]:
             return path, found
     raise CannotMove(
         f"{snap}/db includes log entry {found}, but the log begins after {start}: a file is "
-        "missing or was replaced; if the other members have a leader, add this one again with an "
-        "empty data directory; otherwise keep its files"
+        f"missing or was replaced; {_ADD_AGAIN}"
     )
 
 

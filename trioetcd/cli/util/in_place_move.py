@@ -16,7 +16,6 @@ from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME
 from trioetcd.actors.bolt.reader import BoltCorrupt
 from trioetcd.actors.cluster.member import format_id
-from trioetcd.actors.cluster.v2_store import HasV2Keys
 from trioetcd.actors.cluster.versions import cluster_version_of, is_below
 from trioetcd.actors.raft.types import HardState
 from trioetcd.actors.snapshot import files
@@ -67,7 +66,7 @@ def move(task: Move, disk: Disk, open_engine: Callable[[Path], Engine]) -> str:
         else:
             _check_log(disk, places(data_dir, task.wal_dir)[1])
             said = (_to_etcd if task.back else _to_trioetcd)(task, disk, exchange, open_engine)
-    except (CannotMove, HasV2Keys, BoltCorrupt, LogCorrupt, SegmentsBroken) as error:
+    except (CannotMove, BoltCorrupt, LogCorrupt, SegmentsBroken) as error:
         raise CommandFailed(str(error)) from error
     except OSError as error:
         raise CommandFailed(f"{error.filename or data_dir}: {reason(error)}") from error
@@ -80,9 +79,9 @@ def _elsewhere(data_dir: str, wal_dir: str) -> str:
         return ""
     if os.path.ismount(wal_dir):
         raise CommandFailed(
-            f"{wal_dir} is a mount point, so it cannot be renamed: mount the volume one level "
-            "higher and set --wal-dir to a directory inside it, or replace the member with a new "
-            "one"
+            f"{wal_dir} is a mount point, so it cannot be renamed: while the member is stopped, "
+            "move the log's files into a subdirectory and set --wal-dir to that directory, "
+            "or replace the member with a new one if the other members have a leader"
         )
     return wal_dir.rstrip("/")
 

@@ -131,7 +131,8 @@ def _v2(members: list[str]) -> Iterator[Finding]:
             "the cluster holds keys of the v2 API, which trioetcd cannot keep",
             f"shown by {', '.join(members)}",
             (
-                "# list them: ETCDCTL_API=2 etcdctl ls --recursive --sort",
+                "# stop the programs that use that API",
+                "# list the keys: ETCDCTL_API=2 etcdctl ls --recursive --sort",
                 "# write those that are needed with the v3 API, then remove them all",
             ),
         )

@@ -1,0 +1,1 @@
+"""Risky advice that needs real files or etcd, followed while clients write."""
