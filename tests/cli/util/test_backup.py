@@ -15,8 +15,10 @@ import pytest
 import trio
 
 from tests.actors.backup.world import World
+from tests.cli.ctl.doctor.advice.reader import run_util
 from tests.interop.etcd_programs import program
 from tests.polling import until
+from tests.writing import expect_keys, under_writes
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backup import retention, shipping
 from trioetcd.actors.backup.layout import SNAPSHOT, Position
@@ -26,6 +28,7 @@ from trioetcd.client import put
 from trioetcd.errors import Compacted, EtcdError
 from trioetcd.server.offline import archive_replay
 from trioetcd.server.offline.archive_replay import Target
+from trioetcd.testing.member import EPOCH_SECONDS
 from trioetcd.wire.pb import etcdserverpb as pb
 
 LAST = 12  # the revision of a transaction; each one before it is a put, a second after the other
@@ -531,3 +534,42 @@ async def test_the_first_moment_of_a_restored_cluster_is_restored(run, world, re
 )
 def test_a_replay_begins_at_a_snapshot_with_nothing_from_after_its_target(target, is_allowed):
     assert target.allows(Position(index=20, term=2, revision=10, time=0, request="")) == is_allowed
+
+
+@pytest.mark.scheduled
+async def test_the_revision_that_stands_in_for_a_time_lacks_only_what_is_announced(
+    capsys, tmp_path
+):
+    """A crash loses the time at which a role was added.  The restore asks for a time after it."""
+    command = "backup", "restore", f"{tmp_path}/archive", f"--data-dir={tmp_path}/data"
+    earlier = set()
+
+    async def play(world):
+        [member] = world.cluster.members
+        member.has_battery = True
+        async with world.client() as client:
+            async with under_writes(client) as written:
+                await trio.sleep(1)
+            earlier.update(written)
+            await trio.sleep(3)
+            world.executor.state = "down"
+            await client.auth.add_role("late")
+            await trio.sleep(3)
+            moment = format_time(EPOCH_SECONDS + trio.current_time())
+            member.kill()
+            await trio.sleep(3)
+            world.executor.state = "up"
+            member.boot()
+            await trio.sleep(5)
+            async with under_writes(client):
+                await trio.sleep(3)
+                assert run_util(*command, f"--at={moment}") == 1
+                said = capsys.readouterr().err
+                assert "which gives up the changes of the users and roles since that" in said
+                [revision] = re.findall(r"revision (\d+), so restore to that revision", said)
+                assert run_util(*command, f"--revision={revision}") == 0
+
+    await trio.to_thread.run_sync(partial(World(tmp_path / "archive").run, 1, play, members=1))
+    async with open_node(NodeSettings(data_dir=tmp_path / "data")) as node, node.client() as client:
+        await expect_keys(client, earlier)
+        assert not await client.auth.roles()

@@ -205,7 +205,7 @@ class Replay:
             raise BackupError(
                 f"the {changed} changed around that time, but the backup does not record exactly "
                 f"when; the keys were at revision {store.revision}, so restore to that revision "
-                "instead"
+                f"instead, which gives up the changes of the {changed} since that revision"
             )
 
     def _entries_left(self, target: Target) -> int:

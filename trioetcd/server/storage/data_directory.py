@@ -93,7 +93,8 @@ class DataDirectory:
                 raise StartError(
                     f"{paths.snap}/db is a database of etcd itself: convert etcd's directory with "
                     f"`{migration_of(paths.root, paths.wal)}`; if the file is a snapshot, "
-                    "use `trioetcd util snapshot restore` and a new directory"
+                    "use `trioetcd util snapshot restore` and a new directory, which gives up all "
+                    "writes that the snapshot lacks"
                 )
             if self._lock is None:
                 for directory in (paths.root, paths.member):

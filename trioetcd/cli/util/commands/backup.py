@@ -252,8 +252,8 @@ def run_restore(invocation: Invocation) -> None:
     if len(members) > 1 and isinstance(request.moment, Ago):
         raise Misused(
             f"--at {parsed.text('at')} is relative, so each member would restore a different "
-            "point: restore one member and start the others with --join, or give every member the "
-            "same --revision"
+            "point: restore one member with only itself in --initial-cluster and start the others "
+            "with --join and empty data directories, or give every member the same --revision"
         )
     with (
         unwinding_on_signals(),
@@ -311,7 +311,8 @@ def _bump(found: Restored, members: list[int], given: int | None) -> int:
             raise CommandFailed(
                 "members with these names and this token were already restored, and wrote history "
                 f"{chain.history.id}: add this member to their cluster with --join and --replace, "
-                "or restore all members with a new --initial-cluster-token"
+                "or restore all members with a new --initial-cluster-token, which gives up the "
+                "writes of that history"
             )
     # In whole steps, so that the result stays the same while the old cluster writes on.
     return BUMP * math.ceil((newest - revision) / BUMP + 0.5)
