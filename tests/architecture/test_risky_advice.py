@@ -27,13 +27,13 @@ def source_of(test_id: str) -> str:
     return ast.unparse(test)
 
 
-def test_each_entry_names_its_test_or_its_reason():
+def test_each_entry_names_its_test():
     for entry in listed():
         is_valid = {
             "followed": entry.detail in STATES,
             "doctor": entry.path.startswith("trioetcd/cli/ctl/doctor/"),
             "tested": entry.kind == "tested" and entry.quote in source_of(entry.detail),
-            "argued": bool(entry.detail),
+            "offline": entry.kind == "offline" and entry.quote in source_of(entry.detail),
             "harmless": True,
         }
         assert is_valid[entry.kind], entry

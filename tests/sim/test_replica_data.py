@@ -24,6 +24,7 @@ from tests.sim.replicas import (
     run_scenario,
     settings_of,
 )
+from tests.writing import expect_keys, under_writes
 from trioetcd import NodeStopped, StartError
 from trioetcd.actors.backend.buckets import MEMBERS
 from trioetcd.actors.snapshot.actor import Retention
@@ -258,10 +259,17 @@ def test_an_embedded_replica_stops_and_does_not_start_when_its_voter_is_set_back
             async with embedded(cluster, "app", disk=disk):
                 pass
         assert disk.list(Paths.of(settings_of(cluster, "app")).wal)
-        async with embedded(cluster, "app", disk=MemoryDisk()) as node, node.client() as local:
+        async with (
+            library(cluster, cluster.members[0]) as voter,
+            under_writes(voter) as written,
+            embedded(cluster, "app", disk=MemoryDisk()) as node,
+            node.client() as local,
+        ):
             assert await local.text("a") != "the last copy"
-            async with library(cluster, cluster.members[0]) as voter:
-                assert await local.count("") == await voter.count("")
+            await expect_keys(local, set(written))
+            now = (await voter.put("b", "")).revision
+            here, there = [await one.get_prefix("", revision=now) for one in (local, voter)]
+            assert [*here] == [*there]
 
     run_scenario(play, members=1)
 

@@ -12,6 +12,7 @@ import trio
 
 from tests.client.conftest import cut_off
 from tests.client.recipes.schedule_workers import one_run, work
+from tests.writing import under_writes
 from trioetcd import MaybeApplied, NoAnswer, aio, open_node
 from trioetcd.testing import serve, simulate
 from trioetcd.wire.errors import Status
@@ -140,6 +141,23 @@ async def test_misuse_is_named(local):
     await local.put("job/last", "mine")
     with pytest.raises(ValueError, match="'job/last' is not the record"):
         await one_run(local)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["job", "another"])
+async def test_a_foreign_key_is_deleted_or_avoided_as_advised(local, name, autojump_clock):
+    async with under_writes(local):
+        for key in ("job/last", "job/last/year"):
+            await local.put(key, "mine")
+        advice = "'job/last' is not the record of a schedule: delete it, or give .* another name"
+        with pytest.raises(ValueError, match=advice):
+            await one_run(local)
+        if name == "job":
+            await local.delete("job/last")
+        async with await anext(local.schedule(name, 100)):
+            await trio.sleep(1)
+    assert await local.text("job/last/year") == "mine"
+    assert (await local.text("job/last") == "mine") == (name == "another")
 
 
 async def test_without_a_server_at_the_beginning_it_raises(autojump_clock):

@@ -10,6 +10,7 @@ import pytest
 import trio
 
 from tests.server.node.application import application, leave, stop
+from tests.writing import expect_keys, under_writes
 from trioetcd import NodeSettings, NodeStopped, StartError, errors, open_client
 from trioetcd.server.startup.disk_state import Condition, DiskState
 from trioetcd.server.startup.lobby import Lobby
@@ -151,9 +152,13 @@ async def test_one_process_grows_to_a_cluster_and_another_with_data_is_refused(a
         await trio.sleep(20)
         assert type(app.ends["b"]) is StartError
         assert "choose the cluster to keep" in str(app.ends["b"])
+        assert "and lose their own writes" in str(app.ends["b"])
         assert await app.text("c", "config/x") == "a"
-        app.wipe("b")
-        await app.serve("b")
+        async with app.nodes["c"].client() as client, under_writes(client) as written:
+            app.wipe("b")
+            await app.serve("b")
+        async with app.nodes["b"].client() as client:
+            await expect_keys(client, written)
         assert [await app.text(host, "config/x") for host in "abc"] == ["a"] * 3
 
 
@@ -179,10 +184,17 @@ async def test_a_joiner_continues_once_one_of_two_clusters_is_given_up(autojump_
         app.start("c")
         await trio.sleep(40)
         assert "keep the data of one cluster" in caplog.text
-        await app.stop("a")  # it gets the shared settings, too
-        await app.stop("b", wipe=True)
-        app.settings = shared
-        await app.serve("a", "b", wait_for="c")
+        assert "which gives up their writes" in caplog.text
+        async with (
+            open_client("http://a:2379", network=app.network.host("writer")) as client,
+            under_writes(client) as written,
+        ):
+            await app.stop("a")  # it gets the shared settings, too
+            await app.stop("b", wipe=True)
+            app.settings = lambda name: shared(name) | {"joinable": True}
+            await app.serve("a", "b", wait_for="c")
+        async with app.nodes["b"].client() as client:
+            await expect_keys(client, written)
         assert [await app.text(host, "config/x") for host in "abc"] == ["a"] * 3
 
 

@@ -135,6 +135,11 @@ class Site:
         self.acknowledged.add(key)
         return None
 
+    async def keep_writing(self, machine: Machine) -> None:
+        while True:
+            await self._write(machine)
+            await trio.sleep(RETRY_SECONDS)
+
     # -- Checks
 
     async def require_write(self, machine: Machine) -> None:

@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
+import re
+from functools import partial
+
 import pytest
 import trio
 
+from tests.architecture.risky_advice import ALERTS
+from tests.architecture.source import ROOT
 from tests.sim.cluster import until
 from tests.sim.operators.procedures import Operator
+from tests.sim.operators.simulation import run_production
 from tests.sim.operators.site import Machine, Site
-from tests.sim.operators.stories import cut, run_story, stop, wipe, without
+from tests.sim.operators.stories import cut, stop, wipe, without
 from tests.sim.restores import snapshot_of
 from trioetcd.server.healing.decision import rules
 from trioetcd.server.metrics.families import render
 from trioetcd.server.metrics.storage import different_data
+from trioetcd.testing.trace import Trace
+from trioetcd.wire.support.tasks import background_tasks
 
 
 def is_reported(site: Site) -> bool:
@@ -54,17 +62,25 @@ async def let_a_clone_vote(operator: Operator, site: Site, writes: int) -> Machi
 @pytest.mark.sweep("20")
 @pytest.mark.parametrize("writes", [3, 20])  # fewer or more than the clone's side
 def test_the_writes_of_a_clones_quorum_are_noticed_and_recovered(writes: int, monkeypatch):
+    trace: list[str] = []
+
     async def play(operator: Operator, site: Site) -> None:
         odd = await let_a_clone_vote(operator, site, writes)
-        await until(lambda: is_reported(site), 60)
+        async with background_tasks(*(partial(site.keep_writing, one) for one in site.machines)):
+            await until(lambda: is_reported(site), 60)
+            await trio.sleep(3)
         assert is_reported(site)
+        steps = "stop the writers,? and save a snapshot of every member before you replace any"
+        assert re.search(steps, "\n".join(trace))
+        assert re.search(steps, (ROOT / ALERTS).read_text(encoding="utf-8"))
+        snapshots = {one: await snapshot_of(site.cluster, one.member) for one in site.machines}
+        assert all(any(key in one for one in snapshots.values()) for key in site.acknowledged)
 
-        # The manual's remedy: save, compare, replace, and add what is missing.
+        # The manual's further steps: compare, replace, and add what is missing.
         kept = next(one for one in site.machines if one is not odd)
-        saved = await snapshot_of(site.cluster, odd.member)
         missing = await keys_of(site, odd) - await keys_of(site, kept)
         assert missing & site.acknowledged
-        assert all(key in saved for key in missing)
+        assert all(key in snapshots[odd] for key in missing)
         await wipe(odd)
         odd.configure(join=kept.member.settings.client_urls, replace=True)
         odd.start()
@@ -77,4 +93,4 @@ def test_the_writes_of_a_clones_quorum_are_noticed_and_recovered(writes: int, mo
 
     for rule in ("twin", "unlisted-url"):
         monkeypatch.setattr(rules, "RULES", without(rule, None))
-    run_story(play, 3)
+    run_production(1, 3, play, Trace(trace.append))
