@@ -56,7 +56,8 @@ from scripts.bench.servers import (
 
 WORKLOADS = ("ycsb-a", "ycsb-b", "ycsb-e", "ycsb-f", "kubernetes", "discovery", "locks")
 WRITES = ("puts", "transactions")
-KNOWN = (*WORKLOADS, "gets", *WRITES)
+RECONNECTING = ("past-watches", "prefix-watches", "connections", "keep-alives")
+KNOWN = (*WORKLOADS, "gets", *WRITES, *RECONNECTING)
 MIN_KEYS = 6000  # with fewer, some callers of the Kubernetes workload would have no node
 ORDINARY_RATE = 300  # operations a second
 FULL_SPEED = [Load(name) for name in WORKLOADS]

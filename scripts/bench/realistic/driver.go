@@ -107,10 +107,15 @@ func awaitStart() {
 	must(bufio.NewReader(os.Stdin).ReadString('\n'))
 }
 
-// newCallers returns callers that share a few clients, each of which uses all endpoints.
-func newCallers(count, clients int) []*caller {
+func clientConfig() clientv3.Config {
 	config := clientv3.Config{Endpoints: strings.Split(*endpoints, ","), DialTimeout: deadline}
 	config.Username, config.Password, _ = strings.Cut(*user, ":")
+	return config
+}
+
+// newCallers returns callers that share a few clients, each of which uses all endpoints.
+func newCallers(count, clients int) []*caller {
+	config := clientConfig()
 	callers := make([]*caller, count)
 	for number := range callers {
 		c := &caller{number: number, latencies: map[string][]float64{}}

@@ -14,6 +14,7 @@ import (
 
 	"go.etcd.io/etcd/clientv3"
 	"go.etcd.io/etcd/clientv3/concurrency"
+	pb "go.etcd.io/etcd/etcdserver/etcdserverpb"
 )
 
 type workload struct {
@@ -32,6 +33,15 @@ var workloads = map[string]workload{
 	"gets":         {100, 10, mix(100, get, put)},
 	"puts":         {100, 10, mix(0, get, put)},
 	"transactions": {100, 10, mix(0, get, replace)},
+
+	"past-watches":   {10, 10, pastWatches},
+	"prefix-watches": {10, 10, only(watchPrefix)},
+	"connections":    {10, 1, only(getOnNewConnection)},
+	"keep-alives":    {100, 10, keepAlives},
+}
+
+func only(operate operation) func([]*caller) operation {
+	return func([]*caller) operation { return operate }
 }
 
 // value returns random bytes, between half and one and a half times the mean size.
@@ -303,5 +313,55 @@ func locks(callers []*caller) operation {
 		atomic.AddInt32(&holders[name], -1)
 		check(mutex.Unlock(ctx))
 		return "lock"
+	}
+}
+
+// -- The steps of a client after a failover, each on its own
+
+const revisionsBehind = 10
+
+// createWatch opens a watch that stays open, and receives no event.
+func (c *caller) createWatch(options ...clientv3.OpOption) string {
+	key := fmt.Sprintf("/quiet/%x/", c.Int63())
+	response := <-c.Watch(context.Background(), key, append(options, clientv3.WithCreatedNotify())...)
+	if !response.Created || response.Canceled {
+		log.Fatalf("the watch of %s was not created: %v", key, response.Err())
+	}
+	return "watch"
+}
+
+func pastWatches(callers []*caller) operation {
+	past := must(callers[0].Get(context.Background(), "absent")).Header.Revision - revisionsBehind
+	return func(_ context.Context, c *caller) string { return c.createWatch(clientv3.WithRev(past)) }
+}
+
+func watchPrefix(_ context.Context, c *caller) string {
+	return c.createWatch(clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithProgressNotify())
+}
+
+func getOnNewConnection(ctx context.Context, c *caller) string {
+	config := clientConfig()
+	config.Endpoints = []string{config.Endpoints[c.Intn(len(config.Endpoints))]}
+	newcomer := caller{Client: must(clientv3.New(config))}
+	newcomer.revisionOf(ctx, c.record())
+	check(newcomer.Close())
+	return "get"
+}
+
+// keepAlives uses the streams directly, because the library renews only three times in a TTL.
+func keepAlives(callers []*caller) operation {
+	streams := make([]pb.Lease_LeaseKeepAliveClient, len(callers))
+	leases := make([]int64, len(callers))
+	concurrently(callers, func(c *caller) {
+		ctx := context.Background()
+		leases[c.number] = int64(must(c.Grant(ctx, 3600)).ID)
+		streams[c.number] = must(pb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(ctx))
+	})
+	return func(_ context.Context, c *caller) string {
+		check(streams[c.number].Send(&pb.LeaseKeepAliveRequest{ID: leases[c.number]}))
+		if must(streams[c.number].Recv()).TTL <= 0 {
+			log.Fatalf("lease %x has expired", leases[c.number])
+		}
+		return "renew"
 	}
 }
