@@ -27,6 +27,7 @@ from typing import NamedTuple
 from scripts.bench.clients import callers
 from scripts.bench.servers import ROOT, Server, checkout, find_etcd35, scratch_directory
 from tests.interop.etcd_programs import EXTRA
+from trioetcd.actors.cluster.versions import parse_version
 
 TASKS = 50
 
@@ -167,7 +168,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     options.operations = [one for one in known if any(w in one for w in options.words or [""])]
     if not options.operations:
         parser.error(f"the operations are {', '.join(known)}")
-    latest = max(EXTRA, key=lambda release: release.split(".")[:2], default=None)
+    latest = max(EXTRA, key=parse_version, default=None)
     options.etcd = find_etcd35() if latest is None else str(EXTRA[latest])
     if options.etcd is None:
         parser.error("there is no etcd: set TRIOETCD_EXTRA_ETCD")
