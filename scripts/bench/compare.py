@@ -30,7 +30,6 @@ when every watch has received every put.
 from __future__ import annotations
 
 import argparse
-import compileall
 import shutil
 import statistics
 import sys
@@ -50,6 +49,7 @@ from scripts.bench.servers import (  # noqa: E402
     PLAIN,
     Server,
     commands,
+    compared,
     find_etcd35,
     scratch_directory,
 )
@@ -66,12 +66,10 @@ __all__ = ["Server", "commands", "find_etcd35", "scratch_directory"]  # for othe
 
 def main() -> None:
     options = parse_arguments()
-    for package in ("trioetcd", "actors", "wire"):  # as an installation has them
-        compileall.compile_dir(ROOT / package, quiet=1)
     with ExitStack() as stack:
         scratch = Path(stack.enter_context(scratch_directory(options.directory)))
         servers, spoken = [], security(options.tls, scratch)
-        for name, command in commands(options).items():
+        for name, command in compared(options, scratch).items():
             home = scratch / name
             home.mkdir()
             its_own = Security() if name == PLAIN else spoken
@@ -143,6 +141,9 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--warm-up", type=float, default=10, help="seconds per shape, for PyPy")
     parser.add_argument("--generator", default="h2load", help="what sends calls, e.g. grpcload")
     parser.add_argument("--only", help="comma separated names of servers to run")
+    parser.add_argument(
+        "--baseline", default="", help="a commit to compare with; Go runs only if --only names it"
+    )
     options = parser.parse_args()
     if PLAIN in (options.only or "").split(",") and not options.tls:
         parser.error(f"{PLAIN} is for runs with --tls")

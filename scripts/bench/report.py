@@ -1,8 +1,8 @@
-"""Measure every figure of docs/performance.md, with this Python and the newest etcd.
+"""Run the benchmarks that repeat one request, with this Python and the newest etcd.
 
     TRIOETCD_EXTRA_ETCD=/path/to/etcd python scripts/bench.py report
 
-It runs the other benchmarks one after another, and needs an otherwise idle machine.  etcd's program
+It runs these benchmarks one after another, and needs an otherwise idle machine.  etcd's program
 `benchmark` must be next to that etcd.
 """
 

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import argparse
+import compileall
 import json
+import os
+import platform
 import re
 import shutil
 import signal
 import socket
 import subprocess
 import sys
+import sysconfig
 import tempfile
 import time
 from collections.abc import Iterator
@@ -199,6 +203,14 @@ def find_etcd35() -> str | None:
     return None
 
 
+def environment() -> str:
+    """The first line of the results.  Our members and the baseline's run on this same Python."""
+    flags = sysconfig.get_config_var("CONFIG_ARGS") or ""
+    build = "with" if "--enable-optimizations" in flags else "without"
+    python = f"{platform.python_implementation()} {platform.python_version()}"
+    return f"Members run on {python}, built {build} --enable-optimizations; {os.cpu_count()} cores"
+
+
 def commands(options: argparse.Namespace) -> dict[str, list[str]]:
     """How to start each server; PLAIN only if `--only` names it."""
     ours = [sys.executable, "-m", "trioetcd", "serve"]
@@ -234,14 +246,24 @@ def add_server_options(parser: argparse.ArgumentParser) -> None:
 
 
 def compared(options: argparse.Namespace, scratch: Path) -> dict[str, list[str]]:
-    """How to start each server: those of Go, then the baseline, then ours."""
+    """How to start each server: those of Go, then the baseline, then ours.  Prints the Python."""
     found = commands(options)
+    print(environment(), flush=True)
+    _compile(ROOT)
     if not options.baseline:
         return found
     ours = found.pop("trioetcd")
-    baseline = ["env", f"--chdir={checkout(options.baseline, scratch)}", *ours]
+    tree = checkout(options.baseline, scratch)
+    _compile(tree)
+    baseline = ["env", f"--chdir={tree}", *ours]
     go = found if options.only else {}
     return {**go, options.baseline.replace("/", "-"): baseline, "trioetcd": ours}
+
+
+def _compile(tree: Path) -> None:
+    """Write the bytecode, as an installation does.  Compiling costs a member time and memory."""
+    for package in ("trioetcd", "actors", "wire"):
+        compileall.compile_dir(tree / package, quiet=2)
 
 
 def checkout(commit: str, parent: Path) -> Path:

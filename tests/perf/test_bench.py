@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import platform
+import sys
 from pathlib import Path
 
 import pytest
 
 from scripts.bench.compare import main, parse_arguments, ratios_to_go, ratios_to_plain
-from scripts.bench.servers import PLAIN, Server, commands
+from scripts.bench.servers import PLAIN, Server, commands, compared
 
 
 def started(monkeypatch: pytest.MonkeyPatch, *arguments: str) -> set[str]:
@@ -22,6 +24,16 @@ def test_what_is_not_installed_is_left_out(monkeypatch: pytest.MonkeyPatch):
     assert names == {"go-3.5.1", "go-3.7.1", "trioetcd"}
     with pytest.raises(SystemExit, match="not installed: pypy"):
         started(monkeypatch, "--only=trioetcd,pypy")
+
+
+def test_the_baseline_runs_on_the_same_python_which_is_printed(monkeypatch, capsys, tmp_path):
+    monkeypatch.setattr("scripts.bench.servers.ROOT", tmp_path)
+    monkeypatch.setattr("scripts.bench.servers.checkout", lambda commit, parent: parent / commit)
+    monkeypatch.setattr("sys.argv", ["bench.py", "--baseline=old"])
+    ours = [sys.executable, "-m", "trioetcd", "serve"]
+    old = ["env", f"--chdir={tmp_path / 'old'}", *ours]
+    assert compared(parse_arguments(), tmp_path) == {"old": old, "trioetcd": ours}
+    assert f" {platform.python_version()}, built " in capsys.readouterr().out
 
 
 def test_the_plain_server_must_be_named(monkeypatch: pytest.MonkeyPatch):
@@ -66,6 +78,6 @@ def test_snapshots_are_saved_and_restored_by_each_server(
     small = ["--scale=0.0001", "--rounds=1", "--only=go-3.4.23,trioetcd", f"--directory={tmp_path}"]
     monkeypatch.setattr("sys.argv", ["bench.py", "snapshots", *small])
     main()
-    rows = [row.split() for row in capsys.readouterr().out.splitlines()]
+    _, *rows = [row.split() for row in capsys.readouterr().out.splitlines()]
     assert [row[:3] for row in rows] == [["save", "s", "go-3.4.23"], ["restore", "s", "go-3.4.23"]]
     assert all(float(row[-1].removesuffix("x")) > 0 for row in rows)

@@ -21,7 +21,6 @@ sync takes 2 ms more, as on a cloud disk.
 from __future__ import annotations
 
 import argparse
-import compileall
 import time
 from contextlib import ExitStack, nullcontext
 from dataclasses import replace
@@ -46,7 +45,6 @@ from scripts.bench.realistic.driver import (
 )
 from scripts.bench.realistic.tables import summary, table
 from scripts.bench.servers import (
-    ROOT,
     Server,
     add_server_options,
     commands,
@@ -86,9 +84,6 @@ def main(arguments: list[str]) -> None:
         scratch = Path(directory)
         driver = Driver.build(scratch, options.keys)
         found = compared(options, scratch)
-        for tree in (ROOT, scratch / "checkout"):
-            for package in ("trioetcd", "actors", "wire"):  # as an installation has them
-                compileall.compile_dir(tree / package, quiet=2)
         for members in [options.members] if options.members else DEFAULT_LOADS:
             compare(found, members, scratch, driver, options)
     print(f"\nThe benchmark took {time.monotonic() - began:.0f} s.")
