@@ -151,6 +151,7 @@ class Server:
 
     def forget(self) -> None:
         """Begin anew at the next start."""
+        self._signal(signal.SIGKILL)  # etcd's leader would spend seconds on a handover
         self.stop()
         for data in self.home.glob("data-*"):
             shutil.rmtree(data)

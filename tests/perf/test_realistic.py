@@ -76,23 +76,6 @@ def test_the_table_has_medians_and_the_ratios_of_the_rounds():
     ]
 
 
-def test_the_summary_has_the_measured_rows_and_a_column_for_each_deployment():
-    def server(rate, cpu):
-        return Server("any", [], Path(), figures={"locks rate": [rate], "ycsb-a@300 cpu": [cpu]})
-
-    deployments = {
-        "zones": [server(1000, 0.4), server(1, 1), server(1500, 0.5)],
-        "loopback": [server(2000, 0.2), server(1, 1), server(1000, 0.3)],
-    }
-    assert list(tables.summary(deployments)) == [
-        "| Figure | Zones | Loopback |",
-        "|---|---|---|",
-        "| CPU time of all members, at 300 calls a second | 50 % of a core (1.25) "
-        "| 30 % of a core (1.50) |",
-        "| Locks a second | 1,500 (1.50) | 1,000 (0.50) |",
-    ]
-
-
 @pytest.mark.parametrize(
     ("arguments", "delays"),
     [

@@ -22,7 +22,8 @@ from __future__ import annotations
 
 import argparse
 import time
-from contextlib import ExitStack, nullcontext
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -43,7 +44,7 @@ from scripts.bench.realistic.driver import (
     authenticating,
     measuring_cpu,
 )
-from scripts.bench.realistic.tables import summary, table
+from scripts.bench.realistic.tables import table
 from scripts.bench.servers import (
     Server,
     add_server_options,
@@ -98,17 +99,15 @@ def compare(
 ) -> None:
     """Measure clusters of one size in each deployment, and print the tables."""
     loads = options.loads or DEFAULT_LOADS[3 if members >= 3 else 1]
-    measured: dict[str, list[Server]] = {}
     for deployment in options.deployments:
-        servers = measured[deployment.name] = [
+        servers = [
             Server(name, command, scratch / f"{name}-{members}-{deployment.name}", members)
             for name, command in found.items()
         ]
-        measure(servers, deployment, loads, driver, options)
         print(f"\nMembers: {members}, keys: {options.keys:,}, {deployment}\n")
-        print("\n".join(table(servers, loads)), flush=True)
-    if members > 1 and len(found) > 1:
-        print("", *summary(measured), sep="\n", flush=True)
+        with running(servers, deployment, driver):
+            for row in table(servers, measure(servers, loads, driver, options)):
+                print(row, flush=True)
 
 
 def parse_arguments(arguments: list[str]) -> argparse.Namespace:
@@ -159,33 +158,37 @@ def parse_deployments(names: str) -> list[Deployment]:
         raise argparse.ArgumentTypeError(f"there is no deployment {unknown.args[0]}") from None
 
 
-def measure(
-    servers: list[Server],
-    deployment: Deployment,
-    loads: list[Load],
-    driver: Driver,
-    options: argparse.Namespace,
-) -> None:
-    """Start and fill the servers, and note the figures of all loads in them."""
-    with ExitStack() as running:
+@contextmanager
+def running(servers: list[Server], deployment: Deployment, driver: Driver) -> Iterator[None]:
+    """Start and fill the servers, and remove them after the block."""
+    with ExitStack() as stack:
         for server in servers:
             server.home.mkdir()
             if deployment.sync_delay:
                 server.command = [*delaying_syncs(deployment.sync_delay), *server.command]
             if deployment.round_trip:
                 routes = server.route_through_relay()
-                running.enter_context(relaying(routes, deployment.round_trip, server.home))
-            running.callback(server.forget)
+                stack.enter_context(relaying(routes, deployment.round_trip, server.home))
+            stack.callback(server.forget)
             server.start()
             driver.fill(server)
-        if IDLE in loads:
-            measure_idle(servers)
-        for server in servers:
-            driver.run(server, WARM_UP, WARM_UP_SECONDS)
-            if any(load.has_user for load in loads):
-                add_user(server)
-        for compared_loads in side_by_side(loads):
-            measure_in_turn(servers, compared_loads, driver, options)
+        yield
+
+
+def measure(
+    servers: list[Server], loads: list[Load], driver: Driver, options: argparse.Namespace
+) -> Iterator[Load]:
+    """Note the figures of the loads in the servers, and yield each load when it is complete."""
+    if IDLE in loads:
+        measure_idle(servers)
+        yield IDLE
+    for server in servers:
+        driver.run(server, WARM_UP, WARM_UP_SECONDS)
+        if any(load.has_user for load in loads):
+            add_user(server)
+    for compared_loads in side_by_side(loads):
+        measure_in_turn(servers, compared_loads, driver, options)
+        yield from compared_loads
 
 
 def side_by_side(loads: list[Load]) -> list[list[Load]]:

@@ -1,47 +1,20 @@
-"""The Markdown tables of docs/performance.md and of the README, from the servers' figures."""
+"""The Markdown tables of docs/performance.md, from the servers' figures."""
 
 from __future__ import annotations
 
 import statistics
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator
 
 from scripts.bench.compare import ratio
 from scripts.bench.realistic.driver import FAILOVERS, IDLE, Load
 from scripts.bench.servers import Server
 
-_MILLISECONDS, _CORES, _RATE = (1000, "{:.1f} ms"), (100, "{:.0f} % of a core"), (1, "{:,.0f}")
-SUMMARY = {  # by the name of each figure: the title of its row, its factor and its format
-    "ycsb-a@300 get median": ("Median latency of a get, at 300 calls a second", *_MILLISECONDS),
-    "ycsb-a@300 put median": ("Median latency of a put, at 300 calls a second", *_MILLISECONDS),
-    "ycsb-a@300 cpu": ("CPU time of all members, at 300 calls a second", *_CORES),
-    "kubernetes rate": ("Kubernetes, operations a second", *_RATE),
-    "discovery rate": ("Service discovery, operations a second", *_RATE),
-    "locks rate": ("Locks a second", *_RATE),
-    "ycsb-a rate": ("Half gets and half puts (YCSB A), calls a second", *_RATE),
-    "ycsb-b rate": ("Mostly gets (YCSB B), calls a second", *_RATE),
-}
 
+def table(servers: list[Server], loads: Iterable[Load]) -> Iterator[str]:
+    """Yield Markdown: the median of the rounds, and in brackets its ratio to the first server.
 
-def summary(deployments: Mapping[str, list[Server]]) -> Iterator[str]:
-    """Yield the README's table, with a column for each deployment and the rows that were measured.
-
-    A cell has the figure of the last server, and in brackets its ratio to that of the first.
+    Each load's rows are yielded before the next load is taken from `loads`.
     """
-    yield f"| Figure | {' | '.join(name.capitalize() for name in deployments)} |"
-    yield "|---" * (1 + len(deployments)) + "|"
-    for name, (title, factor, form) in SUMMARY.items():
-        cells = [
-            f"{form.format(factor * statistics.median(ours.figures[name]))} "
-            f"({ratio(ours.figures[name], etcd.figures[name]):.2f})"
-            for etcd, *_, ours in deployments.values()
-            if name in ours.figures
-        ]
-        if cells:
-            yield f"| {title} | {' | '.join(cells)} |"
-
-
-def table(servers: list[Server], loads: list[Load]) -> Iterator[str]:
-    """Yield Markdown: the median of the rounds, and in brackets its ratio to the first server."""
     yield f"| Load | Figure | {' | '.join(server.name for server in servers)} |"
     yield "|---" * (2 + len(servers)) + "|"
     for load in loads:
@@ -54,7 +27,7 @@ def table(servers: list[Server], loads: list[Load]) -> Iterator[str]:
         if load.workload in FAILOVERS:
             cells = [f"{sum(server.figures[f'{load} leases lost']):.0f}" for server in servers]
             yield f"| {load} | Leases lost in all rounds | {' | '.join(cells)} |"
-        if load.has_user and not load.rate and Load(load.workload) in loads:
+        if load.has_user and not load.rate and f"{load.workload} rate" in servers[0].figures:
             shares = [
                 ratio(server.figures[f"{load} rate"], server.figures[f"{load.workload} rate"])
                 for server in servers
