@@ -55,7 +55,7 @@ class Abstainer:
     def propose_conf_change(self, change: AnyConfChange) -> int:
         raise NoLeader(_WHY)
 
-    def read_index(self, token: int) -> None:
+    def read_index(self, token: int, now: float) -> None:
         raise NoLeader(_WHY)
 
     def transfer_leadership(self, to: NodeID, now: float) -> None:

@@ -111,7 +111,7 @@ class Candidate:
     def propose_conf_change(self, change: AnyConfChange) -> int:
         raise NoLeader(f"an election is under way in term {self._raft.term}")
 
-    def read_index(self, token: int) -> None:
+    def read_index(self, token: int, now: float) -> None:
         raise NoLeader(f"an election is under way in term {self._raft.term}")
 
     def transfer_leadership(self, to: NodeID, now: float) -> None:

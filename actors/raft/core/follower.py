@@ -43,6 +43,10 @@ class Follower:
 
     @property
     def deadline(self) -> float:
+        return min(self._election_deadline, self.replica_reads.deadline)
+
+    @property
+    def _election_deadline(self) -> float:
         raft = self._raft
         if not raft.may_campaign:
             # A replica holds no election, but its clients must learn that the leader is gone.
@@ -53,11 +57,14 @@ class Follower:
         return self.election_at
 
     def wake(self, now: float) -> None:
-        """Start an election if its time has come; etcd-io/raft `tickElection`."""
+        """Handle overdue reads, and start an election if it is due; etcd-io/raft `tickElection`."""
+        self.replica_reads.wake(now)
+        if now < self._election_deadline:
+            return
         if self._told_to_campaign and self._raft.may_campaign:
             self._raft.terms.campaign(now, transfer=True)
             return
-        late = now - self.deadline
+        late = now - self._election_deadline
         grace = self._raft.config.heartbeat_interval
         alone = self._raft.configuration.is_alone(self._raft.id)
         if late > grace and not self._grace_given and not alone:
@@ -93,10 +100,10 @@ class Follower:
         self._send_proposal([Entry(change.entry_type, 0, 0, change.marshal())])
         return 0
 
-    def read_index(self, token: int) -> None:
+    def read_index(self, token: int, now: float) -> None:
         if self._raft.configuration.is_replica(self._raft.id):
             self._known_leader()
-            self.replica_reads.ask(token)
+            self.replica_reads.ask(token, now)
             return
         # With the term the request is proof, too; see `LeaderReads.requested`.
         term = self._raft.term
@@ -148,7 +155,7 @@ class Follower:
                 if self.deadline <= now:
                     self.wake(now)
             case MessageType.READ_INDEX_REPLY:
-                self.replica_reads.responded(message)
+                self.replica_reads.responded(message, now)
                 if message.hint != LAST_INDEX:
                     self._raft.answer_read(message.context, message.index)
             case MessageType.READ_INDEX if message.hint == LAST_INDEX:

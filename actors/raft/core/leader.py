@@ -199,7 +199,7 @@ class Leader:
         if self.transferring_to != NO_NODE:
             raise ProposalDropped(f"the leadership is passing to {self.transferring_to:x}")
 
-    def read_index(self, token: int) -> None:
+    def read_index(self, token: int, now: float) -> None:
         self._reads.rounds.add(self._raft.id, token)
 
     def transfer_leadership(self, to: NodeID, now: float) -> None:

@@ -173,7 +173,7 @@ class Raft:
             TooManyReads: too many reads wait already.
         """
         token = self._last_token + 1
-        self.role_state.read_index(token)
+        self.role_state.read_index(token, now)
         self._last_token = token
         return token
 

@@ -8,6 +8,7 @@ from tests.actors.raft.cluster import Cluster
 from tests.actors.raft.messages import T, led_by_1, led_in_term_8, step
 from tests.actors.raft.simulation import Schedule
 from trioetcd.actors.raft.core.errors import NoLeader
+from trioetcd.actors.raft.core.replica_reads import MAX_REQUESTS, OVERDUE_SECONDS
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType, Message, MessageType
 from trioetcd.wire.replica_ids import replica_id
 
@@ -63,7 +64,43 @@ def test_a_partitioned_replica_forgets_the_leader_and_refuses_reads(last):
 def test_the_leader_is_asked_after_a_request_without_a_result():
     cluster = warmed_up()
     cluster.crash(3)
-    assert [is_answered(cluster) for _ in range(3)] == [False, True, True]
+    token = cluster.read(REPLICA)
+    cluster.run(0.9 * OVERDUE_SECONDS)
+    assert token not in cluster.members[REPLICA].answered
+    cluster.run(0.2 * OVERDUE_SECONDS)
+    assert token in cluster.members[REPLICA].answered
+    assert [is_answered(cluster) for _ in range(2)] == [True, True]
+
+
+@pytest.mark.parametrize("count", [2, MAX_REQUESTS + 1])
+def test_overlapping_requests_are_answered_without_the_leader(count: int):
+    cluster = warmed_up()
+    tokens = [cluster.read(REPLICA) for _ in range(count)]
+    assert {message.to for message in cluster.network} == {2, 3}
+    cluster.settle()
+    assert list(cluster.members[REPLICA].answered)[1:] == tokens[-MAX_REQUESTS:]
+
+
+def test_a_lost_request_is_not_overdue_once_a_later_one_is_answered():
+    cluster = warmed_up()
+    cluster.read(REPLICA)
+    cluster.network.clear()
+    assert is_answered(cluster)
+    assert cluster[REPLICA].deadline > cluster.now + OVERDUE_SECONDS
+
+
+def test_requests_that_wait_for_an_uncommitted_entry_ask_the_leader_once():
+    cluster = warmed_up()
+    cluster.cut = {(2, 1), (3, 1)}
+    cluster.propose(1, b"a")
+    cluster.settle()
+    tokens = [cluster.read(REPLICA) for _ in range(3)]
+    cluster.settle()
+    raft, later = cluster[REPLICA], cluster.now + OVERDUE_SECONDS
+    raft.wake(later)
+    assert [(message.to, message.context) for message in raft.ready().messages] == [(1, tokens[-1])]
+    raft.read_index(later)
+    assert [message.to for message in raft.ready().messages] == [2, 3]
 
 
 def test_the_leader_is_asked_at_once_if_a_follower_is_unreachable():
@@ -80,7 +117,8 @@ def test_a_response_is_forgotten_when_its_sender_is_reported():
     cluster.cut = {(1, REPLICA)}
     cluster.propose(1, b"a")
     cluster.settle()
-    assert not is_answered(cluster)  # it has a quorum, and waits for the entry
+    for _ in range(2):
+        assert not is_answered(cluster)  # it has a quorum, and waits for the entry
     cluster.act(REPLICA, lambda raft: raft.report_unreachable(3))
     cluster.settle()
     cluster.heal()
@@ -161,9 +199,10 @@ def test_a_read_is_answered_once_and_the_leader_is_asked_once():
     raft = cluster[REPLICA]
     raft.applied(raft.log.applied)
     assert raft.ready() is None
-    for expected in ([2, 3], [2, 3, 1]):
-        raft.read_index(cluster.now)
-        assert [(m.to, m.term) for m in raft.ready().messages] == [(to, 8) for to in expected]
+    raft.read_index(cluster.now)
+    assert [(m.to, m.term) for m in raft.ready().messages] == [(2, 8), (3, 8)]
+    raft.wake(cluster.now + OVERDUE_SECONDS)
+    assert [(m.to, m.term) for m in raft.ready().messages] == [(1, 8)]
     raft.report_unreachable(3)
     assert raft.ready() is None
 
