@@ -35,7 +35,7 @@ var workloads = map[string]workload{
 	"transactions": {100, 10, mix(0, get, replace)},
 
 	"past-watches":   {10, 10, pastWatches},
-	"prefix-watches": {10, 10, only(watchPrefix)},
+	"prefix-watches": {10, 10, prefixWatches},
 	"connections":    {10, 1, only(getOnNewConnection)},
 	"keep-alives":    {100, 10, keepAlives},
 }
@@ -330,13 +330,20 @@ func (c *caller) createWatch(options ...clientv3.OpOption) string {
 	return "watch"
 }
 
-func pastWatches(callers []*caller) operation {
-	past := must(callers[0].Get(context.Background(), "absent")).Header.Revision - revisionsBehind
-	return func(_ context.Context, c *caller) string { return c.createWatch(clientv3.WithRev(past)) }
+// creatingWatches opens the streams first, because the library logs in again for each stream.
+func creatingWatches(callers []*caller, options ...clientv3.OpOption) operation {
+	concurrently(callers, func(c *caller) { c.createWatch() })
+	return func(_ context.Context, c *caller) string { return c.createWatch(options...) }
 }
 
-func watchPrefix(_ context.Context, c *caller) string {
-	return c.createWatch(clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithProgressNotify())
+func pastWatches(callers []*caller) operation {
+	revision := must(callers[0].Get(context.Background(), "absent")).Header.Revision
+	return creatingWatches(callers, clientv3.WithRev(revision-revisionsBehind))
+}
+
+func prefixWatches(callers []*caller) operation {
+	return creatingWatches(
+		callers, clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithProgressNotify())
 }
 
 func getOnNewConnection(ctx context.Context, c *caller) string {
