@@ -67,7 +67,7 @@ from trioetcd.server.node.duties.compactor import ByAge, ByCount, Policy
 from trioetcd.server.node.duties.monitor import Monitor
 from trioetcd.server.node.duties.reclaimer import Reclaimer
 from trioetcd.server.node.duties.timekeeper import Timekeeper
-from trioetcd.server.node.member_changes import MemberChanges
+from trioetcd.server.node.membership_effects import MembershipEffects
 from trioetcd.server.peer.catch_up import CatchUp
 from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.direct_calls import DirectCalls
@@ -521,7 +521,7 @@ class Components:
         )
         interval = self.settings.heartbeat_interval
         self.cluster_log = ClusterLog(self.membership, self.raft.status, log, interval)
-        self._member_changes = MemberChanges(
+        self._membership_effects = MembershipEffects(
             storage,
             self.membership,
             self.links,
@@ -569,7 +569,7 @@ class Components:
         self.snapshotter.drop_log()
 
     def _follow_members(self) -> None:
-        self._member_changes.follow()
+        self._membership_effects.follow()
 
     async def _let_leases_run_out(self, term: int) -> None:
         """A leader's duty: its lessor is the primary one, which lets leases expire.

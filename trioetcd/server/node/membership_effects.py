@@ -17,7 +17,7 @@ from trioetcd.server.peer.links import Links
 from trioetcd.server.storage.storage import Storage
 
 
-class MemberChanges:
+class MembershipEffects:
     """Keeps the links and the log in line with the membership, and notices a removal."""
 
     def __init__(
