@@ -143,6 +143,7 @@ async def test_a_restore(drive, writeback, source, tmp_path):
         words = "migrate", f"--data-dir={old}", f"--output={data}"
     with images_of_steps(drive, writeback, drive.path) as images:
         await command(*words)
+    images.append(drive.capture("nothing"))  # the last step may have come before its sync
     refusals = []
     for image in images[1:]:  # the first step only makes the empty data directory
         drive.boot(image)
