@@ -14,6 +14,7 @@ ALERTS = "deploy/monitoring/alerts.yaml"
 _RISKY = re.compile(
     r"(^|[#:;,(]|\b(or|and|then|first|so|otherwise|to|you|can|must|should))\s*"
     r"\b(delete|remove|move|restore|replace|rename|overwrite|wipe|force|rm|mv) "
+    r"|\. (Delete|Remove|Move|Restore|Replace|Rename|Overwrite|Wipe|Force) "
     r"|--force|--replace|member remove|snapshot restore`|by deleting|The majority is lost"
     r"|empty data director|start (it|the \w+) without data"
 )

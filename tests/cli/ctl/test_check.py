@@ -99,6 +99,18 @@ async def test_what_cannot_be_checked_is_reported(words, status: int, err: str, 
         assert (await terminal.run("get", "a/1")).out == "a/1\nmine\n"
 
 
+async def test_the_advised_deletion_takes_only_the_named_prefix(autojump_clock):
+    async with open_terminal() as terminal, terminal.client() as client:
+        for name in ("a", "a/1"):
+            await client.put(name, "")
+        refusal = (await terminal.run("check", "perf", "--prefix=a/")).err
+        [command] = re.findall("Delete with 'etcdctl (.*)' first", refusal)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(client.put, "a0", "")
+            nursery.start_soon(terminal.run, *command.split())
+        assert [kv.key for kv in await client.get_prefix("a")] == [b"a", b"a0"]
+
+
 @pytest.mark.slow
 async def test_a_scale_check_reads_the_members_memory(monkeypatch, autojump_clock):
     monkeypatch.setitem(check.SCALE, "s", check.Model(500, 10))
