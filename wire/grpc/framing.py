@@ -52,18 +52,21 @@ class MessageReader:
             return [data[PREFIX_BYTES:]]  # the usual case: one whole message
         buffer += data
         messages: list[bytes] = []
-        at = 0
+        at, end = 0, len(buffer)
         try:
-            while len(buffer) - at >= PREFIX_BYTES:
+            while (start := at + PREFIX_BYTES) <= end:
                 flag, size = PREFIX.unpack_from(buffer, at)
                 if size > self._limit:
                     raise too_large(size, self._limit)
-                if len(buffer) - at - PREFIX_BYTES < size:
+                if start + size > end:
                     break
-                start = at + PREFIX_BYTES
+                if not at:  # one copy for all messages, and none while the first is incomplete
+                    data = bytes(buffer)
                 at = start + size
-                message = bytes(buffer[start:at])
-                messages.append(decompress(flag, message, self._encoding, self._limit))
+                message = data[start:at]
+                if flag:
+                    message = decompress(flag, message, self._encoding, self._limit)
+                messages.append(message)
         except Refused:
             self.before_error = messages
             raise

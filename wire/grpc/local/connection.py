@@ -187,7 +187,7 @@ class LocalConnection(LocalResponder):
         else:
             head.counts.received += 1
             self._registry.received_bytes += len(request)
-            head.batch.add(call, self._ready)
+            head.batch.add([call], self._ready)
         return call
 
     def submit(self) -> None:

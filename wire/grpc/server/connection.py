@@ -276,9 +276,13 @@ class Connection:
             return
         streams, sent = self._streams, 0
         queue = streams.send_queue
+        streams.is_idle = False  # output that is added meanwhile needs no further flush
         try:
+            if streams.before_write:
+                for add_output in streams.before_write:
+                    add_output()
+                streams.before_write.clear()
             if not self._is_blocked and (streams.output or queue.ready):
-                streams.is_idle = False  # streams that end meanwhile need no further flush
                 data = streams.take(BURST_BYTES)
                 sent = self._send_now(data) if data else 0
                 if streams.answers:  # responses refill the budgets

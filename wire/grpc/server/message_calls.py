@@ -1,8 +1,9 @@
 """Streams in which each message is a call of a batch handler, such as lease keep-alives.
 
 The handler may answer in any order; the responses are sent in the order of the requests, and the
-first refusal ends the stream.  A connection adds such calls to its batches and needs no task for
-the stream.  `MessageCalls.run` serves every other stream, and one that has to wait.
+first refusal ends the stream.  A connection adds such calls to its batches, takes their responses
+together before it writes, and needs no task for the stream.  `MessageCalls.run` serves every other
+stream, and one that has to wait.
 """
 
 from __future__ import annotations
@@ -46,26 +47,39 @@ class MessageCalls:
         stream: ServerStream,
         method: Method,
         handler: BatchHandler,
-        changed: Callable[[], object] = lambda: None,
+        on_ready: Callable[[], object] = lambda: None,
     ) -> None:
-        """Until `run` begins, `changed` is called after each answer or refusal."""
+        """Until `run` begins, `on_ready` is called when it is time for `take_responses`."""
         self.open: deque[UnaryCall] = deque()  # whose responses were not sent, oldest first
         self.error: EtcdError | None = None  # that ends the stream
         self._stream = stream
         self._method = method
         self._handler = handler
-        self._changed = changed
+        self._on_ready = on_ready
         self._results: dict[UnaryCall, bytes | EtcdError] = {}
 
     @property
-    def has_capacity(self) -> bool:
-        return len(self.open) < MAX_OPEN_CALLS and self._stream.unsent < UNSENT_BYTES
+    def capacity(self) -> int:
+        """How many more messages may become calls."""
+        return MAX_OPEN_CALLS - len(self.open) if self._stream.unsent < UNSENT_BYTES else 0
 
-    def add(self, message: bytes) -> UnaryCall:
-        """Return the call for the next message, which the caller submits."""
-        call = UnaryCall(self, 0, self._method, self._stream.context, message)
-        self.open.append(call)
-        return call
+    def add(self, messages: list[bytes]) -> list[UnaryCall]:
+        """Return the calls for the next messages, which the caller submits."""
+        method, context = self._method, self._stream.context
+        calls = [UnaryCall(self, 0, method, context, message) for message in messages]
+        self.open += calls
+        return calls
+
+    def take_responses(self) -> list[bytes]:
+        """Return the framed responses that are next in order.  A refusal becomes `error`."""
+        results, calls, responses = self._results, self.open, []
+        while calls and calls[0] in results and not self.error:
+            result = results.pop(calls.popleft())
+            if isinstance(result, bytes):
+                responses.append(frame(result))
+            else:
+                self.error = result
+        return responses
 
     def close(self) -> None:
         """Close the open calls, because the stream has ended."""
@@ -75,7 +89,16 @@ class MessageCalls:
     async def run(self) -> None:
         """Serve the stream until the client's last message is answered.  Raises EtcdError."""
         scope, answered = trio.CancelScope(), trio.lowlevel.ParkingLot()
-        self._changed = lambda: scope.cancel() if self.error else answered.unpark()
+
+        def send_responses() -> None:
+            for response in self.take_responses():
+                self._stream.send_framed(response)
+            if self.error:
+                scope.cancel()
+            answered.unpark()
+
+        self._on_ready = send_responses
+        send_responses()  # those that the connection has not taken
         fault = None
         try:
             with scope:
@@ -96,36 +119,27 @@ class MessageCalls:
             await stream.drained(UNSENT_BYTES)
             while len(self.open) >= MAX_OPEN_CALLS:
                 await answered.park()
-            calls = [self.add(message)]
-            while stream.unread and self.has_capacity:
-                calls.append(self.add(await stream.receive() or b""))
-            self._handler.submit(calls)
+            messages = [message]
+            while stream.unread and len(messages) < self.capacity:
+                messages.append(await stream.receive() or b"")
+            self._handler.submit(self.add(messages))
             self._handler.flush()
 
     # -- For the handler; see `Responder`
 
-    def answer(self, call: UnaryCall, message: bytes) -> None:
-        self._complete(call, message)
+    def answer(self, call: UnaryCall, message: bytes | EtcdError) -> None:
+        self._results[call] = message
+        if call is self.open[0]:  # any other response follows that of the oldest call
+            self._on_ready()
 
     def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None:
-        self._complete(call, b"".join(pieces))
+        self.answer(call, b"".join(pieces))
 
     def refuse(self, call: UnaryCall, error: EtcdError) -> None:
-        self._complete(call, error)
+        self.answer(call, error)
 
     def cancelled(self, call: UnaryCall) -> None:
         pass  # the stream has ended
-
-    def _complete(self, call: UnaryCall, result: bytes | EtcdError) -> None:
-        results, calls = self._results, self.open
-        results[call] = result
-        while calls and calls[0] in results and not self.error:
-            result = results.pop(calls.popleft())
-            if isinstance(result, bytes):
-                self._stream.send_framed(frame(result))
-            else:
-                self.error = result
-        self._changed()
 
     def cork(self) -> None:
         pass  # a stream's output is written after the current step

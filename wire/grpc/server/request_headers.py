@@ -45,11 +45,11 @@ class CallBatch:
         self.handler = handler
         self.calls: list[UnaryCall] = []
 
-    def add(self, call: UnaryCall, ready: list[CallBatch]) -> None:
-        """Add a call; `ready` lists the batches that have any."""
+    def add(self, calls: list[UnaryCall], ready: list[CallBatch]) -> None:
+        """Add at least one call; `ready` lists the batches that have any."""
         if not self.calls:
             ready.append(self)
-        self.calls.append(call)
+        self.calls += calls
 
 
 class CallHeaders:

@@ -307,5 +307,6 @@ class ServerProtocol:
             stream.close()
         self.streams.output.clear()
         self.streams.ready.clear()
+        self.streams.before_write.clear()
         self.streams.admission.shrink_windows = lambda: None
         self._h2.end()

@@ -93,7 +93,7 @@ class StreamingCall(Stream):
         if self._request.fault is not None:
             self.finish(self._request.fault)
         elif handler is not None and streams.registry.admit(self.context, self.abort):
-            self._calls = MessageCalls(self, method, handler, self._finish_if_answered)
+            self._calls = MessageCalls(self, method, handler, self._respond_soon)
         else:
             assert method.stream is not None
             self._start_task(partial(method.stream, self))
@@ -118,17 +118,28 @@ class StreamingCall(Stream):
 
     def _submit(self, calls: MessageCalls) -> None:
         """Add the messages to the connection's batch; start a task if the stream must wait."""
-        batch, ready = self._request.batch, self._streams.ready
-        while self._messages and calls.has_capacity:
-            batch.add(calls.add(self._messages.popleft()), ready)
+        if count := min(len(self._messages), calls.capacity):
+            messages = [self._messages.popleft() for _ in range(count)]
+            self._request.batch.add(calls.add(messages), self._streams.ready)
         if self._messages or self._fault is not None:
             self._start_task(calls.run)
-        elif self.ended:
-            self._finish_if_answered()
+        elif self.ended and not calls.open:
+            self.finish(None)
 
-    def _finish_if_answered(self) -> None:
+    def _respond_soon(self) -> None:
+        self._streams.call_before_write(self._respond)
+
+    def _respond(self) -> None:
+        """Send the responses that have gathered, unless the stream has closed or got a task."""
         calls = self._calls
-        if calls and self._scope is None and (calls.error or (self.ended and not calls.open)):
+        if calls is None or self._scope is not None:
+            return
+        if responses := calls.take_responses():
+            # The first is sent alone, so that the send queue lets it overtake long responses.
+            self.send_framed(responses.pop(0))
+        if responses:
+            self.send_framed(b"".join(responses), count=len(responses))
+        if calls.error or (self.ended and not calls.open):
             self.finish(calls.error)
 
     def finish(self, error: EtcdError | None) -> None:
@@ -220,16 +231,17 @@ class StreamingCall(Stream):
             await trio.lowlevel.checkpoint()
         self.send_framed(frame(message))
 
-    def send_framed(self, data: bytes, rest: Sequence[bytes] = ()) -> None:
+    def send_framed(self, data: bytes, rest: Sequence[bytes] = (), count: int = 1) -> None:
+        """`count` is the number of messages in these bytes."""
         if self.is_closed:
             return  # the handler's cancellation is under way
         size, streams = len(data), self._streams
         if rest:
             size += sum(map(len, rest))
             streams.backlog.share(rest)
-        self.method.counts.sent += 1
-        self._unanswered -= 1
-        streams.registry.sent_bytes += size - PREFIX_BYTES
+        self.method.counts.sent += count
+        self._unanswered -= count
+        streams.registry.sent_bytes += size - count * PREFIX_BYTES
         self._queue((data, *rest), size)
 
     @property

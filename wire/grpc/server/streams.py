@@ -89,6 +89,7 @@ class Streams:
         self.ready: list[CallBatch] = []  # batches that have calls
         self.has_cancelled = False  # a call was closed that may be in one of them
         self.flushes: list[Callable[[bool], None]] = []  # of streams that have got messages
+        self.before_write: list[Callable[[], None]] = []  # see `call_before_write`
         self.soonest = math.inf  # no open call has a deadline before this Trio time
         self.output: list[Piece] = []  # frames that wait only for the socket
         self.send_queue = SendQueue(h2, bypass=registry.fast_path)
@@ -124,6 +125,12 @@ class Streams:
     def put_h2(self) -> None:
         """Add what h2 has to send; call it after each call of h2, to keep the order."""
         self.put(self.h2.data_to_send())
+
+    def call_before_write(self, add_output: Callable[[], None]) -> None:
+        """Have the connection's next flush call `add_output`, and make sure that one is due."""
+        self.before_write.append(add_output)
+        if self.is_idle:
+            self.transport.flush_soon()
 
     def take(self, burst: int) -> bytes:
         """Take the output, with up to `burst` bytes from the send queue; it stays in `backlog`."""

@@ -130,7 +130,7 @@ class UnaryStream(BufferedStream):
         self.call = UnaryCall(
             self._responses, self.stream_id, head.method, head.context, message, self.deadline
         )
-        head.batch.add(self.call, streams.ready)
+        head.batch.add([self.call], streams.ready)
         head.counts.received += 1
         streams.registry.received_bytes += len(message)
 
