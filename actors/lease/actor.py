@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from dataclasses import dataclass, field
-from typing import NamedTuple, Protocol
+from dataclasses import dataclass, field, replace
+from typing import Protocol
 
 import trio
 
@@ -42,7 +42,8 @@ leases were renewed in the meantime, they may not have expired.
 """
 
 
-class TimeLeft(NamedTuple):
+@dataclass(slots=True)
+class TimeLeft:
     """Result of TimeToLive: whole seconds left, the granted TTL, and the attached keys."""
 
     remaining: int
@@ -93,12 +94,12 @@ class AwaitedQuery:
 
 async def with_sorted_keys(left: TimeLeft) -> TimeLeft:
     if len(left.keys) <= SORTED_ITEMS:
-        return left._replace(keys=sorted(left.keys))
+        return replace(left, keys=sorted(left.keys))
     ordered: list[bytes] = []
     for share in sort_in_slices(left.keys, left.keys):
         ordered += share
         await trio.lowlevel.checkpoint()
-    return left._replace(keys=ordered)
+    return replace(left, keys=ordered)
 
 
 # Messages

@@ -15,6 +15,7 @@ from trioetcd.actors.lease.actor import (
     REVOKES_IN_FLIGHT,
     TIME_LEFT,
     Lessor,
+    TimeLeft,
 )
 from trioetcd.wire.errors import LeaseNotFound, NotPrimaryLessor, RequestTimeout, TooManyRequests
 
@@ -205,8 +206,8 @@ async def test_time_to_live_returns_time_left_granted_ttl_and_keys(log, autojump
         log.table.attach(7, b"b")
         log.table.attach(7, b"a")
         await trio.sleep(2.5)
-        assert await time_to_live(lessor, 7) == (7, 10, [])
-        assert await time_to_live(lessor, 7, keys=True) == (7, 10, [b"a", b"b"])
+        assert await time_to_live(lessor, 7) == TimeLeft(7, 10, [])
+        assert await time_to_live(lessor, 7, keys=True) == TimeLeft(7, 10, [b"a", b"b"])
 
 
 async def test_leases_are_listed_soonest_first(log, autojump_clock):

@@ -159,19 +159,20 @@ class LeasesRouter:
         nursery = self._nursery
         if nursery is None or query not in self._deadlines:
             return  # it has timed out
-        if not isinstance(result, TimeLeft) and _may_retry(result):
+        if isinstance(result, TimeLeft):
+            del self._deadlines[query]
+            if len(result.keys) > SORTED_ITEMS:
+                nursery.start_soon(_respond_with_sorted_keys, query, result)
+            else:
+                result.keys.sort()
+                query.respond(result)
+        elif _may_retry(result):
             if not self._to_retry:
                 nursery.start_soon(self._retry, nursery)
             self._to_retry.append(query)
-            return
-        del self._deadlines[query]
-        if not isinstance(result, TimeLeft):
-            query.respond(result if isinstance(result, EtcdError) else Stopped())
-        elif len(result.keys) > SORTED_ITEMS:
-            nursery.start_soon(_respond_with_sorted_keys, query, result)
         else:
-            result.keys.sort()
-            query.respond(result)
+            del self._deadlines[query]
+            query.respond(result if isinstance(result, EtcdError) else Stopped())
 
     async def _retry(self, nursery: trio.Nursery) -> None:
         """Repeat queries; during an election they only wait, since there may be very many."""

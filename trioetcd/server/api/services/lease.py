@@ -125,7 +125,7 @@ class LeaseService:
         response = etcdserverpb.LeaseTimeToLiveResponse(
             ID=lease_id, TTL=left.remaining, grantedTTL=left.granted_ttl, keys=left.keys
         )
-        call.reply(self._header(self._revision()) + response.SerializeToString())
+        call.reply(self._current_header() + response.SerializeToString())
 
     def leases(self, call: UnaryCall, batch: Batch) -> None:
         parse(etcdserverpb.LeaseLeasesRequest, call)
@@ -156,7 +156,7 @@ class LeaseService:
         return self._encode(leases, await self._permissions.require_known(call.context))
 
     def _encode(self, leases: list[LeaseID], user: Principal) -> Slices[bytes]:
-        pieces = [self._header(self._revision())]
+        pieces = [self._current_header()]
         for start in range(0, len(leases), SLICE_LEASES):
             if start:
                 yield
@@ -170,36 +170,38 @@ class LeaseService:
 
     def renew(self, call: UnaryCall, batch: Batch) -> None:
         """Serve one message of a keep-alive stream; a missing lease has TTL 0."""
-        lease_id = parse_streamed(etcdserverpb.LeaseKeepAliveRequest, call.payload).ID
-        user = batch.known_user(call)
+        request = parse_streamed(etcdserverpb.LeaseKeepAliveRequest, call.payload)
+        lease_id, user = request.ID, batch.known_user(call)
         if batch.auth_enabled:
             self._permissions.checks.lease_write(user, lease_id)
         self._holders.renewing(lease_id, call.context.metadata)
         # The header is made first: the lease may be revoked at a later revision, and a response
         # with that revision must not carry a TTL.
-        header = self._header(self._revision())
-        respond = partial(self._answer_renewal, call, lease_id, user, header)
+        response = batch.shared(self._current_header)
+        if lease_id:  # ID = 2, which is the request's only field with another tag
+            response += b"\x10" + request.SerializeToString()[1:]
+
+        def respond(left: TimeLeft | EtcdError) -> None:
+            if not isinstance(left, (TimeLeft, LeaseNotFound)):
+                call.refuse(left)
+            elif self._auth.enabled and (refusal := self._check_again(call, user, lease_id)):
+                call.refuse(refusal)
+            elif isinstance(left, TimeLeft):
+                call.reply(response + b"\x18" + encode(left.granted_ttl))  # TTL = 3
+            else:
+                call.reply(response)
+
         batch.gather(self._router.ask, self._router.query(lease_id, RENEW, respond))
 
-    def _answer_renewal(
-        self,
-        call: UnaryCall,
-        lease_id: LeaseID,
-        user: Principal,
-        header: bytes,
-        left: TimeLeft | EtcdError,
-    ) -> None:
-        if isinstance(left, EtcdError) and not isinstance(left, LeaseNotFound):
-            call.refuse(left)
-            return
-        if self._auth.enabled:  # this member may have caught up since the first check
-            try:
-                if user.revision != self._auth.revision:
-                    user = self._permissions.known(self._permissions.identify_now(call.context))
-                self._permissions.checks.lease_write(user, lease_id)
-            except EtcdError as refusal:
-                call.refuse(refusal)
-                return
-        ttl = left.granted_ttl if isinstance(left, TimeLeft) else 0
-        response = etcdserverpb.LeaseKeepAliveResponse(ID=lease_id, TTL=ttl)
-        call.reply(header + response.SerializeToString())
+    def _current_header(self) -> bytes:
+        return self._header(self._revision())
+
+    def _check_again(self, call: UnaryCall, user: Principal, lease_id: LeaseID) -> EtcdError | None:
+        """Return why a renewal is refused: this member may have caught up since the first check."""
+        try:
+            if user.revision != self._auth.revision:
+                user = self._permissions.known(self._permissions.identify_now(call.context))
+            self._permissions.checks.lease_write(user, lease_id)
+        except EtcdError as refusal:
+            return refusal
+        return None
