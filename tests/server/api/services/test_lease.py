@@ -63,6 +63,19 @@ async def test_a_negative_id_is_the_clients_choice(caller):
     assert await renew(caller, -7) == [(-7, 10)]
 
 
+@pytest.mark.parametrize("lease_id", [0, 1, 128, 2**63 - 1, -(2**63)])
+@pytest.mark.parametrize("unknown", [b"", b"\x18\x63"], ids=["plain", "with an unknown field"])
+async def test_a_renewals_response_is_encoded_as_protobuf_does(caller, lease_id, unknown):
+    request = etcdserverpb.LeaseKeepAliveRequest.FromString(unknown)
+    request.ID = lease_id
+    for ttl in (0, 9_000_000_000) if lease_id else (0,):
+        if ttl:
+            await lease(caller, "Grant", ID=lease_id, TTL=ttl)
+        header = (await caller.put(b"a")).header
+        expected = etcdserverpb.LeaseKeepAliveResponse(header=header, ID=lease_id, TTL=ttl)
+        assert (await caller.stream(KEEP_ALIVE, request)).sent == [expected.SerializeToString()]
+
+
 async def test_a_refusal_by_the_log_is_the_answer(caller):
     await lease(caller, "Grant", ID=3, TTL=10)
     assert await lease(caller, "Grant", ID=3, TTL=10) == LeaseExists.text

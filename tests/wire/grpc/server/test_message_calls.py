@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import pytest
 import trio
-from hyperframe.frame import GoAwayFrame
+from hyperframe.frame import DataFrame, GoAwayFrame
 from trio.testing import wait_all_tasks_blocked
 
 from tests.wire.hostile.peer import (
     EchoServer,
     attacked,
     block,
+    call,
     data,
     headers,
     message,
@@ -45,13 +46,13 @@ class Server(EchoServer):
 
     @property
     def calls(self) -> list[UnaryCall]:
-        return [call for batch in self.batches for call in batch]
+        return [one for batch in self.batches for one in batch]
 
     async def echo(self) -> None:
         """Answer all calls so far, the last one first."""
         await wait_all_tasks_blocked()
-        for call in reversed(self.calls):
-            call.reply(call.payload)
+        for one in reversed(self.calls):
+            one.reply(one.payload)
 
 
 @pytest.fixture(params=[True, False], ids=["in the batch", "in a task"])
@@ -85,6 +86,37 @@ async def test_responses_keep_the_order_of_the_requests(server, autojump_clock):
     counts = server.registry.methods[RENEW.encode()].counts
     assert (counts.started, counts.received, counts.sent) == (1, 3, 3)
     assert counts.handled == {Status.OK: 1}
+    assert server.registry.sent_bytes == len(b"012")
+
+
+async def test_a_response_does_not_wait_for_later_calls(server, autojump_clock):
+    async with attacked(server) as peer:
+        await peer.hello()
+        await peer.send(headers(1, RENEW), data(1, messages(3), end=False))
+        await wait_all_tasks_blocked()
+        for count, one in enumerate(server.calls, 1):
+            one.reply(one.payload)
+            await peer.until(lambda count=count: peer.bodies(1) == messages(count))
+
+
+async def test_responses_of_the_step_in_which_a_stream_gets_a_task_are_sent(server, autojump_clock):
+    server.submit = lambda calls: [one.reply(one.payload) for one in calls]
+    async with attacked(server) as peer:
+        await peer.hello()
+        await peer.send(headers(1, RENEW), data(1, messages(MAX_OPEN_CALLS + 9)))
+        assert (await peer.response(1)).body == messages(MAX_OPEN_CALLS + 9)
+
+
+async def test_many_short_responses_overtake_a_long_response(server, autojump_clock):
+    async with attacked(server) as peer:
+        await peer.hello()
+        await peer.send(call(1, path="/test.Echo/Held"), headers(3, RENEW), data(3, messages(500)))
+        await wait_all_tasks_blocked()
+        server.held.calls[0].reply(bytes(1 << 20))
+        for one in server.calls:
+            one.reply(bytes(50))
+        await peer.until(lambda: peer.of(DataFrame))
+        assert peer.of(DataFrame)[0].stream_id == 3
 
 
 @pytest.mark.parametrize("count", [3, MAX_OPEN_CALLS + 1])
@@ -144,7 +176,7 @@ async def test_a_reset_and_a_deadline_close_the_open_calls(server, autojump_cloc
         await peer.send(rst(1))
         assert (await peer.response(3)).status == Status.DEADLINE_EXCEEDED
         await wait_all_tasks_blocked()
-        assert [call.closed for call in server.calls] == [True, True]
+        assert [one.closed for one in server.calls] == [True, True]
 
 
 @pytest.mark.parametrize("ends", [True, False])
