@@ -232,7 +232,11 @@ class Connection:
             self._pings.check_client_pings(count, now, has_streams=protocol.open_streams > 0)
         if protocol.bandwidth_pings.unanswered:
             self._acknowledge_bandwidth_pings(now)
-        self.flush()
+        if streams.flushes and not (self._submitted or more):
+            # Streams respond in `end_batch`, and acknowledgements can leave in the same write.
+            self._lifecycle.io.flush_soon(self.flush)
+        else:
+            self.flush()
         self._steps.ended("calls", now)
         return more
 

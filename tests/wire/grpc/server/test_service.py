@@ -7,6 +7,7 @@ import gzip
 import pytest
 import trio
 from google.protobuf.message import DecodeError
+from hyperframe.frame import PingFrame
 from trio.testing import wait_all_tasks_blocked
 
 from tests.wire.hostile.peer import (
@@ -21,6 +22,7 @@ from tests.wire.hostile.peer import (
     data,
     headers,
     message,
+    ping,
     raw,
     request_fields,
     rst,
@@ -570,6 +572,37 @@ def consuming(seen: list[bytes]) -> EchoServer:
     server = EchoServer()
     server.registry.stream(CONSUME, serve, "client_stream")
     return server
+
+
+@pytest.mark.parametrize("response", [b"", message(b"response")])
+async def test_an_acknowledgement_shares_the_write_at_the_end_of_a_batch(
+    autojump_clock, monkeypatch, response
+):
+    received: list[bytes] = []
+    writes: list[bytes] = []
+
+    async def serve(stream: ServerStream) -> None:
+        def flush(_: bool) -> None:
+            if received and response:
+                stream.send_framed(response)
+
+        await consume(stream, received.append, flush)
+
+    def send_now(output: bytes) -> int:
+        writes.append(output)
+        return 0  # a task sends all of it
+
+    monkeypatch.setattr("trioetcd.wire.grpc.server.connection.sender_of", lambda _: send_now)
+    server = EchoServer()
+    server.registry.stream(CONSUME, serve, "bidi_stream")
+    async with attacked(server) as peer:
+        await peer.hello()
+        await peer.send(headers(1, CONSUME))
+        await wait_all_tasks_blocked()
+        writes.clear()
+        await peer.send(ping(), data(1, message(b"request"), end=False))
+        await peer.until(lambda: peer.of(PingFrame) and peer.bodies(1) == response)
+        assert len(writes) == 1
 
 
 async def test_a_callback_gets_each_message_however_it_comes(autojump_clock):
