@@ -195,8 +195,8 @@ class PingMonitor:
 
 BANDWIDTH_PAYLOAD = bytes((2, 4, 16, 16, 9, 14, 7, 7))
 BANDWIDTH_ACK = frame(Type.PING, Flag.ACK, 0, BANDWIDTH_PAYLOAD)
-PAUSE_SECONDS = 0.1
-IDLE_SECONDS = 0.9  # after the pause; a timer for each ping would cost as much as it saves
+PAUSE_SECONDS = 0.5
+IDLE_SECONDS = 0.5  # after the pause; a timer for each ping would cost as much as it saves
 
 
 class BandwidthPings:
