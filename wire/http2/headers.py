@@ -103,7 +103,9 @@ class BlockDecoder:
                     raise BadBlock("table size update behind a field")
                 at = self._resize(block, at)
             else:  # a literal: to be indexed, not, or never
-                index, at = _integer(block, at, 0x3F if first & 0x40 else 0x0F)
+                mask = 0x3F if first & 0x40 else 0x0F
+                index = first & mask
+                index, at = (index, at + 1) if index < mask else _integer(block, at, mask)
                 name, at = (table.fields[index - 1][0], at) if index else _string(block, at, left)
                 value, at = _string(block, at, left)
                 if value is None or name is None:

@@ -59,7 +59,9 @@ class FieldTable:
         self.fields.insert(_STATIC_FIELDS, field)
         self.sizes.insert(_STATIC_FIELDS, size)
         self._bytes += size
-        self.resize(self.max_bytes)
+        self.changes += 1
+        if self._bytes > self.max_bytes:
+            self.resize(self.max_bytes)
 
     def resize(self, max_bytes: int) -> None:
         """Evict the oldest fields until the dynamic table has at most `max_bytes`."""

@@ -220,14 +220,20 @@ def fields_of(headers: Headers) -> dict[bytes, bytes] | None:
         return None
     if b"".join(map(_value_of, headers)).translate(None, _VALUE_BYTES):
         return None
-    return found if _LENGTH not in found or _has_one_length(headers) else None
+    length = found.get(_LENGTH)
+    if length is not None and not _is_length(length):
+        return None
+    return found if len(found) == len(headers) or _lengths_agree(headers) else None
 
 
-def _has_one_length(headers: Headers) -> bool:
+def _is_length(value: bytes) -> bool:
+    return value.isdigit() and len(value) <= _LENGTH_DIGITS
+
+
+def _lengths_agree(headers: Headers) -> bool:
     """Whether each content-length is the same number."""
     values = [value for name, value in headers if name == _LENGTH]
-    are_numbers = all(value.isdigit() and len(value) <= _LENGTH_DIGITS for value in values)
-    return are_numbers and len(set(map(int, values))) == 1
+    return all(map(_is_length, values)) and len(set(map(int, values))) <= 1
 
 
 def are_trailers(headers: Headers) -> bool:
