@@ -40,14 +40,21 @@ _ALTSVC, _UNKNOWN = 0xA, b"\xff"  # frame types; we ignore both, RFC 7838 §4
 _OPEN, _HALF_CLOSED = StreamState.OPEN, StreamState.HALF_CLOSED_REMOTE
 _SETTINGS = frozenset(SettingCodes)
 _ENDED_HERE, _CLOSED = StreamState.HALF_CLOSED_LOCAL, StreamState.CLOSED
+_HANDLERS = {kind: one.__name__ for kind, one in H2Connection()._frame_dispatch_table.items()}
 _Result = tuple[list[Any], list[Event]]  # frames to send, and events
 
 Decode = Callable[[bytes], Headers]
 """Decodes a header block, and returns the fields that h2 is to see."""
 
 
-def _decoder(decode: Decode) -> Any:
-    return SimpleNamespace(decode=lambda block, raw: decode(block))
+class _Decoder:
+    """Replaces h2's decoder."""
+
+    def __init__(self, decode: Decode) -> None:
+        self._decode = decode
+
+    def decode(self, block: bytes, raw: bool) -> Headers:
+        return self._decode(block)
 
 
 def _configuration(*, client_side: bool) -> H2Configuration:
@@ -68,6 +75,7 @@ class H2Endpoint(H2Connection):
     Its owner calls `forget` for each stream that has closed.
     """
 
+    decoder: _Decoder  # type: ignore[assignment]
     MAX_CLOSED_STREAMS = 1000  # reset streams that are remembered, for frames that were under way
 
     def __init__(
@@ -76,7 +84,7 @@ class H2Endpoint(H2Connection):
         """The output begins with our `settings` and the connection's `window`."""
         super().__init__(_configuration(client_side=client_side))
         self.has_settings = False  # the peer's first SETTINGS have arrived
-        self.decoder = _decoder(decode)
+        self.decoder = _Decoder(decode)
         settings = {**settings, SettingCodes.MAX_HEADER_LIST_SIZE: MAX_LIST_BYTES}
         self.local_settings = Settings(client_side, settings)
         self.initiate_connection()
@@ -251,6 +259,7 @@ class H2Server(H2Endpoint):
         }
         super().__init__(settings, limits.connection_window, decode, client_side=False)
         self.encoder = StatelessEncoder()
+        self._frame_dispatch_table = {}
 
     def copy(self, decode: Decode) -> H2Server:
         """Copy a connection that has received only a preface, and whose output has been taken.
@@ -262,14 +271,13 @@ class H2Server(H2Endpoint):
         vars(new).update(vars(self))
         new.state_machine = H2ConnectionStateMachine()
         new.state_machine.state = self.state_machine.state
-        new.encoder, new.decoder = StatelessEncoder(), _decoder(decode)
+        new.encoder, new.decoder = StatelessEncoder(), _Decoder(decode)
         new.encoder.owes_update = self.encoder.owes_update
         new.streams, new._header_frames, new._data_to_send = {}, [], bytearray()
         new.incoming_buffer = FrameBuffer()
         new._closed_streams = SizeLimitDict(size_limit=self.MAX_CLOSED_STREAMS)
         new._inbound_flow_control_window_manager = WindowManager(self._window)
-        handlers = self._frame_dispatch_table.items()
-        new._frame_dispatch_table = {kind: getattr(new, one.__name__) for kind, one in handlers}
+        new._frame_dispatch_table = {}
         return new
 
     def end(self) -> None:
@@ -294,6 +302,11 @@ class H2Server(H2Endpoint):
             machine.state = _ENDED_HERE if machine.state is _OPEN else _CLOSED
 
     # -- Overrides
+
+    def _receive_frame(self, frame: Any) -> list[Event]:
+        # h2 would keep a bound method for each type, though most connections show it no frame.
+        self._frame_dispatch_table = {type(frame): getattr(self, _HANDLERS[type(frame)])}
+        return super()._receive_frame(frame)
 
     def update_settings(self, new_settings: dict[SettingCodes | int, int]) -> None:
         self.local_settings = _unshared(self.local_settings)

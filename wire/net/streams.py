@@ -244,7 +244,11 @@ def socket_input(stream: trio.abc.Stream) -> SocketInput | None:
         except OSError as error:
             raise trio.BrokenResourceError from error
 
-    return SocketInput(fileno(), read_now, lambda: None)
+    return SocketInput(fileno(), read_now, _nothing_ahead)
+
+
+def _nothing_ahead() -> None:
+    """A socket without TLS buffers no input."""
 
 
 def read_in_parts(descriptor: int, limit: int) -> bytes:

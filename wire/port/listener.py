@@ -50,7 +50,7 @@ class Protocols:
     http1: ServeStream
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Opened:
     """A connection whose peer and protocol are known."""
 
@@ -328,7 +328,6 @@ class Acceptor:
             return None
         try:
             connected, _ = self._queue.accept()
-            connected.setblocking(False)
             return trio.SocketStream(trio.socket.from_stdlib_socket(connected))
         except OSError:
             return None

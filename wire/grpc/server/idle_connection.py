@@ -138,7 +138,7 @@ class IdleConnection:
         self._interval = interval or math.inf
         self._preface: ClientPreface | None = None
         self._received_at = trio.current_time()
-        self._scope: trio.CancelScope  # ends the wait for input
+        self._scope: trio.CancelScope | None = None  # ends the wait for input, if there is one
         self._unsent = b""  # of the response to the preface
         self._more = b""  # the first input that is no part of the preface
 
@@ -147,17 +147,18 @@ class IdleConnection:
 
         `initial` has been read already.  Preface and SETTINGS must arrive in `opening` seconds.
         """
-        self._scope = trio.CancelScope(deadline=self._received_at + opening)
         if initial:
             self.receive(initial)
-        if not self._more and not await self._wait():
+        if not self._more and not await self._wait(opening):
             return None
         template = self._preface.protocol if self._preface else None
         return FirstCall(template, self._unsent, self._more, self._received_at)
 
-    async def _wait(self) -> bool:
+    async def _wait(self, opening: float) -> bool:
         """Wait for the first call, or until it is time for a ping; False if the connection ends."""
         lifecycle = self._lifecycle
+        self._scope = trio.CancelScope(deadline=self._received_at + opening)
+        self._wait_for_first_call()
         with self._scope as scope:
             lifecycle.call_on_drain(scope.cancel)
             try:
@@ -201,13 +202,12 @@ class IdleConnection:
             return False
         if self._unsent:
             self._unsent = self._unsent[sender_of(self._stream)(self._unsent) :]
-        if not self._unsent:
-            self._wait_for_first_call()
+        self._wait_for_first_call()
         return not self._unsent
 
     def _wait_for_first_call(self) -> None:
-        """Lift the deadline for the preface if that is complete."""
-        if self._is_open:
+        """Lift the deadline for the preface if that is complete, and our response is sent."""
+        if self._scope is not None and self._is_open and not self._unsent:
             self._scope.deadline = self._received_at + self._interval
 
     def end_batch(self) -> None:
