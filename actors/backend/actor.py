@@ -31,7 +31,12 @@ from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.backend.installer import Installer
 from trioetcd.actors.backend.room import UNLIMITED_ROOM, Room
 from trioetcd.actors.backend.scrub import Scrub
-from trioetcd.actors.backend.state import Activity, BackendState, Health, damage_refusal
+from trioetcd.actors.backend.state import (
+    BackendActivity,
+    BackendState,
+    DatabaseHealth,
+    damage_refusal,
+)
 from trioetcd.actors.backend.verifier import Verifier
 from trioetcd.actors.kernel import Call, Continuation, Executor, Inbox, Notice
 from trioetcd.wire.errors import Refused
@@ -130,15 +135,15 @@ class BackendActor:
 
     @property
     def is_suspect(self) -> bool:
-        return self.state.health is Health.SUSPECT
+        return self.state.health is DatabaseHealth.SUSPECT
 
     @property
     def is_stalled(self) -> bool:
-        return self.state.activity is Activity.STALLED
+        return self.state.activity is BackendActivity.STALLED
 
     @property
     def is_defragmenting(self) -> bool:
-        return self.state.activity is Activity.DEFRAGMENTING
+        return self.state.activity is BackendActivity.DEFRAGMENTING
 
     @property
     def scrubs(self) -> int:
@@ -202,7 +207,7 @@ class BackendActor:
 
     def suspect(self) -> None:
         """Have the whole database checked before the next call is answered."""
-        if self.state.health is Health.INTACT:
+        if self.state.health is DatabaseHealth.INTACT:
             self.inbox.notify(Suspected())
             self.state.suspect()
 

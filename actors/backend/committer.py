@@ -18,7 +18,7 @@ from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.commit_schedule import BATCH_BYTES
 from trioetcd.actors.backend.engine import MapFull
 from trioetcd.actors.backend.room import FULL_DISK_PAUSE, Room
-from trioetcd.actors.backend.state import Activity, BackendState, Health
+from trioetcd.actors.backend.state import BackendActivity, BackendState, DatabaseHealth
 from trioetcd.actors.backend.verifier import Verifier
 from trioetcd.actors.kernel import Executor
 from trioetcd.wire.support.log import Log
@@ -77,7 +77,10 @@ class Committer:
         Returns the number of bytes.  A cancellation waits until the commit is complete, because
         half of it would be useless.
         """
-        if self._state.health is Health.DAMAGED or self._state.activity is Activity.STALLED:
+        if (
+            self._state.health is DatabaseHealth.DAMAGED
+            or self._state.activity is BackendActivity.STALLED
+        ):
             return 0
         try:
             return await self._commit()
@@ -148,7 +151,7 @@ class Committer:
 
     def _is_applying(self) -> bool:
         """Whether an entry is half applied.  One that has failed makes the database suspect."""
-        return not (self._backend.is_whole or self._state.health is Health.SUSPECT)
+        return not (self._backend.is_whole or self._state.health is DatabaseHealth.SUSPECT)
 
     async def _grow(self) -> None:
         """Enlarge the map and begin the transaction again; open snapshots are copied first."""

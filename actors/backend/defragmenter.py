@@ -12,7 +12,7 @@ from trioetcd.actors.backend.committer import Committer, LargeWrites
 from trioetcd.actors.backend.engine import Engine, size_fields
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.backend.room import Room
-from trioetcd.actors.backend.state import BackendState, Health, damage_refusal
+from trioetcd.actors.backend.state import BackendState, DatabaseHealth, damage_refusal
 from trioetcd.actors.backend.verifier import Verifier
 from trioetcd.actors.kernel import Executor
 from trioetcd.wire.errors import Refused, Status
@@ -52,7 +52,7 @@ class Defragmenter:
         """Returns the refusal for the caller, if any.  An error that is raised stops the actor."""
         state, engine, began = self._state, self._engine, trio.current_time()
         await self._verifier.finish_hurried_pass()  # another copy would restart the pass
-        if state.health is Health.DAMAGED:
+        if state.health is DatabaseHealth.DAMAGED:
             return damage_refusal(state.damage)
         if lack := self._room.lack_of_room("a defragmentation", engine.size_in_use()):
             return Refused(Status.RESOURCE_EXHAUSTED, lack)
@@ -81,7 +81,7 @@ class Defragmenter:
         self._log.warning("failed to defragment", error=str(error))
         await self._executor.run(self._engine.discard_copy)
         await self._verifier.check()  # damage of the original may be the cause
-        if self._state.health is Health.DAMAGED:
+        if self._state.health is DatabaseHealth.DAMAGED:
             return damage_refusal(self._state.damage)
         return Refused(Status.UNKNOWN, str(error))
 

@@ -13,7 +13,7 @@ import trio
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.room import FULL_DISK_PAUSE, Room
-from trioetcd.actors.backend.state import BackendState, Health
+from trioetcd.actors.backend.state import BackendState, DatabaseHealth
 from trioetcd.actors.kernel import Executor
 from trioetcd.wire.support.invariant import invariant
 
@@ -33,7 +33,7 @@ class Installer:
         self._room = room
 
     async def quarantine(self) -> None:
-        if self._state.health is Health.DAMAGED:
+        if self._state.health is DatabaseHealth.DAMAGED:
             self._engine.quarantine()
             self._backend.reload()
             # This syncs the rename, and closes the file: deleting it must free its space.

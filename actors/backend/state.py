@@ -20,7 +20,7 @@ import trio
 from trioetcd.wire.errors import Refused, Status
 
 
-class Health(Enum):
+class DatabaseHealth(Enum):
     """Whether the database can be trusted."""
 
     INTACT = auto()
@@ -28,7 +28,7 @@ class Health(Enum):
     DAMAGED = auto()  # clients are refused, and nothing is applied or committed
 
 
-class Activity(Enum):
+class BackendActivity(Enum):
     """The long work, if any, for which the actor's calls have to wait."""
 
     ROUTINE = auto()
@@ -43,10 +43,10 @@ class BackendState:
     """
 
     def __init__(self, damage: str, on_health_change: Callable[[], None]) -> None:
-        self.health = Health.DAMAGED if damage else Health.INTACT
+        self.health = DatabaseHealth.DAMAGED if damage else DatabaseHealth.INTACT
         self.damage = damage  # what is wrong with the database, with its name
         self.scrubs = 0  # passes that found no damage
-        self.activity = Activity.ROUTINE
+        self.activity = BackendActivity.ROUTINE
         self._on_health_change = on_health_change
         self._impatient: list[trio.CancelScope] = []  # see `unless_stalled`
 
@@ -54,40 +54,40 @@ class BackendState:
 
     def suspect(self) -> None:
         """Record a doubt about a database that was intact."""
-        self.health = Health.SUSPECT
+        self.health = DatabaseHealth.SUSPECT
         self._on_health_change()
 
     def set_damaged(self, damage: str) -> None:
-        self.health, self.damage = Health.DAMAGED, damage
+        self.health, self.damage = DatabaseHealth.DAMAGED, damage
         self._on_health_change()
 
     def set_intact(self) -> None:
-        self.health, self.damage = Health.INTACT, ""
+        self.health, self.damage = DatabaseHealth.INTACT, ""
         self._on_health_change()
 
     # -- Activity
 
     @contextmanager
     def defragmenting(self) -> Iterator[None]:
-        self.activity = Activity.DEFRAGMENTING
+        self.activity = BackendActivity.DEFRAGMENTING
         try:
             yield
         finally:
-            self.activity = Activity.ROUTINE
+            self.activity = BackendActivity.ROUTINE
 
     def stall(self) -> None:
         """An actor that is cancelled before `resume` stays stalled, and skips its last commit."""
-        self.activity = Activity.STALLED
+        self.activity = BackendActivity.STALLED
         for scope in self._impatient:
             scope.cancel()
 
     def resume(self) -> None:
-        self.activity = Activity.ROUTINE
+        self.activity = BackendActivity.ROUTINE
 
     @contextmanager
     def unless_stalled(self) -> Iterator[None]:
         """Cancel the block and raise Refused as soon as the actor is stalled."""
-        if self.activity is not Activity.STALLED:
+        if self.activity is not BackendActivity.STALLED:
             with trio.CancelScope() as scope:
                 self._impatient.append(scope)
                 try:

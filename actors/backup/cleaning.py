@@ -18,7 +18,7 @@ from trioetcd.actors.backup.archive import BadFile
 from trioetcd.actors.backup.chain import Chain
 from trioetcd.actors.backup.destination import BackupError, DestinationError, FileLocked
 from trioetcd.actors.backup.layout import LOG, File, History
-from trioetcd.actors.backup.listing import ArchiveLister, Listing, WriterState
+from trioetcd.actors.backup.listing import ArchiveLister, ArchiveListing, WriterState
 from trioetcd.actors.backup.retention import Retention
 from trioetcd.actors.backup.shipment import Shipment
 from trioetcd.actors.backup.unshipped import UnshippedEntries
@@ -100,7 +100,7 @@ class ArchiveCleaner:
         self._checked = kept, snapshot
         return True
 
-    async def _record_retention(self, listing: Listing, expired: list[File]) -> None:
+    async def _record_retention(self, listing: ArchiveListing, expired: list[File]) -> None:
         """Record what is kept before any removal, or `verify` would miss the expired files."""
         if expired or listing.began - self._shipment.recorded_at > self._access.check_interval:
             with suppress(DestinationError):  # shipping reports it, and removing files may help
@@ -120,7 +120,7 @@ class ArchiveCleaner:
     # -- Merging files
 
     async def _merge_small_files(
-        self, history: History, listing: Listing, expired: list[File]
+        self, history: History, listing: ArchiveListing, expired: list[File]
     ) -> None:
         # A restore needs a log file that begins at its snapshot, and the listing may lack these.
         snapshots = listing.uploading, self._shipment.uploading, self._shipment.snapshot

@@ -31,7 +31,7 @@ class WriterState(Enum):
     DETACHED = auto()  # it has yet to find out where to continue, so there is nothing to compare
 
 
-class Listing(NamedTuple):
+class ArchiveListing(NamedTuple):
     """The files of a history, and what the writer was doing when the listing began."""
 
     chain: Chain
@@ -51,7 +51,7 @@ class ArchiveLister:
         self._shipment = shipment
         self.pause = 0.0  # the least seconds before the next listing
 
-    async def read(self, history: History) -> Listing | None:
+    async def read(self, history: History) -> ArchiveListing | None:
         """Return the listing, or None if the writer has to examine the archive first.
 
         Raises:
@@ -74,7 +74,7 @@ class ArchiveLister:
                 return None
             if chain.last_snapshot is None and snapshot == shipment.snapshot:
                 shipment.request_snapshot()  # a file was lost
-        return Listing(chain, began, writer, uploading)
+        return ArchiveListing(chain, began, writer, uploading)
 
     def _writer_state(self) -> WriterState:
         is_attached = self._unshipped.is_complete and self._shipment.tip != ORIGIN

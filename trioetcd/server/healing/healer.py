@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.server.healing.obstacles import CannotHeal, without_healing
-from trioetcd.server.healing.requester import HealingRequester, Phase
+from trioetcd.server.healing.requester import HealingPhase, HealingRequester
 
 if TYPE_CHECKING:
     from trioetcd.actors.raft.actor import RaftActor
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from trioetcd.wire.support.log import Log
 
 FIRST_PAUSE, MAX_PAUSE = 0.1, 2.0  # seconds between attempts
-CONNECT_SECONDS = 3.0  # of pauses in which running members connect; safety needs it, see `Phase`
+CONNECT_SECONDS = 3.0  # of pauses for peers to connect, which safety needs; see `HealingPhase`
 WARN_SECONDS = 30.0  # between log lines with the same reason for waiting
 
 
@@ -113,16 +113,16 @@ class Healer:
             if waiting and self._core.abstainer is abstainer:
                 self._refuse_clients(reason, waiting)
                 is_due = waiting != warned or trio.current_time() > warned_at + WARN_SECONDS
-                if phase is Phase.CONNECTED and is_due:
+                if phase is HealingPhase.CONNECTED and is_due:
                     self._log.warning("the log is not healed yet", waiting_for=waiting)
                     warned, warned_at = waiting, trio.current_time()
             await trio.sleep(pause if waiting else FIRST_PAUSE)
 
 
-def _attempts() -> Iterator[tuple[Phase, float]]:
+def _attempts() -> Iterator[tuple[HealingPhase, float]]:
     """The phase of each attempt, and the seconds to pause if the attempt fails."""
     pause, paused = FIRST_PAUSE, 0.0
     while True:
-        yield Phase.CONNECTING if paused < CONNECT_SECONDS else Phase.CONNECTED, pause
+        yield HealingPhase.CONNECTING if paused < CONNECT_SECONDS else HealingPhase.CONNECTED, pause
         paused += pause
         pause = min(2 * pause, MAX_PAUSE)

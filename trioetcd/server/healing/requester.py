@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from trioetcd.server.peer.links import Links
 
 
-class Phase(Enum):
+class HealingPhase(Enum):
     """Whether an attempt may draw conclusions from the absence of other members.
 
     A member without data knows only the peers that have connected to it.  The first of them may be
@@ -75,7 +75,7 @@ class HealingRequester:
         self._may_be_alone = may_be_alone
         self._leader_seen_at = trio.current_time()
 
-    async def attempt(self, abstainer: Abstainer, phase: Phase) -> str:
+    async def attempt(self, abstainer: Abstainer, phase: HealingPhase) -> str:
         """Ask for a snapshot.  Returns what the member waits for, or nothing if it has arrived.
 
         Raises:
@@ -94,12 +94,12 @@ class HealingRequester:
                 self._leader_seen_at = trio.current_time()
                 return await self._request_healing(abstainer, peer, standing)
         for peer, standing in standings.items():
-            can_heal = phase is Phase.CONNECTED and is_other_of_two(own, peer, standings)
+            can_heal = phase is HealingPhase.CONNECTED and is_other_of_two(own, peer, standings)
             if can_heal or is_only_source(own, peer, standing):
                 return await self._request_healing(abstainer, peer, standing)
         for peer in list(standings)[:1]:
             await self._links.add_members_of(peer)  # to name those that do not call
-        if phase is Phase.CONNECTED:
+        if phase is HealingPhase.CONNECTED:
             may_be_alone = self._may_be_alone and not own.evidence.peers_with_data
             if obstacle := lasting_obstacle(responses, standings, may_be_alone=may_be_alone):
                 raise CannotHeal(f"{abstainer.reason}; {obstacle}")
