@@ -13,7 +13,7 @@ Pure.  Source: Cormen et al., Introduction to Algorithms, "Interval trees"; etcd
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from trioetcd.actors.mvcc.key_set import KeySet
 
@@ -33,29 +33,29 @@ class _Node(Generic[T]):
         self.start = start
         self.end = end
         self.value = value
-        self.left: _Node[T] | None = None
-        self.right: _Node[T] | None = None
+        self.left: _Node[T] = _EMPTY
+        self.right: _Node[T] = _EMPTY
         self.height = 1
         self.max_end = end
 
     def refresh(self) -> None:
-        """Restore the invariant after a child has changed."""
+        """Restore the invariant after a child has changed.  Calls of `max` would be slower."""
         left, right = self.left, self.right
-        height, max_end = 0, self.end
-        if left is not None:
-            height = left.height
-            max_end = max(max_end, left.max_end)
-        if right is not None:
-            height = max(height, right.height)
-            max_end = max(max_end, right.max_end)
-        self.height, self.max_end = height + 1, max_end
+        self.height = 1 + (left.height if left.height > right.height else right.height)
+        below = left.max_end if left.max_end > right.max_end else right.max_end
+        self.max_end = below if below > self.end else self.end
+
+
+# The subtree without ranges.  It never changes, and has only the attributes that a parent reads.
+_EMPTY: _Node[Any] = _Node.__new__(_Node)
+_EMPTY.height, _EMPTY.max_end = 0, b""
 
 
 class IntervalTree(Generic[T]):
     """A map from ranges to values.  An end of None means that the range has no end."""
 
     def __init__(self) -> None:
-        self._root: _Node[T] | None = None
+        self._root: _Node[T] = _EMPTY
         self._endless: dict[bytes, T] = {}  # by start
         self._endless_starts = KeySet()
         self._values: dict[tuple[bytes, bytes | None], T] = {}
@@ -95,7 +95,7 @@ class IntervalTree(Generic[T]):
         node = self._root
         while True:
             # Go down the left side as long as a range there ends past the key.
-            while node is not None and node.max_end > key:
+            while node.max_end > key:
                 waiting.append(node)
                 node = node.left
             if not waiting:
@@ -112,12 +112,12 @@ class IntervalTree(Generic[T]):
         return found
 
 
-def _insert(node: _Node[T] | None, new: _Node[T]) -> _Node[T]:
-    if node is None:
+def _insert(node: _Node[T], new: _Node[T]) -> _Node[T]:
+    if node is _EMPTY:
         return new
     if new.end > node.max_end:
         node.max_end = new.end
-    if (new.start, new.end) < (node.start, node.end):
+    if new.start < node.start or (new.start == node.start and new.end < node.end):
         child = node.left = _insert(node.left, new)
     else:
         child = node.right = _insert(node.right, new)
@@ -125,20 +125,18 @@ def _insert(node: _Node[T] | None, new: _Node[T]) -> _Node[T]:
     return node if child.height < node.height else _balanced(node)
 
 
-def _remove(node: _Node[T] | None, start: bytes, end: bytes) -> _Node[T] | None:
-    if node is None:
-        return None
-    if (start, end) == (node.start, node.end):
-        if node.left is None:
+def _remove(node: _Node[T], start: bytes, end: bytes) -> _Node[T]:
+    if start == node.start and end == node.end:
+        if node.left is _EMPTY:
             return node.right
-        if node.right is None:
+        if node.right is _EMPTY:
             return node.left
         heir = node.right
-        while heir.left is not None:
+        while heir.left is not _EMPTY:
             heir = heir.left
         node.right = _remove(node.right, heir.start, heir.end)
         node.start, node.end, node.value = heir.start, heir.end, heir.value
-    elif (start, end) < (node.start, node.end):
+    elif start < node.start or (start == node.start and end < node.end):
         node.left = _remove(node.left, start, end)
     else:
         node.right = _remove(node.right, start, end)
@@ -147,26 +145,21 @@ def _remove(node: _Node[T] | None, start: bytes, end: bytes) -> _Node[T] | None:
 
 def _balanced(node: _Node[T]) -> _Node[T]:
     """Return the root of the subtree after balancing it."""
-    lean = _height(node.left) - _height(node.right)
-    if lean > 1 and node.left is not None:
-        if _height(node.left.left) < _height(node.left.right):
+    lean = node.left.height - node.right.height
+    if lean > 1:
+        if node.left.left.height < node.left.right.height:
             node.left = _rotated_left(node.left)
         return _rotated_right(node)
-    if lean < -1 and node.right is not None:
-        if _height(node.right.right) < _height(node.right.left):
+    if lean < -1:
+        if node.right.right.height < node.right.left.height:
             node.right = _rotated_right(node.right)
         return _rotated_left(node)
     node.refresh()
     return node
 
 
-def _height(node: _Node[T] | None) -> int:
-    return node.height if node is not None else 0
-
-
 def _rotated_right(node: _Node[T]) -> _Node[T]:
     top = node.left
-    assert top is not None
     node.left, top.right = top.right, node
     node.refresh()
     top.refresh()
@@ -175,7 +168,6 @@ def _rotated_right(node: _Node[T]) -> _Node[T]:
 
 def _rotated_left(node: _Node[T]) -> _Node[T]:
     top = node.right
-    assert top is not None
     node.right, top.left = top.left, node
     node.refresh()
     top.refresh()

@@ -6,19 +6,19 @@ import random
 
 import pytest
 
-from trioetcd.actors.watch.intervals import IntervalTree, _Node
+from trioetcd.actors.watch.intervals import _EMPTY, IntervalTree, _Node
 
 
-def check(node: _Node[int] | None) -> tuple[int, bytes]:
+def check(node: _Node[int]) -> tuple[int, bytes]:
     """The tree's invariants; returns (height, greatest end)."""
-    if node is None:
+    if node is _EMPTY:
         return 0, b""
     left, right = check(node.left), check(node.right)
     assert abs(left[0] - right[0]) <= 1
     assert node.height == 1 + max(left[0], right[0])
     assert node.max_end == max(node.end, left[1], right[1])
     for child, is_left in ((node.left, True), (node.right, False)):
-        if child is not None:
+        if child is not _EMPTY:
             assert ((child.start, child.end) < (node.start, node.end)) is is_left
     return node.height, node.max_end
 
@@ -96,7 +96,7 @@ def test_it_agrees_with_a_plain_search(seed):
     for start, end in list(plain):
         ranges.remove(start, end)
         check(ranges._root)
-    assert ranges._root is None
+    assert ranges._root is _EMPTY
 
 
 @pytest.mark.parametrize("order", [1, -1])
@@ -104,5 +104,5 @@ def test_ranges_added_in_order_leave_the_tree_balanced(order):
     ranges: IntervalTree[int] = IntervalTree()
     for number in range(1000)[::order]:
         ranges.add(b"%04d" % number, b"%04d" % (number + 1), number)
-    assert ranges._root is not None
+    assert ranges._root is not _EMPTY
     assert ranges._root.height <= 12
