@@ -33,7 +33,7 @@ from trioetcd.actors.watch.encoding import (
 )
 from trioetcd.actors.watch.key_interest import Interest, Interests
 from trioetcd.actors.watch.shared_pieces import PIECE_BYTES, SharedPieces
-from trioetcd.actors.watch.watcher import ProgressSchedule, State, Stream, Watcher, options_of
+from trioetcd.actors.watch.watcher import ProgressSchedule, State, Stream, Watcher
 from trioetcd.wire.back_pressure.backlog import SHARED_BYTES
 from trioetcd.wire.errors import TooManyRequests
 from trioetcd.wire.pb import etcdserverpb
@@ -135,17 +135,10 @@ class WatchSet:
             return self.refuse(stream, DUPLICATE_ID)
         if len(stream.watchers) >= WATCHERS_PER_STREAM:
             return self.refuse(stream, TooManyRequests.text)
-        watcher = Watcher(
-            stream,
-            watch_id or stream.free_id(),
-            key,
-            None if end == b"\0" else end,
-            start_revision=request.start_revision,
-            next_revision=self._first_revision(request.start_revision),
-            options=options_of(request),
-            fragment=request.fragment,
-        )
-        stream.watchers[watcher.watch_id] = watcher
+        watch_id = watch_id or stream.free_id()
+        first = self._first_revision(request.start_revision)
+        watcher = Watcher(stream, watch_id, key, None if end == b"\0" else end, first, request)
+        stream.watchers[watch_id] = watcher
         self.watchers += 1
         if request.progress_notify:
             self.progress_schedule.add(watcher, now)

@@ -16,6 +16,8 @@ from trioetcd.actors.watch.encoding import id_field
 from trioetcd.wire.pb import etcdserverpb
 
 NO_PUTS, NO_DELETIONS, WITH_PREVIOUS = 1, 2, 4  # options of a watcher, as bits
+_NOPUT = etcdserverpb.WatchCreateRequest.NOPUT  # slow to look up
+_NODELETE = etcdserverpb.WatchCreateRequest.NODELETE
 
 DEFAULT_INTERVAL = 600.0  # seconds between progress notifications; etcd's
 MIN_INTERVAL = 0.1  # seconds; etcd's
@@ -123,25 +125,22 @@ class Watcher:
         stream: Stream,
         watch_id: int,
         key: bytes,
-        end: bytes | None = b"",
-        *,
-        start_revision: int,
+        end: bytes | None,
         next_revision: int,
-        options: int = 0,
-        fragment: bool = False,
+        request: etcdserverpb.WatchCreateRequest,
     ) -> None:
         """Make a watcher of [key, end).  An empty `end` means the key alone, and None means no end.
 
-        `start_revision` is the client's, `next_revision` the first one that the watcher receives.
+        `next_revision` is the first revision that it receives.  `request` has its options.
         """
         self.stream = stream
         self.watch_id = watch_id
         self.id_field = id_field(watch_id)
         self.key = key
         self.end = end
-        self.options = options
-        self.fragment = fragment
-        self.start_revision = start_revision
+        self.options = options_of(request)
+        self.fragment = request.fragment
+        self.start_revision = request.start_revision
         self.next_revision = next_revision
         self.state = State.NEW
         self.is_quiet = True  # nothing was sent since the last progress message was due
@@ -151,9 +150,9 @@ def options_of(request: etcdserverpb.WatchCreateRequest) -> int:
     """The options that a client asks for, as bits."""
     options = WITH_PREVIOUS if request.prev_kv else 0
     unwanted = request.filters[:]  # there may be a million
-    if etcdserverpb.WatchCreateRequest.NOPUT in unwanted:
+    if _NOPUT in unwanted:
         options |= NO_PUTS
-    if etcdserverpb.WatchCreateRequest.NODELETE in unwanted:
+    if _NODELETE in unwanted:
         options |= NO_DELETIONS
     return options
 
