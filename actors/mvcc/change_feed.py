@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from trioetcd.actors.backend.backend import Backend, may_be_cut
 from trioetcd.actors.backend.buckets import KEY
-from trioetcd.actors.mvcc.index import KeyIndex
+from trioetcd.actors.mvcc.index import KeyIndex, KeyRevision
 from trioetcd.actors.mvcc.rows import (
     checked_rows,
     is_tombstone,
@@ -127,24 +127,28 @@ def changes_between(
     return events
 
 
+def keys_to_look_up(index: KeyIndex, key: bytes, end: bytes | None) -> list[bytes] | None:
+    """Return the keys for `changes_of`; see `Store.keys_with_history`."""
+    if end == b"":
+        return [key] if index.get(key) else []
+    count = index.count_all(key, end)
+    return index.all_keys(key, end, count) if count <= FEW_KEYS else None
+
+
 def changes_of(
-    index: KeyIndex, rows: Backend, key: bytes, end: bytes | None, first: int, last: int
+    index: KeyIndex, rows: Backend, keys: list[bytes], first: int, last: int
 ) -> list[Event] | None:
-    """Return changes of one key or range, found in the index; see `Store.events_of`."""
-    keys = [key]
-    if end != b"":
-        if index.count_all(key, end) > FEW_KEYS:
-            return None
-        keys = index.changed_since(first, index.all_keys(key, end, FEW_KEYS))
-    found: list[tuple[int, int, bool, bytes]] = []
-    for each in keys:
-        entries = index.changes(each, first, last, FEW_CHANGES + 1)
-        found += [(*entry, each) for entry in entries]
+    """Return the changes of a few keys, found in the index; see `Store.events_of`."""
+    found: list[tuple[KeyRevision, bytes]] = []
+    for key in index.changed_since(first, keys):
+        for entry in index.changes(key, first, last, FEW_CHANGES + 1):
+            found.append((entry, key))
         if len(found) > FEW_CHANGES:
             return None
+    found.sort()
     events: list[Event] = []
     size = 0
-    for main, sub, is_deletion, changed in sorted(found):
+    for (main, sub, is_deletion), changed in found:
         if size >= FEW_BYTES and main != events[-1].main:
             break
         keyvalue = rows.row(tombstone_key(main, sub) if is_deletion else row_key(main, sub))

@@ -21,7 +21,13 @@ from typing import NamedTuple, Protocol, cast
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import FINISHED_COMPACTION, KEY, META, SCHEDULED_COMPACTION
-from trioetcd.actors.mvcc.change_feed import ChangeFeed, Event, changes_between, changes_of
+from trioetcd.actors.mvcc.change_feed import (
+    ChangeFeed,
+    Event,
+    changes_between,
+    changes_of,
+    keys_to_look_up,
+)
 from trioetcd.actors.mvcc.index import KeyIndex, Record
 from trioetcd.actors.mvcc.pins import Pins
 from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor, RangePlan, bounds
@@ -270,14 +276,21 @@ class Store:
         """
         return changes_between(self.backend, first, last, limit, sub, max_bytes)
 
-    def events_of(self, key: bytes, end: bytes | None, first: int, last: int) -> list[Event] | None:
-        """Return changes of `key`, or of [key, end), with first <= main <= last, in order.
+    def keys_with_history(self, key: bytes, end: bytes | None) -> list[bytes] | None:
+        """Return the live and deleted keys of [key, end), or only `key` if `end` is empty.
+
+        Returns None if they are too many for `events_of`.
+        """
+        return keys_to_look_up(self.index, key, end)
+
+    def events_of(self, keys: list[bytes], first: int, last: int) -> list[Event] | None:
+        """Return the changes with first <= main <= last of some `keys_with_history`, in order.
 
         They are whole revisions.  If they have FEW_BYTES or more, later ones may follow.
 
-        Returns None if the index knows too many keys or changes; `events` reads them then.
+        Returns None if there are too many changes; `events` reads them then.
         """
-        return changes_of(self.index, self.backend, key, end, first, last)
+        return changes_of(self.index, self.backend, keys, first, last)
 
     # -- Parts of a revision, which `end_revision` closes
 

@@ -7,7 +7,8 @@ and its watchers go to the back of the queue, so a watcher that starts a million
 not delay the others for long.  In the queue clients take turns, however many watchers each has.
 
 Most watchers have missed nothing, or a few events.  The store's index finds those at once, without
-reading changes of other keys, of which one transaction may have a million.
+reading changes of other keys, of which one transaction may have a million.  Clients that resume
+together have often missed the same events, and the watchers of one step then share a lookup.
 Source: etcd server/storage/mvcc/watchable_store.go (syncWatchers, whose "unsynced" these are).
 """
 
@@ -15,7 +16,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import OrderedDict
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 from typing import Protocol
@@ -25,7 +26,11 @@ from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
 from trioetcd.actors.watch.key_interest import Interest, Interests, Previous
 from trioetcd.actors.watch.watcher import Client, State, Watcher
 
-LOOKED_UP_WATCHERS = 50  # looked up in one step; each may have a thousand keys
+# Lookups keep pace with the watches that a batch of connections creates.  A client then gets its
+# missed events in the same write as the response to its request.
+LOOKED_UP_WATCHERS = 100  # in one step
+LOOKED_UP_KEYS = 25_000  # examined in one step: a few milliseconds
+KEYS_PER_CHANGE = 50  # of LOOKED_UP_KEYS, for a change that is read and encoded
 WATCHERS_PER_ROUND = 512  # etcd's
 STEPS_PER_ROUND = 8
 LOOKUP_STEPS = 10  # before a round begins, so that it has many watchers; then they alternate
@@ -53,8 +58,12 @@ class EventSource(Protocol):
         """Return the earliest changes with first <= main <= last; see `Store.events`."""
         ...
 
-    def events_of(self, key: bytes, end: bytes | None, first: int, last: int) -> list[Event] | None:
-        """Return changes of one key or range, found in the index; see `Store.events_of`."""
+    def keys_with_history(self, key: bytes, end: bytes | None) -> list[bytes] | None:
+        """Return the keys to look up for a key or range; see `Store.keys_with_history`."""
+        ...
+
+    def events_of(self, keys: list[bytes], first: int, last: int) -> list[Event] | None:
+        """Return the changes of a few keys, found in the index; see `Store.events_of`."""
         ...
 
 
@@ -66,6 +75,16 @@ class StepResult:
     caught_up: list[Watcher] = field(default_factory=list)  # they have reached the store's revision
     blocked: list[Watcher] = field(default_factory=list)
     compacted: list[Watcher] = field(default_factory=list)  # they need compacted changes
+
+
+@dataclass(slots=True)
+class _Lookup:
+    """What the index has found for the watchers with the same keys, options and next revision."""
+
+    cost: int  # of LOOKED_UP_KEYS
+    reached: int | None  # the revision up to which it has all events; None: a round is needed
+    missed: Interest | None = None  # with these events, if there are any
+    size: int = 0  # of STEP_BYTES, for each watcher
 
 
 class _FairQueue:
@@ -84,13 +103,12 @@ class _FairQueue:
     def __iter__(self) -> Iterator[Watcher]:
         return chain.from_iterable(self._of.values())
 
-    def extend(self, watchers: Iterable[Watcher]) -> None:
-        for watcher in watchers:
-            own = self._of.get(watcher.stream.client)
-            if own is None:
-                own = self._of[watcher.stream.client] = OrderedDict()
-            own[watcher] = None
-            self.size += 1
+    def add(self, watcher: Watcher) -> None:
+        own = self._of.get(watcher.stream.client)
+        if own is None:
+            own = self._of[watcher.stream.client] = OrderedDict()
+        own[watcher] = None
+        self.size += 1
 
     def remove(self, watcher: Watcher) -> None:
         client = watcher.stream.client
@@ -101,9 +119,11 @@ class _FairQueue:
 
     def pop(self) -> Watcher:
         """Remove the first watcher of the client whose turn it is."""
-        watcher = next(iter(self))
-        self._of.move_to_end(watcher.stream.client)
-        self.remove(watcher)
+        client, own = self._of.popitem(last=False)
+        watcher, _ = own.popitem(last=False)
+        if own:
+            self._of[client] = own
+        self.size -= 1
         return watcher
 
 
@@ -130,7 +150,7 @@ class CatchUp:
 
     def add(self, watcher: Watcher) -> None:
         watcher.state = State.BEHIND
-        self._new.extend((watcher,))
+        self._new.add(watcher)
 
     def remove(self, watcher: Watcher) -> None:
         if watcher in self._new:
@@ -185,7 +205,8 @@ class CatchUp:
         if self._at > now:
             outcome.caught_up += self._end_round()
         elif not self._steps_left:
-            self._queue.extend(self._end_round())
+            for watcher in self._end_round():
+                self._queue.add(watcher)
         return outcome
 
     def _is_round_due(self) -> bool:
@@ -198,35 +219,29 @@ class CatchUp:
         self, store: EventSource, previous: Previous, send: Send, outcome: StepResult
     ) -> None:
         """Send new watchers the changes that the index finds for them, and queue the others."""
-        now, size = store.revision, 0
+        now, cost, size = store.revision, 0, 0
+        lookups: dict[tuple[bytes, bytes | None, int, int], _Lookup] = {}
         for _ in range(min(len(self._new), LOOKED_UP_WATCHERS)):
             watcher = self._new.pop()
             outcome.served.append(watcher)
-            changes = None
-            if watcher.next_revision >= store.compact_revision:
-                changes = store.events_of(watcher.key, watcher.end, watcher.next_revision, now)
-            if changes is None:
-                self._queue.extend((watcher,))
-                continue
-            if not changes:
-                watcher.next_revision = max(watcher.next_revision, now + 1)
-                outcome.caught_up.append(watcher)
-                continue
-            more = _size(changes)
-            reached = now if more < FEW_BYTES else changes[-1].main
-            interests = Interests()
-            interests.add(watcher)
-            matched = interests.gather(changes, previous)
-            if any(_send_each(interest, send, reached) for interest in matched):
+            wanted = watcher.key, watcher.end, watcher.options, watcher.next_revision
+            lookup = lookups.get(wanted)
+            if lookup is None:
+                lookup = lookups[wanted] = _find_missed(watcher, store, now, previous)
+                cost += lookup.cost
+            missed, reached = lookup.missed, lookup.reached
+            if reached is None:
+                self._queue.add(watcher)
+            elif missed is not None and send_in_parts(missed, [watcher], 0, send, reached):
                 outcome.blocked.append(watcher)
             else:
                 watcher.next_revision = max(watcher.next_revision, reached + 1)
                 if reached < now:
-                    self._new.extend((watcher,))
+                    self._new.add(watcher)
                 else:
                     outcome.caught_up.append(watcher)
-            size += max([more, *map(_gathered, matched)])
-            if size > STEP_BYTES:
+            size += lookup.size
+            if size > STEP_BYTES or cost > LOOKED_UP_KEYS:
                 break
 
     def _begin_round(self) -> None:
@@ -268,6 +283,25 @@ class CatchUp:
             self._limit = max(1, self._limit // 2)
         else:
             self._limit = min(CHANGES_PER_STEP, 2 * self._limit)
+
+
+def _find_missed(watcher: Watcher, store: EventSource, now: int, previous: Previous) -> _Lookup:
+    """Look up the events that a watcher has missed until revision `now`."""
+    if watcher.next_revision < store.compact_revision:
+        return _Lookup(0, None)  # a round cancels the watch
+    keys = store.keys_with_history(watcher.key, watcher.end)
+    if keys is None:
+        return _Lookup(0, None)
+    changes = store.events_of(keys, watcher.next_revision, now)
+    if changes is None:
+        return _Lookup(len(keys), None)
+    if not changes:
+        return _Lookup(len(keys), now)
+    missed, size = Interest(watcher.options), _size(changes)
+    missed.gather(changes, previous)
+    cost = len(keys) + KEYS_PER_CHANGE * len(changes)
+    reached = now if size < FEW_BYTES else changes[-1].main
+    return _Lookup(cost, reached, missed if missed.events else None, max(size, _gathered(missed)))
 
 
 def _may_continue(changes: Sequence[Event], limit: int) -> bool:

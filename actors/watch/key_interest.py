@@ -41,6 +41,10 @@ class Interest:
         self.events: list[bytes] = []
         self.revisions: list[int] = []
 
+    def gather(self, changes: Iterable[Event], previous: Previous) -> None:
+        """Add the events of changes, all of which are of this interest's keys."""
+        _gather(changes, lambda _: (self,), previous)
+
     def clear(self) -> None:
         """Forget the events of a batch that was sent."""
         self.events = []
@@ -118,25 +122,35 @@ class Interests:
         """Add the events of a batch to the interests that include their keys.
 
         Returns those interests.
-
-        An event is encoded once, or twice if only some watchers want the previous value.
         """
-        matched = []
-        for main, _, key, keyvalue, is_deletion in changes:
-            plain = full = b""
-            for interest in self.of(key):
-                if interest.skips_deletions if is_deletion else interest.skips_puts:
-                    continue
-                if not interest.events:
-                    matched.append(interest)
-                if not interest.with_previous:
-                    plain = plain or encode_event(main, keyvalue, is_deletion)
-                    interest.events.append(plain)
-                else:
-                    full = full or _with_previous(main, key, keyvalue, is_deletion, previous)
-                    interest.events.append(full)
-                interest.revisions.append(main)
-        return matched
+        return _gather(changes, self.of, previous)
+
+
+def _gather(
+    changes: Iterable[Event],
+    interests_of: Callable[[bytes], Iterable[Interest]],
+    previous: Previous,
+) -> list[Interest]:
+    """Add each change to the interests of its key, and return those that had no events before.
+
+    An event is encoded once, or twice if only some watchers want the previous value.
+    """
+    matched = []
+    for main, _, key, keyvalue, is_deletion in changes:
+        plain = full = b""
+        for interest in interests_of(key):
+            if interest.skips_deletions if is_deletion else interest.skips_puts:
+                continue
+            if not interest.events:
+                matched.append(interest)
+            if not interest.with_previous:
+                plain = plain or encode_event(main, keyvalue, is_deletion)
+                interest.events.append(plain)
+            else:
+                full = full or _with_previous(main, key, keyvalue, is_deletion, previous)
+                interest.events.append(full)
+            interest.revisions.append(main)
+    return matched
 
 
 def _with_previous(

@@ -154,7 +154,8 @@ class StoreAgreesWithModel(RuleBasedStateMachine):
     @rule(behind=st.integers(0, 8), key=KEYS, end=st.one_of(st.none(), st.just(b""), KEYS))
     def read_events_of_keys(self, behind: int, key: bytes, end: bytes | None) -> None:
         first = max(self.model.revision - behind, self.model.compacted + 1, 2)
-        got = self.store.events_of(key, end, first, self.model.revision)
+        keys = self.store.keys_with_history(key, end)
+        got = self.store.events_of(keys, first, self.model.revision)
         expected = [
             (main, changed, kv is None)
             for main, changed, kv in self.model.events

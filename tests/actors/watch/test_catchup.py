@@ -204,8 +204,8 @@ def test_few_large_changes_are_looked_up_few_at_a_time(world, monkeypatch, limit
     sizes = []
     events_of = world.store.events_of
 
-    def count(key: bytes, end: bytes | None, first: int, last: int):
-        found = events_of(key, end, first, last)
+    def count(keys: list[bytes], first: int, last: int):
+        found = events_of(keys, first, last)
         sizes.append(sum(len(event.keyvalue) for event in found or ()))
         return found
 
@@ -221,6 +221,62 @@ def test_few_large_changes_are_looked_up_few_at_a_time(world, monkeypatch, limit
     assert revisions == list(range(2, 12))
     assert max(sizes) < 2 << 20
     assert sum(sizes) < 3 * 10 * 700_000  # what a full sink refuses is read again
+
+
+# Shared lookups
+
+
+def test_watchers_that_missed_the_same_events_read_them_once(world, monkeypatch):
+    world.put((b"a", b"1"), (b"a", b"2"))
+    streams = [world.client() for _ in range(30)]
+    for number, stream in enumerate(streams):
+        world.watch(stream, b"a", range_end=b"b", start_revision=3, prev_kv=True, watch_id=number)
+    reads, row = [], world.store.backend.row
+    monkeypatch.setattr(world.store.backend, "row", lambda key: reads.append(key) or row(key))
+    for number, stream in enumerate(streams):
+        assert world.lines(stream)[1:] == [f"3 #{number} +a=2@3 (was 1@2)"]
+    assert len(reads) == 2  # the change, and its previous value
+
+
+@pytest.mark.parametrize(
+    ("difference", "expected"),
+    [
+        ({"key": b"b"}, ["4 #0 +b=v@4"]),
+        ({"range_end": b"c"}, ["4 #0 +a=2@3 +b=v@4"]),
+        ({"range_end": b"\0"}, ["4 #0 +a=2@3 +b=v@4"]),
+        ({"start_revision": 1}, ["0 #0 canceled compacted 2"]),
+        ({"start_revision": 2}, ["4 #0 +a=1@2 +a=2@3"]),
+        ({"start_revision": 4}, []),
+        ({"prev_kv": True}, ["4 #0 +a=2@3 (was 1@2)"]),
+        ({"filters": [NO_PUT]}, []),
+    ],
+)
+def test_a_watcher_that_differs_from_the_others_gets_its_own_events(world, difference, expected):
+    world.put((b"a", b"1"), (b"a", b"2"), b"b")
+    world.compact(2)
+    usual = {"key": b"a", "start_revision": 3}
+    before, other, after = world.client(), world.client(), world.client()
+    world.watch(before, **usual)
+    world.watch(other, **usual | difference)
+    world.watch(after, **usual)
+    assert world.lines(other)[1:] == expected
+    assert world.lines(before)[1:] == world.lines(after)[1:] == ["4 #0 +a=2@3"]
+
+
+def test_watchers_of_a_shared_lookup_each_continue_where_their_sink_was_full(world, monkeypatch):
+    monkeypatch.setattr("trioetcd.actors.watch.catchup.RESPONSE_BYTES", 1)
+    world.put(b"a", b"a")
+    streams = [world.client(limit) for limit in (1, 2, 3)]
+    for stream in streams:
+        world.watch(stream, b"a", start_revision=2)
+    world.settle()
+    assert [len(stream.blocked) for stream in streams] == [1, 1, 0]
+    world.put(b"a")
+    for stream in streams:
+        stream.sink.limit = 9
+        world.watches.unblock(stream)
+    for stream in streams:
+        assert world.lines(stream)[1:] == ["2 #0 +a=v@2", "3 #0 +a=v@3", "4 #0 +a=v@4"]
 
 
 # Slow receivers

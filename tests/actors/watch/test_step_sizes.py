@@ -24,6 +24,7 @@ import pytest
 from tests.actors.watch.world import World
 from trioetcd.actors.mvcc import change_feed
 from trioetcd.actors.watch import catchup, hub, shared_pieces
+from trioetcd.wire.port.io_loop import BATCH_CONNECTIONS
 
 ROW_BYTES = 12  # of the put a=v, as it is stored
 EVENT_BYTES = 16  # of the same put, as an event in a response
@@ -147,6 +148,44 @@ def test_a_step_of_lookups_ends_beyond_its_bytes(world, limit):
         "ABCD",
         "E",
     ]
+
+
+@pytest.mark.parametrize(
+    ("start", "few_changes", "cost"),
+    [(3, 3, 3), (2, 3, 3 + 3 * catchup.KEYS_PER_CHANGE), (2, 2, 3)],
+)
+def test_a_step_of_lookups_ends_beyond_its_keys(world, limit, start, few_changes, cost):
+    """Each range has three keys, with no changes, a few, or too many for a lookup."""
+    limit(catchup, LOOKED_UP_KEYS=2 * cost)
+    limit(change_feed, FEW_CHANGES=few_changes)
+    world.put_together([b"a1", b"a2", b"a3"])
+    world.put(b"z")
+    streams = [watching(world, start, range_end=b"b%d" % number) for number in range(5)]
+    assert clients_per_step(world, *streams)[0] == "ABC"
+
+
+def test_a_shared_lookup_counts_its_keys_once(world, limit):
+    limit(catchup, LOOKED_UP_KEYS=1)
+    world.put(b"a", b"z")
+    assert clients_per_step(world, *(watching(world, 3) for _ in range(5))) == ["ABCDE"]
+
+
+def test_one_step_looks_up_a_watch_for_each_connection_of_a_batch(world):
+    keys = [b"%03d" % number for number in range(BATCH_CONNECTIONS)]
+    world.put(*keys)
+    streams = [watching(world, 1, key=key, range_end=key + b"z") for key in keys]
+    world.watches.catch_up()
+    assert list(map(event_counts, streams)) == [[1]] * BATCH_CONNECTIONS
+    assert not world.watches.behind
+
+
+@pytest.mark.parametrize("few_keys", [1, 2, 3, 4])
+def test_a_range_with_too_many_keys_for_a_lookup_loses_no_event(world, limit, few_keys):
+    limit(change_feed, FEW_KEYS=few_keys)
+    world.put_together([b"a1", b"a2", b"a3"])
+    world.delete(b"a1")
+    world.put(b"a3")
+    assert world.lines(watching(world, 3, range_end=b"b")) == ["4 #0 -a1@3 +a3=v@4"]
 
 
 @pytest.mark.parametrize("is_full", [False, True])

@@ -418,8 +418,8 @@ WATCHES = [
         "watch-gap-at-catch-up",
         MissedEvent,
         "actors/watch/catchup.py",
-        "watcher.end, watcher.next_revision, now)",
-        "watcher.end, watcher.next_revision, now - 1)",
+        "keys, watcher.next_revision, now)",
+        "keys, watcher.next_revision, now - 1)",
         _focus(members=1, pause=0.1),
     ),
     _bug(
@@ -458,8 +458,8 @@ WATCHES = [
         "watch-skips-compacted-events",
         MissedEvent,
         "actors/watch/catchup.py",
-        "if watcher.next_revision >= store.compact_revision:",
-        "if True:",
+        "if watcher.next_revision < store.compact_revision:",
+        "if False:",
         _focus("", "compaction", members=1, pause=0.1),
     ),
 ]

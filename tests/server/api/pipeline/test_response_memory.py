@@ -234,17 +234,22 @@ async def test_a_transaction_with_too_large_a_response_says_whether_it_was_appli
 WATCHES, HISTORY = 40, 5  # streams, and values that each is sent
 
 
-async def watch_history(node: Node, peer: RawPeer, protocol: str) -> range:
+async def watch_history(node: Node, peer: RawPeer, protocol: str, *, are_equal=True) -> range:
+    """Equal watches share the bytes of their events, which the member then holds only once."""
+
+    def body(stream: int) -> bytes:
+        wanted = {"key": b"big", "range_end": b"" if are_equal else b"big%d" % stream}
+        request = pb.WatchRequest(create_request={**wanted, "start_revision": 1})
+        if protocol == "json":
+            return MessageToJson(request).encode()
+        return message(request.SerializeToString())
+
     for _ in range(HISTORY - 1):
         await Caller(node).put(b"big", bytes(VALUE))
-    request = pb.WatchRequest(create_request={"key": b"big", "start_revision": 1})
-    if protocol == "json":
-        path, body = "/v3/watch", MessageToJson(request).encode()
-    else:
-        path, body = "/etcdserverpb.Watch/Watch", message(request.SerializeToString())
+    path = "/v3/watch" if protocol == "json" else "/etcdserverpb.Watch/Watch"
     fields = dict(request_fields(path)) | {b"content-type": b"application/" + protocol.encode()}
     head, streams = block(list(fields.items())), range(1, 2 * WATCHES, 2)
-    await peer.send(*(raw(1, 4, stream, head) + data(stream, body) for stream in streams))
+    await peer.send(*(raw(1, 4, stream, head) + data(stream, body(stream)) for stream in streams))
     await trio.sleep(3)
     return streams
 
@@ -252,15 +257,17 @@ async def watch_history(node: Node, peer: RawPeer, protocol: str) -> range:
 @pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["grpc", "json"])
 @pytest.mark.parametrize("window", [0, 1 << 30], ids=["no stream window", "no connection window"])
+@pytest.mark.parametrize("are_equal", [False, True])
 async def test_watches_wait_for_their_connection(
-    node, protocol, window, monkeypatch, autojump_clock
+    node, protocol, window, are_equal, monkeypatch, autojump_clock
 ):
     monkeypatch.setattr(backlog, "STREAMS_BYTES", LIMIT, raising=False)
     total = node.registry.backlogs
     async with attacked(node, http_handler=gateway_of(node.registry).handle) as peer:
         await peer.hello((INITIAL_WINDOW, window))
-        sent = await watch_history(node, peer, protocol)
-        assert LIMIT // 2 < total.held < 3 * LIMIT
+        sent = await watch_history(node, peer, protocol, are_equal=are_equal)
+        assert (HISTORY * VALUE if are_equal else LIMIT // 2) < total.held < 3 * LIMIT
+        assert node.parts.hub.watches.events_total < WATCHES * HISTORY / 2
         await peer.send(*(window_update(stream, 1 << 29) for stream in (0, *sent)))
         await trio.sleep(3)
         assert total.held == 0
