@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import locale
+import os
 import signal
 import subprocess
 import sys
@@ -80,6 +81,29 @@ def test_the_programs_of_the_readme(etcd, number):
     etcd.client.put("greeting", "hello")
     program = blocks[number].code.replace("http://127.0.0.1:2379", etcd.url)
     assert agrees(blocks[number].output, output_of("-c", program))
+
+
+@pytest.mark.scheduled
+@pytest.mark.parametrize(
+    ("page", "name", "queue", "output"),
+    [
+        ("queues", "worker", "images", "resizing 10"),
+        *(("workers", f"{kind}_worker", "jobs", "10") for kind in ("blocking", "asyncio", "trio")),
+        ("workers", "cpu_worker", "sums", "285"),
+    ],
+)
+def test_the_manuals_workers_run_until_ctrl_c(etcd, tmp_path, page, name, queue, output):
+    text = (ROOT / f"docs/library/{page}.md").read_text("utf-8")
+    program = text.split(f"```python {name}.py")[1].split("```")[0]
+    path = tmp_path / "worker.py"
+    path.write_text(program.replace("http://127.0.0.1:2379", etcd.url), "utf-8")
+    etcd.client.queue(queue).put(10)
+    with started(path) as process:
+        process.expect(output)
+        etcd.client.queue(queue).wait_until_empty(timeout=PATIENCE_SECONDS)
+        process.send_signal(signal.SIGINT)
+        process.expect_exit(ENDED_BY_CTRL_C)
+    assert etcd.client.leases() == []
 
 
 HOLDER = """
@@ -264,6 +288,15 @@ def test_ctrl_c_ends_a_command(store, command, awaited, status):
 def test_lock_runs_a_program(store):
     assert run("ctl", "lock", "l", "cmd", "/c", "echo %ETCD_LOCK_KEY%").startswith(b"l/")
     assert b"exit status 7" in run("ctl", "lock", "l", "cmd", "/c", "exit 7", status=7)
+
+
+@pytest.mark.scheduled
+def test_lock_finds_a_script_on_the_path(store, tmp_path, monkeypatch):
+    (tmp_path / "my tools").mkdir()
+    (tmp_path / "my tools/greet.cmd").write_text("@echo hello %1")
+    monkeypatch.setenv("PATH", str(tmp_path / "my tools"), prepend=os.pathsep)
+    assert run("ctl", "lock", "l", "greet", "you") == b"hello you\r\n"
+    assert b"file not found" in run("ctl", "lock", "l", "absent", status=1)
 
 
 @pytest.mark.scheduled

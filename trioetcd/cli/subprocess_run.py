@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 import trio
 
 from trioetcd.cli.console import Console
+from trioetcd.wire.support import portability
 
 KILLED = 255  # exit status of a command whose program a signal has killed
 
@@ -34,7 +35,7 @@ async def run_child(command: Sequence[str], variables: Mapping[str, str], consol
     captured = not console.is_process
     try:
         done = await trio.run_process(
-            list(command),
+            [portability.program_file(command[0]), *command[1:]],
             env={**console.environ, **variables},
             capture_stdout=captured,
             capture_stderr=captured,

@@ -12,6 +12,7 @@ import mmap
 import os
 import select
 import shlex
+import shutil
 import signal
 import socket
 import stat
@@ -107,6 +108,14 @@ def shell_command(words: Sequence[str]) -> str:
         return shlex.join(words)
 
 
+def program_file(name: str) -> str:
+    """What `subprocess` needs to run a program.  Windows itself would not find a `.cmd` file."""
+    if sys.platform == "win32":
+        return shutil.which(name) or name
+    else:
+        return name
+
+
 def descriptor_limit() -> int | None:
     """How many files and sockets the process may have open; None if there is no limit."""
     if sys.platform == "win32":
@@ -176,10 +185,13 @@ def suspended_seconds() -> float:
 
 # -- Files
 
+# Windows lacks directory syncs and the replacing of open files.
+CAN_STORE_DATABASES = sys.platform != "win32"
+
 
 def check_data_directory_support() -> None:
-    """Raise OSError on Windows, which lacks directory syncs and the replacing of open files."""
-    if sys.platform == "win32":
+    """Raise OSError on Windows."""
+    if not CAN_STORE_DATABASES:
         raise OSError(
             "data directories are not supported on Windows: use WSL, or a test's server in memory"
         )

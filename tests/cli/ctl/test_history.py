@@ -15,6 +15,7 @@ from tests.cli.ctl.terminal import URL, Terminal, open_terminal, say
 from tests.cli.ctl.users import ROOT, enable_users
 from tests.cli.used_store.meter import Meter
 from tests.client.conftest import SERVERS, open_server
+from tests.polling import until
 from tests.wire.ca_files import Authority
 from trioetcd import NodeSettings, open_client, open_node
 from trioetcd.cli.console import Console
@@ -29,6 +30,7 @@ from trioetcd.client.watch import Watch
 from trioetcd.server.api.pages.endpoints import Pages
 from trioetcd.wire.errors import PermissionDenied
 from trioetcd.wire.net.network import RealNetwork
+from trioetcd.wire.support import portability
 from trioetcd.wire.tls.factory import TLSSettings
 
 pytestmark = pytest.mark.slow
@@ -159,6 +161,22 @@ async def test_the_archive_knows_what_a_restart_and_a_compaction_have_lost(tmp_p
             await who(terminal, there, ROOT, "--from", archive, "--to-rev=3", "--limit=1")
             == before[1:2]
         )
+
+
+async def test_a_system_without_databases_refuses_to_read_an_archive(tmp_path, monkeypatch):
+    settings = NodeSettings(backup_to=str(tmp_path))
+    async with open_node(settings, listen=["http://127.0.0.1:0"]) as node:
+        flags = f"--endpoints={node.client_urls[0]}", f"--from={tmp_path}"
+
+        async def is_archived() -> bool:
+            return (await Terminal(None).run("history", "k", *flags)).status == 0
+
+        await until(is_archived)
+        monkeypatch.setattr(portability, "CAN_STORE_DATABASES", False)
+        for line in ("history k", "undo k --to=1 --dry-run"):
+            done = await Terminal(None).run(*line.split(), *flags)
+            assert (done.status, done.out) == (1, "")
+            assert "a backup is not supported on Windows" in done.err
 
 
 async def test_the_user_of_the_flag_counts_and_not_that_of_the_certificate(tmp_path):
