@@ -46,4 +46,6 @@ fi
 [ -z "${PAGE_BYTES:-}" ] || qemu+=(-E LD_PRELOAD=page_bytes.so)
 export PYTHONPATH=$root:$home/packages
 unset PYTHONDONTWRITEBYTECODE
-[ $# = 0 ] || exec "${qemu[@]}" "$home/usr/bin/python$RELEASE" "$@"
+# The installation includes the server's bytecode: under QEMU, no test would wait for its compilation.
+[ $# -gt 0 ] || set -- -c 'import trioetcd.cli.serve.main'
+exec "${qemu[@]}" "$home/usr/bin/python$RELEASE" "$@"
