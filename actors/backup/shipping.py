@@ -153,7 +153,7 @@ class ArchiveWriter:
         """Store what is due; returns False if entries wait for the next log file."""
         unshipped, is_last = self._unshipped, self._resigned.is_set()
         if not unshipped.is_complete:
-            if self._is_stopping() or not is_last:
+            if not self._is_deposed():
                 await self._attach()
                 if unshipped.is_complete:
                     await self._access.note_own(self._shipment.history)
@@ -169,6 +169,10 @@ class ArchiveWriter:
         return True
 
     # -- Attaching
+
+    def _is_deposed(self) -> bool:
+        """Whether the leadership has ended while the member runs on, so a successor will attach."""
+        return self._resigned.is_set() and not self._is_stopping()
 
     async def _attach(self) -> None:
         """Continue this cluster's history, or begin one."""
@@ -198,6 +202,8 @@ class ArchiveWriter:
         self._unshipped.stop()
         if self._shipment.uploading is not None:
             return  # let it finish, or a slow destination would never get a whole snapshot
+        if self._is_deposed():
+            return  # the successor may have extended the listed chains, and no upload would finish
         if moved_on:
             await self._adopt(moved_on[0])
             await self._begin_after(moved_on[0].history, moved_on[0].head)

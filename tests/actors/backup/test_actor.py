@@ -240,6 +240,31 @@ def test_a_leader_repairs_an_archive_that_has_lost_files(world, lost):
 
 
 @pytest.mark.slow
+def test_a_deposed_leader_begins_nothing_from_its_old_listing(world, monkeypatch):
+    list_histories = access.ArchiveAccess.list_histories
+    listed, deposed = trio.Event(), trio.Event()
+
+    async def list_slowly(self):
+        found = await list_histories(self)
+        if self.status.current_at is not None and not listed.is_set():  # the first leader's call
+            listed.set()
+            await deposed.wait()
+        return found
+
+    async def play(world):
+        await listed.wait()
+        await (await world.cluster.leader()).node.hand_over()
+        await trio.sleep(actor.FAREWELL / 2)
+        deposed.set()
+        await world.write(3, pause=1)
+
+    monkeypatch.setattr(access.ArchiveAccess, "list_histories", list_slowly)
+    world.run(1, play)
+    assert len(world.archive.chains()) == 1
+    world.check()
+
+
+@pytest.mark.slow
 def test_retention_keeps_every_point_of_its_period_and_merges_files(world):
     async def play(world):
         async with world.client() as client:
