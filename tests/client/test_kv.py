@@ -7,8 +7,8 @@ import sys
 
 import pytest
 import trio
-import trio.testing
 
+from tests.polling import until
 from trioetcd.client import delete, get, key, keys, put
 from trioetcd.wire.errors import Compacted, KeyNotProvided
 
@@ -78,8 +78,8 @@ async def test_a_loop_that_is_left_early_leaves_nothing_open(client):
         break
     if sys.implementation.name == "pypy":
         gc.collect()
-    await trio.testing.wait_all_tasks_blocked(0.01)
-    assert [channel.open_calls for channel in client._endpoints.channels] == [0]
+    [channel] = client._endpoints.channels
+    await until(lambda: channel.open_calls == 0, 2)  # on a slow machine, a probe may be open
 
 
 @pytest.mark.slow
