@@ -9,7 +9,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/stages.sh
 
-SHARES=16 # so many consecutive commits run every scheduled case
+SHARES=48 # so many consecutive commits run every scheduled case
 
 if [ "${1:-}" = --sweeps ]; then
     exec ./scripts/sweep.sh "${@:2}"

@@ -28,6 +28,7 @@ import pytest
 REALTIME_FOLDERS = ("tests/interop/", "tests/system/")
 # The longest files run first, in this order, so that no worker is left alone with one at the end.
 LONGEST = (
+    "tests/cli/used_store/",
     "tests/docs/",
     "tests/deploy/",
     "tests/promises/",
