@@ -24,7 +24,7 @@ SUBJECTS = {
     "ctl": "tests/cli/ctl",
 }
 
-# These take minutes each, so they run with the scheduled cases.
+# These take minutes each, so each is a case of its own.
 LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.py")
 
 # Internal names that the tests use and that have changed since, as replacements of text.  Prefer

@@ -23,9 +23,15 @@ def run_released(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("subject", SUBJECTS)
-def test_the_released_tests_pass(subject: str, run_released):
+def test_the_released_quick_tests_pass(subject: str, run_released):
+    assert run_released("-m", "not slow", *SUBJECTS[subject].split()) > 100
+
+
+@pytest.mark.scheduled
+@pytest.mark.parametrize("subject", SUBJECTS)
+def test_the_released_slow_tests_pass(subject: str, run_released):
     paths = [*SUBJECTS[subject].split(), *(f"--ignore={path}" for path in LONG)]
-    assert run_released("-m", "not realtime and not scheduled", *paths) > 100
+    assert run_released("-m", "slow and not realtime and not scheduled", *paths) > 0
 
 
 @pytest.mark.scheduled
