@@ -44,6 +44,10 @@ RENAMED = {
 STEADIED = {
     # These tests need a damaged database, but `db` in their copy is intact, and salvage uses it.
     "log = home / name / LOG": '(home / name / "member/snap/db").unlink(); log = home / name / LOG',
+    # No fault may be injected into a finalizer, whose log line now passes through trioetcd's code.
+    "is not None and frame.f_code.co_filename.startswith(TRACED):": (
+        'is not None and not frame.f_globals["__name__"].startswith(("weakref", "tests.")):'
+    ),
 }
 # Tests of internals, by the beginning of their IDs.
 INTERNAL = {

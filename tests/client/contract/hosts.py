@@ -6,6 +6,7 @@ import asyncio
 import sys
 import threading
 import time
+import weakref
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from unittest.mock import patch
@@ -299,9 +300,9 @@ class LineTracer:
 
 
 def _is_in_finalizer(frame):
-    """Python itself discards the exceptions of finalizers."""
-    while frame is not None and frame.f_code.co_filename.startswith(TRACED):
-        if frame.f_code.co_name == "__del__":
+    """Python itself discards the exceptions of finalizers, which may call us through `logging`."""
+    while frame is not None and not frame.f_globals.get("__name__", "").startswith("tests."):
+        if frame.f_code.co_name == "__del__" or frame.f_globals is vars(weakref):
             return True
         frame = frame.f_back
-    return frame is not None and frame.f_globals["__name__"] == "weakref"
+    return False

@@ -8,7 +8,7 @@ import signal
 import sys
 import threading
 import weakref
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from contextvars import ContextVar
 from itertools import count
 
@@ -22,6 +22,7 @@ from tests.polling import wait_until
 from trioetcd import aio, blocking
 from trioetcd.blocking import reopening
 from trioetcd.client.bridge import thread
+from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.cache import Cache
 
 pytestmark = pytest.mark.slow
@@ -60,6 +61,15 @@ def test_a_block_without_a_statement_stays_open(etcd_client, etcd, monkeypatch):
         lock.__enter__()
         gc.collect()
         assert [len(client.leases()) for _ in range(10)] == [4] * 10
+
+
+@needs_refcounts
+def test_the_warning_about_an_unused_block_has_no_points(caplog):
+    blocks, lines = [RequiredBlock("a lock", nullcontext)], count()
+    with LineTracer(lambda: next(lines)):
+        blocks.clear()
+    assert "never entered" in caplog.text
+    assert next(lines) == 0
 
 
 @needs_refcounts
