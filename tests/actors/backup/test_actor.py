@@ -214,6 +214,25 @@ def test_entries_that_overflow_the_memory_are_read_from_the_log(world, monkeypat
     world.check(5)
 
 
+@pytest.mark.slow
+def test_a_member_that_stops_right_after_an_outage_ships_its_log(world):
+    async def play(world):
+        [member] = world.cluster.members
+        await world.write(3, pause=1)
+        world.executor.state = "down"
+        revision = await world.write(5, pause=1)
+        world.executor.state = "up"
+        assert world.chain.head.revision < revision
+        member.stop()
+        await member.ended()
+        assert world.chain.head.revision == revision
+        member.boot()
+        await world.cluster.until_serving(10)
+
+    world.run(2, play, members=1)
+    world.check()
+
+
 def test_a_hanging_destination_does_not_keep_a_member_from_stopping(world):
     async def play(world):
         [member] = world.cluster.members
