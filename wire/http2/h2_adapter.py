@@ -40,7 +40,6 @@ _ALTSVC, _UNKNOWN = 0xA, b"\xff"  # frame types; we ignore both, RFC 7838 §4
 _OPEN, _HALF_CLOSED = StreamState.OPEN, StreamState.HALF_CLOSED_REMOTE
 _SETTINGS = frozenset(SettingCodes)
 _ENDED_HERE, _CLOSED = StreamState.HALF_CLOSED_LOCAL, StreamState.CLOSED
-_HANDLERS = {kind: one.__name__ for kind, one in H2Connection()._frame_dispatch_table.items()}
 _Result = tuple[list[Any], list[Event]]  # frames to send, and events
 
 Decode = Callable[[bytes], Headers]
@@ -259,7 +258,6 @@ class H2Server(H2Endpoint):
         }
         super().__init__(settings, limits.connection_window, decode, client_side=False)
         self.encoder = StatelessEncoder()
-        self._frame_dispatch_table = {}
 
     def copy(self, decode: Decode) -> H2Server:
         """Copy a connection that has received only a preface, and whose output has been taken.
@@ -277,7 +275,8 @@ class H2Server(H2Endpoint):
         new.incoming_buffer = FrameBuffer()
         new._closed_streams = SizeLimitDict(size_limit=self.MAX_CLOSED_STREAMS)
         new._inbound_flow_control_window_manager = WindowManager(self._window)
-        new._frame_dispatch_table = {}
+        handlers = self._frame_dispatch_table.items()
+        new._frame_dispatch_table = {kind: getattr(new, one.__name__) for kind, one in handlers}
         return new
 
     def end(self) -> None:
@@ -302,11 +301,6 @@ class H2Server(H2Endpoint):
             machine.state = _ENDED_HERE if machine.state is _OPEN else _CLOSED
 
     # -- Overrides
-
-    def _receive_frame(self, frame: Any) -> list[Event]:
-        # h2 would keep a bound method for each type, though most connections show it no frame.
-        self._frame_dispatch_table = {type(frame): getattr(self, _HANDLERS[type(frame)])}
-        return super()._receive_frame(frame)
 
     def update_settings(self, new_settings: dict[SettingCodes | int, int]) -> None:
         self.local_settings = _unshared(self.local_settings)
