@@ -303,8 +303,6 @@ def free_bytes(path: StrPath) -> int:
 def disk_usage(path: StrPath) -> tuple[int, int]:
     """The bytes that this user has left in the file system of `path`, and its size."""
     if sys.platform == "win32":
-        import shutil
-
         usage = shutil.disk_usage(path)
         return usage.free, usage.total
     else:
