@@ -62,6 +62,11 @@ def test_pages_that_the_source_and_the_deployment_files_name_exist():
 def test_pages_and_sections_that_released_messages_name_lead_somewhere():
     named = {
         "operate/bitnami.md": [],
+        "operate/copies.md": [
+            "Two histories",
+            "A copy from before the cluster grew",
+            "Clone a data directory",
+        ],
         "operate/damage.md": ["Two histories", "A copy from before the cluster grew"],
         "operate/install.md": [],
         "operate/members.md": [

@@ -160,7 +160,7 @@ def test_a_twin_that_has_served_names_the_remedy_in_its_health():
         assert evidence_of(clone).is_twin
         reason = await health_of(clone)
         assert reason.startswith("RAFT NO LEADER")
-        assert "if it is a clone, stop it" in reason
+        assert "if it is any other copy, stop it" in reason
 
         assert await health_of(original) == ""
         await stop(*others)

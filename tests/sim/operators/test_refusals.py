@@ -65,7 +65,7 @@ async def move_without_update(operator, site, refuses):
     site.machines.append(new)
 
 
-@follows("A clone has run")
+@follows("A copy of a data directory has run")
 async def clone(operator, site, refuses):
     await trio.sleep(1)
     original = site.machines[0]

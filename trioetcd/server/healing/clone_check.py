@@ -1,4 +1,4 @@
-"""Keeps a clone from handing the address of its original to other members.
+"""Keeps a copy from handing the address of its original to other members.
 
 A copy of a data directory still lists its member at the original's peer URL.  A member that joins
 the copy would dial the original, with more voters than the original knows.  To the original, that
@@ -36,7 +36,7 @@ def why_not_to_add(own: Own, responders: frozenset[int]) -> str:
     if not responders - {own.standing.process}:
         return ""
     return (
-        "etcdserver: this member is a clone, because another process runs as it at its peer URL, "
+        "etcdserver: this member is a copy, because another process runs as it at its peer URL, "
         f"and a new member would dial that address: first run `trioetcd ctl member update "
         f"{own.id:x} --peer-urls=URL` with this machine's own peer URL, which "
         "--initial-advertise-peer-urls has to name, too"
@@ -79,20 +79,20 @@ class CloneCheck:
                 raise Refused(
                     Status.FAILED_PRECONDITION,
                     f"etcdserver: the process at {url} serves a separate cluster with the same "
-                    "IDs, so one of the two is a clone: check the URL and --endpoints, or stop "
+                    "IDs, so one of the two is a copy: check the URL and --endpoints, or stop "
                     "that process first",
                 )
         await self._require_own_learners(own)
 
     async def _require_own_learners(self, own: Own) -> None:
-        """The original's learners and replicas would take the clone's update for a move."""
+        """The original's learners and replicas would take the copy's update for a move."""
         if own.listing is None or own.standing.voters != {own.id} or own.standing.is_moving:
             return
         if await self._responders(own, own.listing.peer_urls) - {own.standing.process}:
             raise Refused(
                 Status.FAILED_PRECONDITION,
                 "etcdserver: another process runs as this member at its listed peer URL, so this "
-                "one is a clone that still lists the original's other members: first start it once "
+                "one is a copy that still lists the original's other members: first start it once "
                 "with --force-new-cluster",
             )
 

@@ -277,7 +277,7 @@ class JoinRequest:
         if 2 * len(reached) <= len(voters):
             raise _Obstacle(
                 f"no majority responds at its peer URLs ({_failures(reports)}); if the cluster is "
-                "a clone or has moved, correct them with `trioetcd ctl member update`; otherwise "
+                "a copy or has moved, correct them with `trioetcd ctl member update`; otherwise "
                 "check the firewall, the peer certificates and --peer-cert-allowed-cn; an "
                 "embedded node that has started alone listens there only if it was opened as "
                 "joinable",

@@ -19,7 +19,7 @@ CHOOSE_A_HISTORY = (
     "# keep the data of every member, and remove none: the old data may exist only once",
     "# a member that is not listed here is shown if --endpoints names it",
     "# to see what a member holds, stop it and run: trioetcd util salvage DATA_DIR --output FILE",
-    "# then choose a history; see docs/operate/recovery.md, Two histories",
+    "# then choose a history; see docs/operate/copies.md, Two histories",
 )
 _WAIT = (
     "# start all other members; its log and /health name the members that it waits for",
@@ -34,7 +34,7 @@ _BEGIN_AGAIN = (
     "The majority is lost",
 )
 _RESTORE_GIVEN_UP = (
-    "# to get them back, see docs/reference/data-directory.md, A copy from before the cluster grew",
+    "# to get them back, see docs/operate/copies.md, A copy from before the cluster grew",
     "# delete the file when you no longer need it",
 )
 

@@ -32,7 +32,7 @@ _SEPARATE = (
     "# if no cluster needs that machine, stop it, and move its data directory away, which gives up "
     "the writes that only it has",
     "# otherwise correct the peer URLs in its cluster, and restart its members; "
-    "see docs/reference/data-directory.md",
+    "see docs/operate/copies.md",
 )
 # For each rule of docs/internals/peers.md, what is wrong with the machine, and the remedy.
 _RULES = {
@@ -55,7 +55,7 @@ _RULES = {
     ),
     "twin": (
         "runs as a second process of a member",
-        "# stop that process; if it is a clone, see docs/reference/data-directory.md",
+        "# stop that process; to make it a clone, see docs/operate/copies.md",
         "# if the member has moved there, list it, and then stop the old machine: trioetcd ctl "
         "member update {id} --peer-urls={urls}",
     ),

@@ -27,7 +27,7 @@ _OUTDATED = "another process was healed under the caller's name, or its disk is 
 _TWIN_REFUSED = (
     "refused a second process that runs under the ID of another member: if the member has moved "
     "there, run `trioetcd ctl member update`, and then stop its old machine; otherwise stop that "
-    "process, and if it is a clone, see docs/reference/data-directory.md, Clone a data directory"
+    "process, and to make it a clone, see docs/operate/copies.md, Clone a data directory"
 )
 _TWIN_NEEDS_LEADER = (
     "this data directory has run as a second process of its member, and may lack that member's "
@@ -52,7 +52,7 @@ def check_address(own: Own, peer: Peer) -> Verdict | None:
 
     The process that responds at the listed URL is the member.  But members must also work where
     only one side can dial, as with a stale DNS record, and a member may restart at a new address
-    before its `member update`.  So silence at the listed URL refuses no caller by itself.  A clone
+    before its `member update`.  So silence at the listed URL refuses no caller by itself.  A copy
     whose original is down is therefore accepted, as in etcd; docs/guarantees.md admits that.
 
     A caller that advertises the listed URL is dialed only if another process was seen there.
@@ -113,7 +113,7 @@ def takes_part_unlisted(listed: Member) -> str:
     return (
         f"member {listed.id:x} takes part from an unlisted peer URL, and does not respond at "
         f"{','.join(listed.peer_urls)}: if it has moved, run `trioetcd ctl member update "
-        f"{listed.id:x} --peer-urls=URL`; if it is a clone, stop it"
+        f"{listed.id:x} --peer-urls=URL`; if it is any other copy, stop it"
     )
 
 

@@ -14,7 +14,7 @@ Two different stories end with B calling A, which has never heard of B:
   has no leader, A keeps its data, and refuses clients until an operator chooses a side.
 - A is production, and B has joined a clone of A in staging.  A has to keep serving.
 
-A can tell the stories apart, because a clone accepts new members only after `--force-new-cluster`,
+A can tell the stories apart, because a copy accepts new members only after `--force-new-cluster`,
 or once it is listed at its own address (`clone_check.py`).  A gives way only to a cluster that was
 not forced and lists A's real address.  So a clone in staging cannot take production down.
 
