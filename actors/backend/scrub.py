@@ -41,7 +41,10 @@ class Scrub:
         self.is_hurried = False
 
     def hurry(self) -> None:
-        """Finish the pass outside of the budget, because it verifies a defragmentation's copy."""
+        """Finish the pass outside of the budget, because it verifies a defragmentation's copy.
+
+        Such a pass uses about a third of a CPU core.
+        """
         self.is_hurried, self.due_at = True, self._now()
 
     def skip_pass(self) -> None:

@@ -5,6 +5,9 @@ rows below it are removed later, so that a compaction of a million keys does not
 requests.  The index tells which rows these are; keys with a single live revision need not be
 examined.  A crash loses nothing: the compact revision is stored, and the next startup removes what
 is left.
+
+Unlike in etcd, a compaction normally does not hash the store, so its time depends only on how much
+it removes.
 Source: etcd server/storage/mvcc/kvstore_compaction.go.
 """
 

@@ -6,6 +6,7 @@ size of a message is evidence.  A replay therefore ends in one of two ways:
 - A reliable watch, as `reliable_watches.py` defines it, reports its progress on request.
 - Any other watch ends with an event that is sure to come.  Reads find the last change of the keys
   first.  For a large range it is quicker to watch all keys, since every revision changes some key.
+  The time for those reads grows with the number of keys times the revisions since that change.
 """
 
 from __future__ import annotations

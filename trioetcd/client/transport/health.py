@@ -16,7 +16,8 @@ example, when a follower's disk hangs:
     7 s   Even without an alternative, reads and streams end, so that their owners know of the
           outage.  If the member responds to nothing at all, writes end too.
 
-The endpoint is used again once it answers a probe in time.
+The endpoint is used again once it answers a probe in time.  A client without calls, watches or
+leases sends no probes.
 
 Three rules keep this from making a bad day worse.  A caller's timeout is never a verdict, only a
 reason for a probe.  Work moves only to an endpoint that has done better in the meantime, so in a
