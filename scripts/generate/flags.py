@@ -65,7 +65,7 @@ name and an older name.
 """
 
 COMMANDS = f"""{MADE}
-# Commands of `trioetcd ctl` and `trioetcd util`
+# Commands of `ctl`, `util` and the proxies
 
 This page lists the commands by task, with their flags and [exit statuses](#exit-statuses). Add
 `--help` to a command for its full description. The flags that all commands of `ctl` share also have
@@ -259,7 +259,9 @@ def file_page() -> str:
 def flag_rows(flags: Mapping[str, pflag.Flag]) -> Iterator[tuple[str, str, str]]:
     for name, flag in flags.items():
         short = f", `-{flag.short}`" if flag.short else ""
-        yield f"`--{name}`{short}", code(flag.shown_default.strip('"')), cell(flag.help)
+        # If the help describes the default, the flag's value only stands for "not given".
+        shown = "" if "(default: " in flag.help else flag.shown_default.strip('"')
+        yield f"`--{name}`{short}", code(shown), cell(flag.help)
 
 
 def flag_table(flags: Mapping[str, pflag.Flag]) -> str:

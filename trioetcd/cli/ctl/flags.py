@@ -45,11 +45,15 @@ GLOBAL = {
     "layout": Flag("3.5", f"print what this release of etcdctl prints ({', '.join(LAYOUTS)})"),
     "hex": Flag(False, "print byte strings as hex encoded strings"),
     "dial-timeout": Flag(2.0, "dial timeout for client connections"),
-    "command-timeout": Flag(5.0, "timeout for short running command (excluding dial timeout)"),
+    "command-timeout": Flag(
+        5.0,
+        "time limit of each call, excluding the dial timeout; "
+        "long commands obey it only if you set it",
+    ),
     "keepalive-time": Flag(2.0, "idle time before a ping; a time below 10s is raised to 10s"),
     "keepalive-timeout": Flag(6.0, "how long to wait for the server's response to a ping"),
     "insecure-discovery": Flag(True, "accept insecure SRV records describing cluster endpoints"),
-    "insecure-transport": Flag(True, "disable transport security for client connections"),
+    "insecure-transport": Flag(True, "false turns on TLS for endpoints without a scheme"),
     "insecure-skip-tls-verify": Flag(
         False,
         "skip server certificate verification (CAUTION: this option should be enabled only for "

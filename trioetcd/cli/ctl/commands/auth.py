@@ -423,7 +423,7 @@ _ROLE_COMMANDS = [
     Command(("role", "get"), "Gets detailed information of a role", role_get, "<role name>"),
     Command(
         ("role", "grant-permission"),
-        "Grants a key to a role",
+        "Grants a role read, write or readwrite access to keys",
         role_grant,
         "[options] <role name> <permission type> <key> [endkey]",
         "",

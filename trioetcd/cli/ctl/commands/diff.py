@@ -108,7 +108,7 @@ def _pair_json(old: KeyValue | None, new: KeyValue | None) -> str:
 COMMANDS = [
     Command(
         ("diff",),
-        "Shows which keys differ between two revisions",
+        "Shows which keys differ between two revisions or times",
         diff,
         "<prefix> <revision> <revision>",
         "`now` or 0 is the current revision.  A trioetcd cluster also accepts a time, such as "

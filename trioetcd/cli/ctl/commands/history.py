@@ -171,9 +171,9 @@ COMMANDS = [
         "<key>",
         LONG,
         flags={
-            "limit": Flag(0, "show at most this many of the newest versions"),
-            "from-rev": Flag(0, "first revision to show"),
-            "to-rev": Flag(0, "last revision to show"),
+            "limit": Flag(0, "show at most this many of the newest versions (default: all)"),
+            "from-rev": Flag(0, "first revision to show (default: the oldest available)"),
+            "to-rev": Flag(0, "last revision to show (default: the latest)"),
             "who": Flag(False, "show the time, the user and the cause of each change"),
             "from": Flag(
                 "",

@@ -310,7 +310,7 @@ DEL_FLAGS = {
     "from-key": Flag(
         False, "delete keys that are greater than or equal to the given key using byte compare"
     ),
-    "range": Flag(False, "delete range of keys [key, range_end) without delay"),
+    "range": Flag(False, "confirm that you mean a range; layouts 3.6 and 3.7 otherwise wait 2s"),
 }
 PUT_LONG = """
 Puts the given key into the store.

@@ -219,7 +219,7 @@ COMMANDS = [
                 "", "Verify certificates of TLS enabled secure servers using this CA bundle"
             ),
             "dest-insecure-transport": Flag(
-                True, "Disable transport security for client connections"
+                True, "If false, use TLS for a destination without a scheme"
             ),
             "dest-user": Flag(
                 "",
@@ -228,8 +228,7 @@ COMMANDS = [
             ),
             "dest-password": Flag(
                 "",
-                "Destination password for authentication (if this option is used, --user option "
-                "shouldn't include password)",
+                "Destination password for authentication (leave the password out of --dest-user)",
             ),
         },
     )

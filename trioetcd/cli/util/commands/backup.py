@@ -67,7 +67,7 @@ PROMISES = {
 }
 POINT = {
     "at": Flag("", "Restore this time: 2026-01-02T03:04:05Z, or 10m-ago (default: the latest)"),
-    "revision": Flag(0, "Restore the state at this revision"),
+    "revision": Flag(0, "Restore the state at this revision (default: the latest)"),
     "output": Flag("", "Write a snapshot file instead of a data directory"),
     "skip-hash-check": Flag(False, "Ignored: the files of an archive are always checked"),
     "bump-revision": Flag(

@@ -31,7 +31,7 @@ from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
 
 RESTORE = {
-    "data-dir": Flag("", "Path to the output data directory (default: that of --name, NAME.etcd)"),
+    "data-dir": Flag("", "Path to the output data directory (default: NAME.etcd, from --name)"),
     "wal-dir": Flag("", "Path to the WAL directory (use --data-dir if none given)"),
     "initial-cluster": Flag(
         f"default={DEFAULT_PEER_URL}", "Initial cluster configuration for restore bootstrap"
