@@ -78,6 +78,11 @@ def chapters(path: Path) -> list[list[Block]]:
     ]
 
 
+def file_in(page: Path, name: str) -> str:
+    """The contents that a page gives first for the file of this name."""
+    return next(one.code for chapter in chapters(page) for one in chapter if one.file == name)
+
+
 def agrees(shown: str, printed: str, *, so_far: bool = False) -> bool:
     """Whether this is what the page shows; with `so_far` more may follow."""
     parts = (re.escape(part) for part in shown.strip().split("…"))

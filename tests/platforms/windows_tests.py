@@ -19,7 +19,7 @@ import pytest
 
 import trioetcd
 from tests.client.lifecycle.process import PATIENCE_SECONDS, output_of, started
-from tests.docs.blocks import agrees, chapters
+from tests.docs.blocks import agrees, chapters, file_in
 from tests.free_port import free_port
 from tests.interop.etcd_programs import ROOT
 from tests.interop.processes import running
@@ -93,8 +93,7 @@ def test_the_programs_of_the_readme(etcd, number):
     ],
 )
 def test_the_manuals_workers_run_until_ctrl_c(etcd, tmp_path, page, name, queue, output):
-    text = (ROOT / f"docs/library/{page}.md").read_text("utf-8")
-    program = text.split(f"```python {name}.py")[1].split("```")[0]
+    program = file_in(ROOT / f"docs/library/{page}.md", f"{name}.py")
     path = tmp_path / "worker.py"
     path.write_text(program.replace("http://127.0.0.1:2379", etcd.url), "utf-8")
     etcd.client.queue(queue).put(10)

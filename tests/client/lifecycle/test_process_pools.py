@@ -7,6 +7,7 @@ import signal
 import pytest
 
 from tests.client.lifecycle.process import CLIENTS, PROGRAMS, started
+from tests.docs.blocks import file_in
 
 pytestmark = pytest.mark.realtime
 
@@ -23,8 +24,7 @@ def compute(job):
 
 @pytest.mark.parametrize("kind", [*CLIENTS, "cpu"])
 def test_a_jobs_processes_neither_hang_nor_stop_the_worker(server, kind, tmp_path):
-    page = (PROGRAMS.parents[3] / "docs/library/workers.md").read_text("utf-8")
-    program = page.split(f"```python {kind}_worker.py")[1].split("```")[0]
+    program = file_in(PROGRAMS.parents[3] / "docs/library/workers.md", f"{kind}_worker.py")
     program = program.replace("http://127.0.0.1:2379", server.url)
     path = tmp_path / "worker.py"
     path.write_text(JOB + program.replace("lambda job: print(job.text)", "compute"), "utf-8")

@@ -8,6 +8,7 @@ import pytest
 
 from tests.client.lifecycle.guarantees import check_pause
 from tests.client.lifecycle.process import CLIENTS, PROGRAMS, output_of, started
+from tests.docs.blocks import file_in
 from tests.platforms.consoles import ENDED_BY_CTRL_C
 
 pytestmark = pytest.mark.realtime
@@ -24,14 +25,13 @@ def test_a_handlers_exception_ends_the_client_wherever_it_arrives(server, kind):
 
 @pytest.mark.parametrize("kind", CLIENTS)
 def test_the_manuals_worker_drains_on_sigterm(server, kind):
-    page = (PROGRAMS.parents[3] / "docs/library/workers.md").read_text("utf-8")
-    program = page.split(f"```python {kind}_worker.py")[1].split("```")[0]
+    program = file_in(PROGRAMS.parents[3] / "docs/library/workers.md", f"{kind}_worker.py")
     program = program.replace("http://127.0.0.1:2379", server.url)
-    program = "import time" + program.replace("print(job.text)", "print(job.text) or time.sleep(1)")
+    program = program.replace("print(job.text)", "print(job.text) or time.sleep(1)")
     queue = server.client.queue("jobs")
     for _ in range(8):
         queue.put("item")
-    with started("-c", program) as process:
+    with started("-c", f"import time\n{program}") as process:
         process.expect("item", 8)
         process.send_signal(signal.SIGTERM)
         process.expect_exit()
