@@ -83,11 +83,12 @@ STATUSES = {
     Exit.OK: "The command has succeeded. This includes a `get`, `del` or `history` that finds no "
     "key, and a `txn` whose conditions do not hold.",
     Exit.ERROR: "The command has failed for a reason that has no status of its own. For example, "
-    "the server refuses a request or does not respond, or a command or flag is unknown.",
+    "the server refuses a request or does not respond, a snapshot or export is missing or "
+    "malformed, a command or flag is unknown, or a flag's value cannot be parsed.",
     Exit.BAD_CONNECTION: "An endpoint is malformed, or the server refuses the login. This is also "
     "the status if `lease keep-alive` fails, if the server refuses `lease timetolive`, and if no "
     "member responds to `top --once` or `reclaim`.",
-    Exit.INVALID_INPUT: "The input is unreadable or malformed, such as a line of `txn`. `check` "
+    Exit.INVALID_INPUT: "Standard input is unreadable, or a line of `txn` is malformed. `check` "
     "uses this status if its prefix already has keys.",
     Exit.BAD_FEATURE: "The command does not support the value of a flag, such as `--write-out`.",
     Exit.INTERRUPTED: "`snapshot save` has failed, or the server has cancelled a `watch`.",
