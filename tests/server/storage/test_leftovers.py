@@ -30,7 +30,7 @@ UNFINISHED = [
 KEPT = [
     *("data/member.part/snap/db", "data/member.etcd/snap/db", "data/member/given-up-1-1.db"),
     *(f"data/member/snap/{name}" for name in ("db.unused", "db.lmdb.damaged", "db.bak", "db.tmp")),
-    *("log/torn-end", "other.tmp/a.wal", "data/backup.part"),
+    *("log/torn-end", "other.tmp/a.wal", "data/backup.part", "data/restored/member/snap/db"),
 ]
 
 
@@ -60,7 +60,13 @@ async def test_unfinished_files_are_deleted_and_no_others(tmp_path):
     assert [name for name in UNFINISHED + KEPT if (tmp_path / name).exists()] == KEPT
 
 
-@pytest.mark.parametrize("name", ["data/member.part", "data/member.moving", "log.moving"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        *("data/member.part", "data/member.moving", "log.moving"),
+        *("data/restored/member.part", "data/restored/member"),
+    ],
+)
 @pytest.mark.parametrize("has_empty_folders", [False, True])
 def test_no_member_starts_empty_next_to_unfinished_data(tmp_path, name, has_empty_folders):
     (tmp_path / name).mkdir(parents=True)
@@ -70,6 +76,23 @@ def test_no_member_starts_empty_next_to_unfinished_data(tmp_path, name, has_empt
     with pytest.raises(StartError, match="was interrupted"):
         situation_of(settings_in(tmp_path), RealDisk())
     assert set(tmp_path.rglob("*")) == before
+
+
+@pytest.mark.parametrize("has_data", [False, True])
+def test_a_restore_that_only_root_can_read_stops_only_an_empty_member(has_data):
+    def names_in(directory: str) -> list[str]:
+        if directory == "data/restored":
+            raise PermissionError
+        return {"data": ["restored"], "data/member/snap": ["db"] * has_data}.get(directory, [])
+
+    assert ("move data/restored away" in leftovers.refusal("data", "log", names_in)) != has_data
+
+
+@pytest.mark.parametrize("files", [(), ("data/restored/today.db",)])
+def test_the_folder_of_a_finished_restore_does_not_stop_a_wiped_member(tmp_path, files):
+    (tmp_path / "data/restored").mkdir(parents=True)
+    create(tmp_path, *files)
+    assert not list(leftovers.find(f"{tmp_path}/data", f"{tmp_path}/log", RealDisk().list))
 
 
 @pytest.mark.slow

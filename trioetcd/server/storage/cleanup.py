@@ -31,18 +31,18 @@ class Cleanup:
 
     def refuse_unfinished(self) -> None:
         """Raises StartError."""
-        if why := leftovers.refusal(self.root, self.wal, cache(self._names_in)):
+        if why := leftovers.refusal(self.root, self.wal, cache(self.disk.list)):
             raise StartError(why)
 
     def before_opening(self) -> None:
-        for path, row in leftovers.find(self.root, self.wal, cache(self._names_in)):
+        for path, row in leftovers.find(self.root, self.wal, cache(self.disk.list)):
             if row.fate is Fate.DELETE:
                 with suppress(OSError):  # `after_planning` tries again, and reports the error
                     self._delete(path)
 
     def after_planning(self, is_needed: Callable[[str], bool], log: Log) -> None:
         """`is_needed` gets the name of a received database, or of its lock file."""
-        for path, row in leftovers.find(self.root, self.wal, cache(self._names_in)):
+        for path, row in leftovers.find(self.root, self.wal, cache(self.disk.list)):
             found = log.bind(path=path, work=row.work)
             if row.fate is Fate.KEEP:
                 found.warning("the member does not use the data that interrupted work has left")
@@ -54,13 +54,6 @@ class Cleanup:
                     found.warning("failed to delete what interrupted work has left", error=why)
                 else:
                     found.info("deleted what interrupted work has left")
-
-    def _names_in(self, directory: str) -> list[str]:
-        """The parent of --wal-dir may be unreadable; the inspection reports any other directory."""
-        try:
-            return self.disk.list(directory)
-        except OSError:
-            return []
 
     def _delete(self, path: str) -> None:
         if self.are_files and os.path.isdir(path):

@@ -44,10 +44,14 @@ class Leftover(NamedTuple):
     # `refusal`, because it would take itself for new or wiped.
     provides: tuple[str, ...] = ()
     refusal: str = ""
+    # If set, the path counts only as a folder that may hold one of these names.
+    holds: tuple[str, ...] = ()
 
 
 LEFTOVERS = (
     Leftover("{root}/" + RESTORING, "restore", Fate.KEEP, _DATA, _RESTORE_AGAIN),
+    # The manual restores into this folder as root, moves `member` out, and leaves it empty.
+    Leftover("{root}/restored", "restore", Fate.KEEP, _DATA, _RESTORE_AGAIN, (RESTORING, "member")),
     Leftover("{member}" + MOVING, "migration", Fate.DELETE_LATER, _DATA, _MIGRATE_AGAIN),
     Leftover("{wal}" + MOVING, "migration", Fate.DELETE_LATER, ("{wal}",), _MIGRATE_AGAIN),
     Leftover("{wal}" + MOVING + ".tmp", "migration", Fate.DELETE_LATER),
@@ -74,23 +78,26 @@ LEFTOVERS = (
     Leftover("{root}/fixtures/peer/.*.pem.*", "write of a certificate", Fate.DELETE_LATER),
 )
 
-Listing = Callable[[str], list[str]]  # the names in a directory; none if it does not exist
+Listing = Callable[[str], list[str]]  # the names in a directory; see `Disk.list`
 
 
 def find(root: str, wal: str, names_in: Listing) -> Iterator[tuple[str, Leftover]]:
     """The path and the row of each leftover."""
     for row in LEFTOVERS:
         directory, wanted = os.path.split(_path(row.pattern, root, wal))
-        for name in names_in(directory or "."):
+        for name in _visible(directory or ".", names_in):
             if fnmatchcase(name, wanted) if "*" in row.pattern else name == wanted:
-                yield os.path.join(directory, name), row
+                path = os.path.join(directory, name)
+                if not row.holds or _may_hold(path, row.holds, names_in):
+                    yield path, row
 
 
 def refusal(root: str, wal: str, names_in: Listing) -> str:
     """Why no member may start on these directories; empty if one may."""
     for path, row in find(root, wal, names_in):
-        if row.refusal and not any(names_in(_path(one, root, wal)) for one in row.provides):
-            made = f"{path} and {wal}" if names_in(wal) else path
+        has_data = any(_visible(_path(one, root, wal), names_in) for one in row.provides)
+        if row.refusal and not has_data:
+            made = f"{path} and {wal}" if _visible(wal, names_in) else path
             return row.refusal.format(root=root, made=made, migration=migration_of(root, wal))
     return ""
 
@@ -99,6 +106,21 @@ def migration_of(root: str, wal: str) -> str:
     """The command that converts these directories to trioetcd's format."""
     flag = "" if wal == f"{root}/member/wal" else f" --wal-dir {wal}"
     return f"trioetcd util migrate --in-place {root}{flag}"
+
+
+def _visible(directory: str, names_in: Listing) -> list[str]:
+    """The parent of --wal-dir may be unreadable; the inspection reports any other directory."""
+    try:
+        return names_in(directory)
+    except OSError:
+        return []
+
+
+def _may_hold(folder: str, names: tuple[str, ...], names_in: Listing) -> bool:
+    try:
+        return any(name in names for name in names_in(folder))
+    except OSError as error:
+        return not isinstance(error, NotADirectoryError)
 
 
 def _path(pattern: str, root: str, wal: str) -> str:
