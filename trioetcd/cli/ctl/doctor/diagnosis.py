@@ -281,6 +281,8 @@ def _membership(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _outsiders(facts: ClusterFacts) -> Iterator[Finding]:
+    """Of two clusters, the report may describe the wrong one, so the advice names its members."""
+    serving = ", ".join(sorted(name_of(one) for one, _ in answering_members(facts)))
     for endpoint, answers in facts.outsiders.items():
         yield Finding.about(
             Severity.WARNING,
@@ -289,7 +291,8 @@ def _outsiders(facts: ClusterFacts) -> Iterator[Finding]:
             (
                 "# it was removed, belongs to another cluster, or was left out of a restore or "
                 "--force-new-cluster",
-                "# remove it from the clients' endpoints; keep its data, which may be newer",
+                f"# if clients should use the cluster of {serving}, remove it from the clients' "
+                "endpoints, which hides any writes that only it has; keep its data",
             ),
         )
 

@@ -125,7 +125,11 @@ def test_a_member_that_has_never_started_is_removed_or_started():
         operator.use("m1", "m4")
         await operator.expect(
             "http://m4:2379 is not in this cluster",
-            advice=["it was removed, belongs to", "remove it from the clients' endpoints"],
+            advice=[
+                "it was removed, belongs to",
+                "if clients should use the cluster of m1, m2, m3",
+                "remove it from the clients' endpoints",
+            ],
         )
         operator.use("m1")
         await operator.expect_health()
