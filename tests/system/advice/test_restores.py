@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.cli.ctl.terminal import open_terminal, say
+from tests.cli.ctl.terminal import Terminal, open_terminal, say
 from tests.interop.etcd_programs import program
 from tests.polling import until
 from tests.sim.checks.violations import LostWrite
@@ -54,12 +54,15 @@ async def serve_without_last(operator: Operator, snapshot: Path, restore=restore
     return operator.members[-1]
 
 
-@pytest.mark.parametrize("then", ["restores", "starts"])
-async def test_an_interrupted_restore_is_repeated(tmp_path, snapshot, then):
+@pytest.mark.parametrize(
+    ("folder", "then"), [(".", "restores"), (".", "starts"), ("restored", "starts")]
+)
+async def test_an_interrupted_restore_is_repeated(tmp_path, snapshot, folder, then):
     async with operating(tmp_path, 3) as operator:
         operator.members[-1].flags = [f"--wal-dir={tmp_path}/wal"]
         last = await serve_without_last(operator, snapshot)
-        (data_of(last) / "member").rename(data_of(last) / "member.part")
+        (data_of(last) / folder).mkdir(exist_ok=True)
+        (data_of(last) / "member").rename(data_of(last) / folder / "member.part")
         if then == "restores":
             said = await restore(operator, last, snapshot, fails=True)
             steps = "an interrupted restore has left (.*); remove it, and move (.*) away"
@@ -70,6 +73,32 @@ async def test_an_interrupted_restore_is_repeated(tmp_path, snapshot, then):
             paths = re.findall("move (.*?) away and restore again", await operator.refusal_of(last))
             operator.move_away(*paths[0].split(" and "))
         await restore(operator, last, snapshot)
+        await operator.serve(last)
+
+
+@pytest.mark.parametrize("token", [[], ["--initial-cluster-token=new"]], ids=["same ID", "new ID"])
+async def test_an_old_machine_does_not_ask_for_the_other_old_machines(tmp_path, snapshot, token):
+    async with operating(tmp_path, 3) as operator:
+        first, old, last = operator.members
+
+        async def advises(words: str) -> bool:
+            return words in (await Terminal(None).run(f"--endpoints={old.address}", "doctor")).out
+
+        await operator.serve(await serve_without_last(operator, snapshot))
+        await operator.stop(first, old, last)
+        operator.start(old)
+        await until(lambda: advises("start the missing voters"))
+
+        operator.give_up_writes_after(2)
+        for member in (first, last):
+            operator.move_away(data_of(member))
+            flags = *flags_for(member, operator.members), "--bump-revision=9999", "--mark-compacted"
+            await util("snapshot", "restore", snapshot, *flags, *token)
+        operator.start(first)
+        await until(lambda: advises("before you start further members"))
+        assert not await advises("start the missing voters")
+        await operator.stop(old)
+        del operator.cluster.members[old.name]
         await operator.serve(last)
 
 

@@ -20,6 +20,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.duties.cluster_version import attributes, may_hold_3_4
 from trioetcd.server.node.root_user import RootSetup
 from trioetcd.server.peer.links import Links
+from trioetcd.server.peer.protocol import ClusterMismatch, ForeignHistory
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.log import Log
 
@@ -28,6 +29,10 @@ LEADERLESS_SECONDS = 10.0  # without a leader at startup; then a warning is logg
 NO_LEADER_YET = (
     "no leader yet: a majority of the members must be running and able to reach this member at "
     "its peer URLs"
+)
+_OTHER_CLUSTER = (
+    "a voter belongs to another cluster, so see docs/operate/copies.md before you start further "
+    "members, or both clusters could serve"
 )
 
 
@@ -110,8 +115,10 @@ class Publisher:
 
     def why_no_leader(self) -> str:
         missing = ", ".join(f"{name} ({error})" for name, error in self._missing())
-        remedy = f"; start the missing voters, or correct the error: {missing}"
-        return NO_LEADER_YET + (remedy if missing else "")
+        remedy = "start the missing voters, or correct the error"
+        if ForeignHistory.text in missing or ClusterMismatch.text in missing:
+            remedy = _OTHER_CLUSTER
+        return f"{NO_LEADER_YET}; {remedy}: {missing}" if missing else NO_LEADER_YET
 
     def _missing(self) -> Iterator[tuple[str, str]]:
         for voter in self.membership.voters:
