@@ -14,6 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.machines.processes import ROOT, report, run, write
+from tests.promises.history import RELEASES
 
 DEBIAN = "bookworm"
 DEBIAN_PYTHON = "3.11"
@@ -67,10 +68,11 @@ class Cache:
         )
 
     def wheels(self) -> Path:
-        """Whatever pip needs to install the project, on a machine and in the image."""
-        project = tomllib.loads((ROOT / "pyproject.toml").read_text())
-        wanted = [*project["build-system"]["requires"], *project["project"]["dependencies"]]
-        wanted.append("podman-compose")
+        """Whatever pip needs for the project and its last release, on a machine and in an image."""
+        released = run("git", "-C", ROOT, "show", f"{RELEASES[-1]}:pyproject.toml")
+        wanted = ["podman-compose"]
+        for project in map(tomllib.loads, [(ROOT / "pyproject.toml").read_text(), released]):
+            wanted += [*project["build-system"]["requires"], *project["project"]["dependencies"]]
         inputs = [DEBIAN_PYTHON, IMAGE_PYTHON, *wanted]
         return self._item("wheels", inputs, lambda to: _download_wheels(wanted, to))
 
