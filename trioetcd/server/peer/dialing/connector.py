@@ -172,7 +172,11 @@ class PeerConnector:
             try:
                 await channel.unary(IDENTIFY, b"", metadata=headers, timeout=seconds)
             except EtcdError as error:
-                return failure_of_call(error)
+                # Releases before 0.5.0 have neither this call nor tunnels.  If the member has gone
+                # back to one, channels that wait for an offer can keep `has_tunnel` true for ever.
+                is_older = error.status is Status.UNIMPLEMENTED and not isinstance(error, NotGRPC)
+                if not is_older or self.tunnels.has_offer:
+                    return failure_of_call(error)
         return None
 
     # -- Tunnels for the other member
