@@ -281,8 +281,11 @@ def _membership(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _outsiders(facts: ClusterFacts) -> Iterator[Finding]:
-    """Of two clusters, the report may describe the wrong one, so the advice names its members."""
-    serving = ", ".join(sorted(name_of(one) for one, _ in answering_members(facts)))
+    """Of two clusters, the report may describe the wrong one, so the advice says which it means.
+
+    It gives the endpoints, because a restored or rebuilt cluster has the same names.
+    """
+    serving = ", ".join(sorted(one.endpoint for one, _ in answering_members(facts)))
     for endpoint, answers in facts.outsiders.items():
         yield Finding.about(
             Severity.WARNING,
@@ -291,7 +294,7 @@ def _outsiders(facts: ClusterFacts) -> Iterator[Finding]:
             (
                 "# it was removed, belongs to another cluster, or was left out of a restore or "
                 "--force-new-cluster",
-                f"# if clients should use the cluster of {serving}, remove it from the clients' "
+                f"# if clients should use the cluster at {serving}, remove it from the clients' "
                 "endpoints, which hides any writes that only it has; keep its data",
             ),
         )

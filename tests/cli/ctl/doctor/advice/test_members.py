@@ -127,7 +127,7 @@ def test_a_member_that_has_never_started_is_removed_or_started():
             "http://m4:2379 is not in this cluster",
             advice=[
                 "it was removed, belongs to",
-                "if clients should use the cluster of m1, m2, m3",
+                "if clients should use the cluster at http://m1:2379, http://m2:2379, http://m3:2379",
                 "remove it from the clients' endpoints",
             ],
         )
