@@ -14,6 +14,7 @@ from trioetcd.server.healing.decision.remedies import (
     RETURN_TOGETHER,
     STOP_OTHER_SIDE,
 )
+from trioetcd.wire.errors import OtherHistory
 
 _STOP = (
     "# stop the process on that machine, and move its data directory away, which gives up the "
@@ -93,7 +94,9 @@ class Refusal(NamedTuple):
 def refusals(facts: ClusterFacts) -> dict[Refusal, list[str]]:
     """The refused machines, each with the names of the members that refuse it.
 
-    A listed member with another history is left out, because no side is the stray one then.
+    Two histories refuse each other.  So a listed member with another history is left out, because
+    no side is the stray one then.  And a machine that refuses clients because of its history is
+    no witness against the other side, which may be the healthy cluster.
     """
     listed = {f"{one.member_id:x}" for one in facts.members}
     listed |= {f"{one.ID:x}" for one in facts.unstarted}  # if the others have bootstrapped again
@@ -102,9 +105,8 @@ def refusals(facts: ClusterFacts) -> dict[Refusal, list[str]]:
         samples = one.metrics.values.get("trioetcd_refused_peer", {}) if one.metrics else {}
         for labels in map(dict, samples):
             refusal = Refusal(*(labels.get(name, "") for name in Refusal._fields))
-            if refusal.rule in _RULES and (
-                refusal.rule != "other-history" or refusal.id not in listed
-            ):
+            is_stray = refusal.id not in listed and one.error != OtherHistory.text
+            if refusal.rule in _RULES and (is_stray or refusal.rule != "other-history"):
                 first, names = found.get((refusal.id, refusal.urls), (refusal, []))
                 worst = refusal if refusal.rule in STOPS_CLIENTS else first
                 found[refusal.id, refusal.urls] = worst, sorted({*names, name_of(one)})

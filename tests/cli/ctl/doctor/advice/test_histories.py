@@ -63,6 +63,29 @@ def test_a_machine_from_before_a_restore_is_stopped():
     operate(play, 1, joinable=True)
 
 
+def test_an_old_machine_cannot_have_a_member_of_the_rebuilt_cluster_stopped():
+    async def play(operator: Operator) -> None:
+        await operator.join("m2", "m3")
+        await operator.stop("m3")
+        await operator.wipe("m1", "m2")
+        await operator.restart("m1", "m2")
+        await operator.ctl("put key new")
+        operator.start("m3")
+        operator.use("m1", "m2", "m3")
+        operator.ignored.add("an even number")
+        await trio.sleep(10)
+        await operator.expect(
+            "members have different histories",
+            "the machine at http://m3:2380 runs with data from another bootstrap or restore",
+        )
+        await operator.wipe("m3")
+        operator.use("m1", "m2")
+        await operator.expect_health()
+        await operator.expect_value("new", "m1", "m2")
+
+    operate(play, 1, joinable=True)
+
+
 @pytest.mark.parametrize("kept", ["value", "new"])
 def test_a_member_that_has_bootstrapped_again_keeps_either_history(kept: str):
     async def play(operator: Operator) -> None:
