@@ -263,6 +263,7 @@ class Arbiter:
                 self.is_outgrown = True
                 self._clients.note_log(verdict.reason)
                 self._clients.forget_outgrown()
+                self.refused.forget(verdict.rule)
                 self._tasks.start_soon(self._abstain_after_other_copies, verdict.reason)
             case Action.EXIT:
                 self._removed(peer.objection is Objection.FORCED_OUT)

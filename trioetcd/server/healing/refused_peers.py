@@ -51,6 +51,10 @@ class RefusedPeers:
             write(verdict.reason, **log_fields(peer))
         self._met_at[key] = trio.current_time()
 
+    def forget(self, rule: str) -> None:
+        """Drop the refusals by a rule that no longer applies, so that its advice ends at once."""
+        self._met_at = {key: at for key, at in self._met_at.items() if key[0].rule != rule}
+
     def _forget_silent(self) -> None:
         since = trio.current_time() - self._silence
         self._met_at = {key: at for key, at in self._met_at.items() if at >= since}

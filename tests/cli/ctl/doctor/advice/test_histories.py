@@ -205,6 +205,23 @@ def test_a_copy_from_before_the_growth_serves_alone_or_gives_way(keeps_copy: boo
     operate(play, 1, joinable=True)
 
 
+def test_a_copy_that_has_given_way_no_longer_asks_for_a_side():
+    async def play(operator: Operator) -> None:
+        copy = await operator.copy("m1")
+        await operator.join("m2", "m3")
+        await operator.stop("m2", "m3")
+        await operator.roll_back("m1", copy)
+        await operator.ctl("put key given-up")
+        operator.start("m2")
+        await trio.sleep(3)
+        assert "choose a side" in (await operator.terminal.run(*operator.flags, "doctor")).out
+        operator.start("m3")
+        await operator.expect_value("value", "m1")
+        assert "choose a side" not in (await operator.terminal.run(*operator.flags, "doctor")).out
+
+    operate(play, 1, joinable=True)
+
+
 def test_several_copies_from_before_the_growth_are_emptied():
     async def play(operator: Operator) -> None:
         copies = {name: await operator.copy(name) for name in ("m1", "m2")}
