@@ -137,6 +137,27 @@ def test_the_commands_do_what_the_pages_say(pages: tuple[str, ...]):
     assert done.returncode == 0, done.stdout
 
 
+RESTORES = {
+    block.where: block.commands
+    for page in sorted(OPERATE.glob("*.md"))
+    for block in blocks(page)
+    if re.search("(snapshot|backup) restore .*systemctl start", block.commands, re.DOTALL)
+}
+
+
+@pytest.mark.parametrize("status", [0, 1])
+@pytest.mark.parametrize("commands", RESTORES.values(), ids=list(RESTORES))
+def test_a_pasted_restore_starts_its_member_only_if_it_has_succeeded(commands: str, status: int):
+    """Unlike the machines' shell, a terminal goes on after an error.  No real program runs here."""
+    stand_ins = f"""
+        PATH=/nonexistent
+        command_not_found_handle() {{ echo "$*"; }}
+        trioetcd() {{ return {status}; }}
+    """
+    printed = subprocess.check_output(["bash", "-c", f"{stand_ins}\n{commands}\ntrue"], text=True)
+    assert ("systemctl start" in printed) == (status == 0)
+
+
 @cache
 def texts_of_the_source() -> str:
     """Every string of the code; parts of one that are filled in are `…`."""

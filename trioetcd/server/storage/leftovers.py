@@ -18,8 +18,9 @@ RESTORING = "member.part"  # inside the data directory, so that its rename stays
 
 _DATA = "{snap}", "{member}/wal"
 _RESTORE_AGAIN = (
-    "a restore into {root} was interrupted, or is still running: once it has ended, move {made} "
-    "away and restore again; without that restore, the member would start with no data"
+    "a restore into {root} was interrupted, or is still running: once it has ended, stop the "
+    "service that restarts this member, move {made} away and restore again; without that restore, "
+    "the member would start with no data"
 )
 _MIGRATE_AGAIN = "`{migration}` was interrupted: run it again"
 
