@@ -87,7 +87,8 @@ STATUSES = {
     "malformed, a command or flag is unknown, or a flag's value cannot be parsed.",
     Exit.BAD_CONNECTION: "An endpoint is malformed, or the server refuses the login. This is also "
     "the status if `lease keep-alive` fails, if the server refuses `lease timetolive`, and if no "
-    "member responds to `top --once` or `reclaim`.",
+    "member responds to `top --once` or `reclaim`. For `lease keep-alive`, a lease that has "
+    "expired is a failure only with `--once`.",
     Exit.INVALID_INPUT: "Standard input is unreadable, or a line of `txn` is malformed. `check` "
     "uses this status if its prefix already has keys.",
     Exit.BAD_FEATURE: "The command does not support the value of a flag, such as `--write-out`.",
