@@ -61,7 +61,10 @@ def stopped_members(tmp_path_factory: pytest.TempPathFactory) -> tuple[Member, M
             leader = await cluster.leader()
             follower, away = (one for one in cluster.running if one is not leader)
             await away.end(signal.SIGTERM)
-            shutil.copytree(follower.home / "data/member", follower.home / "earlier")
+            vanishing = shutil.ignore_patterns("*.tmp")  # the follower is running
+            shutil.copytree(
+                follower.home / "data/member", follower.home / "earlier", ignore=vanishing
+            )
             async with open_client(f"http://127.0.0.1:{leader.client_port}") as client:
                 for number in range(KEYS):
                     await client.put(f"k/{number:04}", "v" * 200)
