@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import sys
 from functools import cache
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -137,22 +138,34 @@ def test_the_commands_do_what_the_pages_say(pages: tuple[str, ...]):
     assert done.returncode == 0, done.stdout
 
 
-RESTORES = {
-    block.where: block.commands
-    for page in sorted(OPERATE.glob("*.md"))
-    for block in blocks(page)
-    if re.search("(snapshot|backup) restore .*systemctl start", block.commands, re.DOTALL)
-}
+def restores() -> dict[str, str]:
+    """The commands of each restore, with the next block if that is for the restored infra1."""
+    found = {}
+    for page in sorted(OPERATE.glob("*.md")):
+        for block, after in pairwise(blocks(page)):
+            if re.search("(snapshot|backup) restore .*systemctl start", block.commands, re.DOTALL):
+                goes_on = after.commands.startswith("# on infra1\n")
+                found[block.where] = block.commands + (after.commands if goes_on else "")
+    return found
+
+
+RESTORES = restores()
 
 
 @pytest.mark.parametrize("status", [0, 1])
 @pytest.mark.parametrize("commands", RESTORES.values(), ids=list(RESTORES))
 def test_a_pasted_restore_starts_its_member_only_if_it_has_succeeded(commands: str, status: int):
-    """Unlike the machines' shell, a terminal goes on after an error.  No real program runs here."""
+    """Unlike the machines' shell, a terminal goes on after an error, also with the next block.
+
+    No real program runs here.  The member's folder exists only if the restore has succeeded.
+    """
     stand_ins = f"""
         PATH=/nonexistent
-        command_not_found_handle() {{ echo "$*"; }}
+        for name in cat chown hostname mv rmdir systemctl; do
+            eval "$name() {{ echo $name \\$*; }}"
+        done
         trioetcd() {{ return {status}; }}
+        test() {{ return {status}; }}
     """
     printed = subprocess.check_output(["bash", "-c", f"{stand_ins}\n{commands}\ntrue"], text=True)
     assert ("systemctl start" in printed) == (status == 0)
