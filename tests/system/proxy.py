@@ -75,21 +75,17 @@ class Network:
 
     async def _pass_on(self, member: str, port: int, near: trio.SocketStream) -> None:
         """One connection, to its end."""
-        peer_port = near.socket.getpeername()[1]
-        sender = await trio.to_thread.run_sync(self._whose, peer_port) or "?"
+        ports = near.socket.getpeername()[1], near.socket.getsockname()[1]
+        sender = await trio.to_thread.run_sync(self._whose, ports) or "?"
         if self.rule(sender, member).is_cut or self.rule(member, sender).is_cut:
             return
-        try:
+        with trio.CancelScope() as scope, suppress(OSError):  # the member is down
+            self._connections[scope] = sender, member  # before any wait, so that no cut misses it
             far = await trio.open_tcp_stream("127.0.0.1", port)
-        except OSError:
-            return
-        async with far:
-            with trio.CancelScope() as scope:
-                self._connections[scope] = sender, member
-                async with trio.open_nursery() as nursery:
-                    nursery.start_soon(self._pump, near, far, sender, member, scope)
-                    nursery.start_soon(self._pump, far, near, member, sender, scope)
-            del self._connections[scope]
+            async with far, trio.open_nursery() as nursery:
+                nursery.start_soon(self._pump, near, far, sender, member, scope)
+                nursery.start_soon(self._pump, far, near, member, sender, scope)
+        del self._connections[scope]
 
     async def _pump(
         self,
@@ -111,9 +107,10 @@ class Network:
             pass
         scope.cancel()
 
-    def _whose(self, port: int) -> str | None:
-        """The member whose socket has this local port."""
-        inode = _inode_of(port)
+    def _whose(self, ports: tuple[int, int]) -> str | None:
+        """The member whose socket has this local and this remote port."""
+        # The kernel's table is no snapshot, and can leave out a socket while others close.
+        inode = _inode_of(ports) or _inode_of(ports)
         for member, pid in list(self._pids.items()):
             if f"socket:[{inode}]" in _open_files(pid):
                 return member
@@ -129,11 +126,13 @@ def _open_files(pid: int) -> list[str]:
     return found
 
 
-def _inode_of(port: int) -> str:
+def _inode_of(ports: tuple[int, int]) -> str:
+    """Both ports are needed, because sockets with different destinations share local ports."""
     with open("/proc/net/tcp", encoding="ascii") as table:
         next(table)
         for line in table:
             columns = line.split()
-            if int(columns[1].partition(":")[2], 16) == port and columns[9] != "0":  # not closed
+            found = tuple(int(end.partition(":")[2], 16) for end in columns[1:3])
+            if found == ports and columns[9] != "0":  # not closed
                 return columns[9]
     return ""
