@@ -41,7 +41,8 @@ def test_clients_import_only_the_libraries_that_they_need(server):
     after = "print(*set(sys.modules) - before)"
     modules = set(output_of("-c", before + USES_ALL_CLIENTS + after, server.url).split())
     packages = {name.partition(".")[0] for name in modules} - sys.stdlib_module_names
-    assert {name for name in packages if not name.startswith("_sysconfigdata")} <= LIBRARIES
+    generated = ("_sysconfigdata", "_missing_stdlib_info")  # by Python's build, and so not listed
+    assert {name for name in packages if not name.startswith(generated)} <= LIBRARIES
     unwanted = {"trio.testing", "unittest", "doctest", "pdb", "trioetcd.server", "trioetcd.testing"}
     assert modules & unwanted == set()
 
