@@ -6,11 +6,13 @@ until it ends, however it ends.  `tracked_exit` makes that result a new object e
 reference to it shows the end.  A traceback that the program keeps does not refer to the object.
 
 This needs reference counting, so on PyPy a statement never seems to end.  The same is true of code
-that calls `__enter__` itself, such as `ExitStack`, which may mean to keep the block open.
+that calls `__enter__` itself, such as `ExitStack`, which may mean to keep the block open.  It can
+look `__exit__` up just as a statement does, so only the running instruction tells the two apart.
 """
 
 from __future__ import annotations
 
+import dis
 import sys
 import threading
 import weakref
@@ -19,8 +21,9 @@ from functools import partial
 from types import FrameType
 from typing import Any, TypeVar, cast
 
+WITH_INSTRUCTIONS = ("BEFORE_WITH", "LOAD_SPECIAL")  # before Python 3.14, and since then
 F = TypeVar("F", bound=Callable[..., Any])
-_latest = threading.local()  # its `exit` refers to the result of the thread's latest lookup
+_latest = threading.local()  # its `exit` refers to what the thread's latest statement looked up
 
 
 class Statement:
@@ -50,8 +53,15 @@ class _TrackedExit:
             return self._method
         bound = partial(self._method, manager)  # a bound method would be freed as the call begins
         vars(bound).update(__self__=manager, __name__="__exit__")
-        _latest.exit = weakref.ref(bound)
+        if _is_beginning_a_statement(sys._getframe().f_back):
+            _latest.exit = weakref.ref(bound)
         return bound
+
+
+def _is_beginning_a_statement(frame: FrameType | None) -> bool:
+    if frame is None:
+        return False
+    return dis.opname[frame.f_code.co_code[frame.f_lasti]] in WITH_INSTRUCTIONS
 
 
 def calling_frame() -> FrameType:

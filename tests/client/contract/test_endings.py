@@ -59,8 +59,14 @@ def test_a_block_without_a_statement_stays_open(etcd_client, etcd, monkeypatch):
         lock = client.lock("d")
         assert hasattr(lock, "__exit__")
         lock.__enter__()
+        with ExitStack() as stack:
+            stack.enter_context(client.lock("e"))
+            stack.pop_all()
+        leave = (lock := client.lock("f")).__exit__  # as ExitStack does since Python 3.15
+        lock.__enter__()
+        del leave
         gc.collect()
-        assert [len(client.leases()) for _ in range(10)] == [4] * 10
+        assert [len(client.leases()) for _ in range(10)] == [6] * 10
 
 
 @needs_refcounts
