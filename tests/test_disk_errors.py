@@ -10,6 +10,7 @@ These errors are dropped on purpose:
     not permitted         chown by a user other than root; the sync of an unreadable directory
     no space at startup   preallocating the rest of the last segment: it grows with its records
     rotated log files     a failed rotation or compression keeps the lines where they are
+    the link `db`         reading it after a leader's database is in place: a warning is logged
     close inside LMDB     it follows a sync of the same file, which has reported any write error
 """
 
@@ -26,6 +27,7 @@ from contextlib import closing, contextmanager
 from hashlib import sha256
 from pathlib import Path
 from typing import NamedTuple
+from unittest.mock import ANY, patch
 
 import pytest
 import trio
@@ -35,6 +37,7 @@ from tests.disk_faults import CAN_FAIL_IN_KERNEL, FailingCall, run_with_failing_
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backend import lmdb_engine
 from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.backend.database_link import MISSING_WARNING
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine
 from trioetcd.actors.backup import own_histories
 from trioetcd.actors.backup.destination import DestinationError, Directory
@@ -60,6 +63,7 @@ from trioetcd.server.audit import AuditFile
 from trioetcd.wire.errors import EtcdError, Refused
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support import durable_files
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.self_signed import self_signed
 
 DISK = RealDisk()
@@ -431,6 +435,10 @@ class Copies:
         return self._root
 
 
+def after_last_rename(calls: list[str]) -> int:
+    return len(calls) - calls[::-1].index("replace")
+
+
 @pytest.mark.slow
 @ERRORS
 @pytest.mark.sweep(14)
@@ -457,6 +465,12 @@ def test_each_failed_call_fails_the_operation_and_keeps_the_data(name, number, t
             with failing.installed():
                 operation.run(root)
             assert operation.state(root) == new
+            continue
+        if operation.run is install_received and position == after_last_rename(counted.calls):
+            with failing.installed(), patch.object(NullLog, "warning") as warning:
+                operation.run(root)
+            warning.assert_called_once_with(MISSING_WARNING, error=ANY)
+            assert (call, operation.state(root)) == ("open", new)
             continue
         with failing.installed(), pytest.raises((OSError, Refused)):
             operation.run(root)
