@@ -143,3 +143,22 @@ async def test_what_cannot_begin_says_so(autojump_clock):
             pass
         with pytest.raises(errors.NoAnswer):
             await stand(client)
+
+
+async def test_a_candidate_that_was_cancelled_in_line_waits_through_an_outage(autojump_clock):
+    async def serve_again() -> None:
+        await trio.sleep(100)
+        await outlet.plug(served)
+
+    async with cut_off() as (direct, client, served), Outlet() as outlet:
+        await outlet.plug(served)
+        terms = client.terms("scheduler", "me", ttl=10)
+        async with direct.lock("scheduler"):
+            with pytest.raises(trio.TooSlowError), trio.fail_after(3):
+                async with await anext(terms):
+                    pass
+        await outlet.unplug()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(serve_again)
+            async with await anext(terms):
+                assert (await direct.leader("scheduler")).text == "me"

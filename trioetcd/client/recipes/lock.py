@@ -8,7 +8,7 @@ Source: etcd client/v3/concurrency/mutex.go, election.go, key.go (waitDeletes).
 from __future__ import annotations
 
 import warnings
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import (
     AbstractAsyncContextManager,
     AsyncExitStack,
@@ -121,9 +121,17 @@ class Locks:
         self._warned: set[bytes] = set()  # prefixes with a warning
 
     def hold(
-        self, name: Data, value: Value, ttl: float, wait: float | timedelta = inf, role: Role = LOCK
+        self,
+        name: Data,
+        value: Value,
+        ttl: float,
+        wait: float | timedelta = inf,
+        role: Role = LOCK,
+        on_answer: Callable[[], None] = lambda: None,
     ) -> AbstractAsyncContextManager[Hold]:
         """Wait until the lock is held, then run the block.
+
+        `on_answer` is called as soon as a server has granted the lease, before the wait.
 
         Raises:
             NotAcquired: other programs held it for `wait` seconds.
@@ -132,11 +140,17 @@ class Locks:
             RuntimeError: the calling task already holds the lock, and would wait for itself.
         """
         what = f"the {role.kind} {shown(to_bytes(name))!r}"
-        return RequiredBlock(what, partial(self._hold, name, value, ttl, wait, role))
+        return RequiredBlock(what, partial(self._hold, name, value, ttl, wait, role, on_answer))
 
     @asynccontextmanager
     async def _hold(
-        self, name: Data, value: Value, ttl: float, wait: float | timedelta, role: Role
+        self,
+        name: Data,
+        value: Value,
+        ttl: float,
+        wait: float | timedelta,
+        role: Role,
+        on_answer: Callable[[], None],
     ) -> AsyncIterator[Hold]:
         prefix, deadline = to_bytes(name) + b"/", until(wait)
         asker = asking_task.get(trio.lowlevel.current_task())
@@ -146,6 +160,7 @@ class Locks:
         with ExitStack() as span, _answered_by(deadline + ANSWER_SECONDS) as asking:
             span.enter_context(self._endpoints.tracer.wait(role.kind, full_name))
             async with self._leases.lease(ttl) as lease:
+                on_answer()
                 contender = Contender(self._kv, prefix, role, lease)
                 warn = partial(self._warn_of, prefix)
                 if trio.current_time() >= deadline:
@@ -323,16 +338,16 @@ class Terms:
                 await trio.sleep(pause)
                 await retry_forever(self._endpoints, lambda: self._locks.leader(self._name))
             try:
-                term = self._locks.hold(self._name, self._value, self._ttl)
-                hold = await stack.enter_async_context(term)
+                term = self._locks.hold(self._name, self._value, self._ttl, on_answer=self._begin)
+                return await stack.enter_async_context(term)
             except (LeaseLost, NoAnswer) as error:
                 self._has_begun |= isinstance(error, LeaseLost)
                 if not self._has_begun:
                     raise
                 self._failures += 1
-            else:
-                self._has_begun = True
-                return hold
+
+    def _begin(self) -> None:
+        self._has_begun = True
 
 
 def ends_term(error: BaseException) -> bool:
