@@ -340,8 +340,7 @@ class Terms:
             try:
                 term = self._locks.hold(self._name, self._value, self._ttl, on_answer=self._begin)
                 return await stack.enter_async_context(term)
-            except (LeaseLost, NoAnswer) as error:
-                self._has_begun |= isinstance(error, LeaseLost)
+            except (LeaseLost, NoAnswer):
                 if not self._has_begun:
                     raise
                 self._failures += 1
