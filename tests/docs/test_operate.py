@@ -9,7 +9,7 @@ import shutil
 import subprocess
 import sys
 from functools import cache
-from itertools import pairwise
+from itertools import zip_longest
 from pathlib import Path
 
 import pytest
@@ -142,9 +142,10 @@ def restores() -> dict[str, str]:
     """The commands of each restore, with the next block if that is for the restored infra1."""
     found = {}
     for page in sorted(OPERATE.glob("*.md")):
-        for block, after in pairwise(blocks(page)):
+        on_page = list(blocks(page))
+        for block, after in zip_longest(on_page, on_page[1:]):
             if re.search("(snapshot|backup) restore .*systemctl start", block.commands, re.DOTALL):
-                goes_on = after.commands.startswith("# on infra1\n")
+                goes_on = after and after.commands.startswith("# on infra1\n")
                 found[block.where] = block.commands + (after.commands if goes_on else "")
     return found
 
