@@ -57,7 +57,8 @@ READING = [
     Case(f"diff '' {RECENT} now", "~ nodes/999", 20 * MB, 300),
     Case(f"undo app/config --exact --to {EARLY} --dry-run", "1 to delete"),
     Case(f"undo '' --to {RECENT} --dry-run", r"back to revision \d+: \d+ to delete", 20 * MB, 300),
-    about_members("doctor", "1 of 1 members answer"),
+    # On a busy machine it reads the metrics again, for a disk's probe and for its second look.
+    Case("doctor", "1 of 1 members answer", 1200 * KB, 50),
     about_members("migrate check", "trioetcd already|can be moved"),
     about_members("top --once"),
     about_members("actors", "mvcc", refusal_by_etcd=NOT_TRIOETCD),
