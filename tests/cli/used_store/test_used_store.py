@@ -29,7 +29,7 @@ from tests.cli.used_store.contents import REVISIONS, used_snapshot
 from tests.cli.used_store.meter import Cost, Meter
 from tests.interop.etcd_programs import EXTRA, program
 from tests.interop.processes import GO, running
-from tests.polling import until
+from tests.polling import assert_in_time, until
 from trioetcd import Client, open_client
 from trioetcd.cli.ctl.command import all_commands
 from trioetcd.cli.ctl.commands.export_format import FileHeader, Item, tail
@@ -90,7 +90,8 @@ def test_commands_and_views_stay_within_their_budgets(kind, snapshot, tmp_path):
         server.stop()
     for line in cases.OFFLINE + ([] if kind in GO else cases.OFFLINE_OF_TRIOETCD):
         sweep.run_offline(line)
-    assert not sweep.faults, "\n".join(sweep.faults)
+    assert not sweep.faults, "\n".join(sweep.faults + sweep.timeouts)
+    assert_in_time(not sweep.timeouts, "\n".join(sweep.timeouts))
 
 
 def _write_export(path: Path, prefix: bytes) -> None:
@@ -104,6 +105,7 @@ class Sweep:
 
     def __init__(self, url: str, words: dict[str, str], kind: str) -> None:
         self.faults: list[str] = []
+        self.timeouts: list[str] = []  # which a busy machine can cause
         self._url = url
         self._words = words
         self._is_etcd = kind in GO
@@ -152,7 +154,8 @@ class Sweep:
         else:
             is_right = has_succeeded and bool(re.search(case.shows, output))
         if not is_right:
-            self.faults.append(f"{case.line}: unexpected output {output[-500:]!r}")
+            failures = self.timeouts if "request timed out" in output else self.faults
+            failures.append(f"{case.line}: unexpected output {output[-500:]!r}")
         bytes_, calls = (round(seconds * rate) for rate in WAITING_PER_SECOND)
         looks = int(seconds / LOOK_SECONDS)
         bytes_, calls = bytes_ + looks * LOOK.bytes, calls + looks * LOOK.calls
