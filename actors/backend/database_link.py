@@ -12,6 +12,7 @@ the only one, so it is set aside only once the member has a database.  All funct
 from __future__ import annotations
 
 import errno
+import re
 from contextlib import closing, suppress
 from itertools import count
 from pathlib import Path
@@ -29,10 +30,12 @@ PLACEHOLDER = b"trioetcd is replacing a damaged database\n"
 MISSING_WARNING = "cannot create member/snap/db; a cluster manager may take this member for empty"
 HOW_TO_USE = (  # a spare
     f"if it is this member's database and no peer has the data, rename it to {FILE_NAME} while the "
-    "member is stopped, but first move away any file that has that name"
+    "member is stopped, but first move away any file that has that name; a foreign file, such as "
+    "the database of a restore, would undo acknowledged writes"
 )
 
 _TEMPORARY_NAME = "db.link"
+_SPARE_NAME = re.compile(rf"{LINK_NAME}|{re.escape(UNUSED_NAME)}(\.[1-9][0-9]*)?")
 _HEAD_BYTES = 128 << 10  # includes both meta pages, which change with every commit
 _MAGIC_FIELD = slice(16, 20)  # in both formats, after the header of the first page
 _LMDB, _BOLT = MAGIC.to_bytes(4, "little"), (0xED0CDAED).to_bytes(4, "little")
@@ -69,7 +72,7 @@ def is_other_database(disk: Disk, directory: str, name: str = LINK_NAME) -> bool
 
 def spares(disk: Disk, directory: str) -> list[str]:
     """The paths of the spares, including those that were set aside.  Raises OSError."""
-    names = (one for one in disk.list(directory) if one == LINK_NAME or one.startswith(UNUSED_NAME))
+    names = filter(_SPARE_NAME.fullmatch, sorted(disk.list(directory)))
     return [f"{directory}/{name}" for name in names if is_other_database(disk, directory, name)]
 
 
@@ -124,15 +127,13 @@ def replace_spare(directory: Path, log: Log) -> None:
         log.warning(MISSING_WARNING, error=str(error))
 
 
-def use_spare(spare: Path, log: Log) -> None:
-    """Make a spare the database.  Not durable before the directory is synced.  Raises OSError."""
-    database = spare.with_name(FILE_NAME)
-    if spare.name == LINK_NAME:
-        with suppress(OSError):  # the file system may have no hard links
-            link_file(spare, database, spare.with_name(_TEMPORARY_NAME))
-            return
-    follow(database, None, log)
-    replace_file(spare, database)
+def use_as_database(directory: Path) -> None:
+    """Make `db` the database.  Not durable before the directory is synced.  Raises OSError."""
+    link, database = directory / LINK_NAME, directory / FILE_NAME
+    try:
+        link_file(link, database, directory / _TEMPORARY_NAME)
+    except OSError:  # the file system may have no hard links
+        replace_file(link, database)
 
 
 def replace_etcds_database(directory: Path) -> None:

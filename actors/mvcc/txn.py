@@ -41,6 +41,7 @@ from trioetcd.actors.mvcc.txn_request import (
     Comparison,
     Operation,
     Txn,
+    comparison_of,
 )
 from trioetcd.wire.errors import (
     Compacted,
@@ -51,7 +52,7 @@ from trioetcd.wire.errors import (
     Refused,
     Status,
 )
-from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.pb import etcdserverpb, mvccpb
 from trioetcd.wire.pb.varint import encode, encode_length
 
 # Of a transaction's ranges.  It may list all keys many times, and every member makes its response.
@@ -374,6 +375,16 @@ def _holds_for_key(source: ReadableStore, comparison: Comparison) -> bool:
         stored = record[_PLACES[target]]
     else:
         stored = _stored(source, record, target)
+    return stored is not None and _RELATIONS.get(result, _always)(stored, given)
+
+
+def holds_for_row(row: mvccpb.KeyValue | None, compare: etcdserverpb.Compare) -> bool:
+    """Return whether a comparison is true for a key with this row; None for an absent key."""
+    result, target, _, _, given = comparison_of(compare)
+    if row is None or target not in TARGET_FIELDS:
+        stored = _ABSENT.get(target, 0)
+    else:
+        stored = getattr(row, TARGET_FIELDS[target])
     return stored is not None and _RELATIONS.get(result, _always)(stored, given)
 
 

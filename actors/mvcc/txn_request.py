@@ -76,13 +76,13 @@ def txn_of(request: etcdserverpb.TxnRequest) -> Txn:
     """Return a view of a parsed request, which must not be changed afterwards."""
     compare, success, failure = request.compare, request.success, request.failure
     return (
-        _Converted(_comparison_of, compare) if compare else [],
+        _Converted(comparison_of, compare) if compare else [],
         _Converted(_operation_of, success) if success else [],
         _Converted(_operation_of, failure) if failure else [],
     )
 
 
-def _comparison_of(compare: etcdserverpb.Compare) -> Comparison:
+def comparison_of(compare: etcdserverpb.Compare) -> Comparison:
     target = compare.target
     given = getattr(compare, TARGET_FIELDS[target]) if target in TARGET_FIELDS else 0
     return compare.result, target, compare.key, compare.range_end, given

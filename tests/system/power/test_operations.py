@@ -26,6 +26,7 @@ from tests.system.power.drives import MOUNT_OPTIONS, Drive, open_drive
 from trioetcd import NodeSettings, StartError, open_node
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.cli.util.main import util
+from trioetcd.server.startup import spare_database
 from trioetcd.testing import open_cluster
 
 pytestmark = pytest.mark.scheduled
@@ -182,13 +183,14 @@ async def test_a_migration(drive, writeback, target, has_wal_dir):
 
 
 @pytest.mark.parametrize("work", ["bootstrap", "defragmentation", "rebuild", "spare", "force"])
-async def test_the_work_of_a_member(drive, writeback, work):
+async def test_the_work_of_a_member(drive, writeback, work, monkeypatch):
     settings, database = settings_on(drive), drive.path / "data/member/snap/db.lmdb"
     if work != "bootstrap":
         await fill(settings)
     if work == "spare":
         database.unlink()
-    if work in ("rebuild", "spare"):
+        monkeypatch.setattr(spare_database, "_can_replay", lambda *_: False)
+    if work == "rebuild":
         database.write_bytes(b"junk")
     with images_of_steps(drive, writeback, drive.path) as images:
         once = replace(settings, force_new_cluster=work == "force")

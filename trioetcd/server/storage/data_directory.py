@@ -121,16 +121,14 @@ class DataDirectory:
     def spare_databases(self) -> list[str]:
         return database_link.spares(self.disk, self.paths.snap) if self.databases.are_files else []
 
-    def use_spare_database(self, spare: str, log: Log) -> None:
-        """Replace the database, which is kept as damaged unless it is empty."""
-        with closing(self.disk.append(spare, 0)) as file:
+    def use_link_as_database(self) -> None:
+        """Put the spare `db` in the place of a database that is missing or empty."""
+        snap = self.paths.snap
+        with closing(self.disk.append(f"{snap}/{database_link.LINK_NAME}", 0)) as file:
             file.datasync()  # `cp` does not sync
-        backend = self.read_backend()
-        if backend.applied_index or backend.engine.damage:
-            backend.engine.quarantine()
         self._close_backend()
-        database_link.use_spare(Path(spare), log)
-        self.disk.sync_directory(self.paths.snap)
+        database_link.use_as_database(Path(snap))
+        self.disk.sync_directory(snap)
 
     def link_database(self, log: Log, *, has_lost_log: bool = False) -> None:
         """Give the opened database etcd's name for it.  A failure does not stop the member."""

@@ -1,54 +1,72 @@
-"""Checks whether a spare database, which has another name than `db.lmdb`, belongs to a log.
+"""Decides whether a spare database, which has another name than `db.lmdb`, may take its place.
 
-Its checksums have to hold, it has to list the log's member, and the log has to have its last entry
-with the same term.  That is all which a startup asks of `db.lmdb`.  But a spare may be the backup
-of an earlier cluster with the same names, whose ids, indexes and terms agree with ours.  So the
-latest puts are compared, too.  A put may be absent if an alarm or the user's permissions explain
-that.  Any other refused put looks like a difference, which leaves the decision to the operator.
+A foreign database would undo acknowledged writes, so a spare needs all of this:
+
+- It is `db`, and `db.lmdb` is missing or empty, as after a copy that drops hard links.  A file that
+  the member has once set aside was not its database then.
+- It passes the checks of `db.lmdb`: its checksums hold, it lists the log's member, and the log has
+  its last entry with the same term.  A restored twin passes these, too.
+- Its keys are the result of the log's writes; see `write_proof.py`.
 
 Everything blocks, and no file changes.
 """
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 
 from google.protobuf.message import DecodeError
 
-from trioetcd.actors.auth.store import ROOT, AuthStore
+from trioetcd.actors.auth.store import AuthStore
 from trioetcd.actors.auth.tokens import NoTokens, Principal
 from trioetcd.actors.backend import buckets
 from trioetcd.actors.backend.backend import Backend
+from trioetcd.actors.backend.database_link import FILE_NAME, LINK_NAME
 from trioetcd.actors.backend.engine import MemoryEngine, Row
 from trioetcd.actors.backend.errors import UnusableDatabase
-from trioetcd.actors.backend.lmdb_files import reading_rows
+from trioetcd.actors.backend.lmdb_files import DAMAGED_SUFFIX, reading_rows
 from trioetcd.actors.cluster.member import format_id
-from trioetcd.actors.mvcc.rows import is_tombstone, parse_row
+from trioetcd.actors.mvcc.rows import is_tombstone, key_of, parse_row
 from trioetcd.actors.raft.types import Entry
 from trioetcd.actors.snapshot.recovery import recover
 from trioetcd.actors.wal.disk import Disk
-from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
+from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken, segments
 from trioetcd.actors.wal.tail import committed_entries
+from trioetcd.server.storage.write_proof import LoggedWrites, Proof
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
-
-COMPARED_PUTS = 10_000  # the latest ones
-_REFUSING_ALARMS = etcdserverpb.NOSPACE, etcdserverpb.CORRUPT
-_OTHER_WRITES = "the log has other writes, or puts that were refused, for example by a quota"
 
 Rows = Callable[[str], Iterator[Row]]  # of a bucket, in no particular order
 
 
 def why_unfit(disk: Disk, spare: str, wal: str) -> str:
-    """Why the log in `wal` may not continue the database `spare`; empty if it does."""
+    """Why the log in `wal` may not continue the database `spare`; empty if it provably does."""
+    path = Path(spare)
+    if path.name != LINK_NAME:
+        return "the member has set it aside earlier"
     try:
-        with reading_rows(Path(spare)) as rows:
-            return _compare(rows, disk, wal, str(Path(spare).parent))
+        if not _is_missing_or_empty(path.with_name(FILE_NAME)):
+            return f"{FILE_NAME} was a different file, and was neither missing nor empty"
+        with reading_rows(path) as rows:
+            return _compare(rows, disk, wal, str(path.parent))
     except (UnusableDatabase, LogCorrupt, SegmentsBroken, DecodeError, OSError) as error:
         return str(error)
+
+
+def _is_missing_or_empty(database: Path) -> bool:
+    """A quarantined database is not missing.  A failed startup leaves one without any entry."""
+    if not database.exists():
+        return not database.with_name(FILE_NAME + DAMAGED_SUFFIX).exists()
+    if not database.stat().st_size:
+        return True
+    try:
+        with reading_rows(database) as rows:
+            return buckets.CONSISTENT_INDEX not in dict(rows(buckets.META))
+    except UnusableDatabase:
+        return False
 
 
 def _compare(rows: Rows, disk: Disk, wal: str, snap: str) -> str:
@@ -65,47 +83,46 @@ def _compare(rows: Rows, disk: Disk, wal: str, snap: str) -> str:
     alarm = etcdserverpb.AlarmMember(memberID=own, alarm=etcdserverpb.CORRUPT)
     if alarm.SerializeToString() in dict(rows(buckets.ALARM)):
         return "it has a CORRUPT alarm"
-    with closing(committed_entries(disk, wal, 1, index, term)) as slices:
-        entries = (one for some in slices for one in some if one.index <= index)
-        return "" if _has_same_puts(rows, entries, index) else _OTHER_WRITES
+    proof = _prove_by_readable_end(rows, disk, wal, index, term)
+    return "" if proof is Proof.MATCHES else proof.value
 
 
-def _has_same_puts(rows: Rows, entries: Iterable[Entry], last_index: int) -> bool:
-    """Whether the log has the database's newest put, and the database the log's latest values."""
-    stored = max((row for row in rows(buckets.KEY) if not is_tombstone(row[0])), default=None)
-    newest = None if stored is None else parse_row(stored[1])
-    is_newest_logged, index = newest is None, 0
-    latest = deque[tuple[bytes, int | None]](maxlen=COMPARED_PUTS)
-    auth, alarms = _auth_store(rows), set[tuple[int, int]]()
+def _prove_by_readable_end(rows: Rows, disk: Disk, wal: str, index: int, term: int) -> Proof:
+    """An old segment may be damaged, which is why the log cannot be replayed."""
+    for segment in segments(disk.list(wal)):
+        slices = committed_entries(disk, wal, max(segment.first_index, 1), index, term)
+        with suppress(LogCorrupt), closing(slices):
+            entries = (one for some in slices for one in some if one.index <= index)
+            return _prove(rows, entries, index)
+    return Proof.UNKNOWN
+
+
+def _prove(rows: Rows, entries: Iterator[Entry], last_index: int) -> Proof:
+    puts = (row for row in rows(buckets.KEY) if not is_tombstone(row[0]))
+    newest = max(puts, default=None)
+    newest_put = None if newest is None else parse_row(newest[1])
+    begin = partial(LoggedWrites, newest_put, partial(_is_denied, _auth_store(rows)))
+    writes, index = begin(), 0
     for entry in entries:
         if entry.index != index + 1:  # a leader's snapshot has replaced the entries in between
-            latest.clear()
-            alarms.clear()
+            writes = begin()
         index = entry.index
-        request = _request(entry)
-        _follow_alarms(request.alarm, alarms)
-        for put, is_plain in _puts(request):
-            if is_plain and alarms:
-                continue
-            is_certain = is_plain and _was_permitted(request, auth)
-            latest.append((put.key, hash(put.value) if is_certain else None))
-            if newest is not None and put.key == newest.key:
-                is_newest_logged |= put.ignore_value or put.value == newest.value
-    if not latest or index != last_index:
-        return True  # there is nothing to compare
-    wanted = {key: value for key, value in dict(latest).items() if value is not None}
-    return is_newest_logged and _has_values(rows, wanted)
+        writes.add(_request(entry))
+    if index != last_index:
+        return Proof.UNKNOWN
+    keys = _live_keys(rows)
+    wanted = {keys[key] for key in writes.named_keys() if key in keys}
+    found = (parse_row(value) for row, value in rows(buckets.KEY) if row in wanted)
+    return writes.prove(keys, {row.key: row for row in found})
 
 
-def _has_values(rows: Rows, wanted: dict[bytes, int]) -> bool:
-    """Whether each of these keys has a value with the given hash, or was deleted."""
-    may_be_absent = buckets.SCHEDULED_COMPACTION in dict(rows(buckets.META))
-    agrees = dict.fromkeys(wanted, (b"", may_be_absent))  # with the newest row of each key
+def _live_keys(rows: Rows) -> dict[bytes, bytes]:
+    """The revision of each key that exists, as its row has it."""
+    newest: dict[bytes, bytes] = {}
     for row, value in rows(buckets.KEY):
-        if (found := parse_row(value)).key in wanted:
-            is_right = is_tombstone(row) or hash(found.value) == wanted[found.key]
-            agrees[found.key] = max(agrees[found.key], (row, is_right))
-    return all(is_right for _, is_right in agrees.values())
+        if key := key_of(value):  # etcdutl's --bump-revision writes an empty put
+            newest[key] = max(row, newest.get(key, b""))
+    return {key: row for key, row in newest.items() if not is_tombstone(row)}
 
 
 def _auth_store(rows: Rows) -> AuthStore:
@@ -116,23 +133,12 @@ def _auth_store(rows: Rows) -> AuthStore:
     return AuthStore(copy, NoTokens())
 
 
-def _was_permitted(request: etcdserverpb.InternalRaftRequest, auth: AuthStore) -> bool:
-    """Whether the database's users and roles prove that this put was permitted."""
-    user = Principal(request.header.username, request.header.auth_revision)
-    if user.username == ROOT or not auth.enabled:
-        return user.username in (ROOT, "")
+def _is_denied(auth: AuthStore, request: etcdserverpb.InternalRaftRequest, key: bytes) -> bool:
     try:
-        auth.require_write(user, request.put.key)
+        auth.require_write(Principal(request.header.username, auth.revision), key)
     except EtcdError:
-        return False
-    return True
-
-
-def _follow_alarms(request: etcdserverpb.AlarmRequest, active: set[tuple[int, int]]) -> None:
-    if request.action == request.DEACTIVATE:
-        active.discard((request.memberID, request.alarm))
-    elif request.action == request.ACTIVATE and request.alarm in _REFUSING_ALARMS:
-        active.add((request.memberID, request.alarm))
+        return True
+    return False
 
 
 def _request(entry: Entry) -> etcdserverpb.InternalRaftRequest:
@@ -141,17 +147,3 @@ def _request(entry: Entry) -> etcdserverpb.InternalRaftRequest:
         return etcdserverpb.InternalRaftRequest.FromString(b"" if entry.type else entry.data)
     except DecodeError:
         return etcdserverpb.InternalRaftRequest()
-
-
-def _puts(
-    request: etcdserverpb.InternalRaftRequest,
-) -> Iterator[tuple[etcdserverpb.PutRequest, bool]]:
-    """The puts of a request, and whether each one stores its value without a condition."""
-    if (put := request.put).key:
-        yield put, not (put.lease or put.ignore_value or put.ignore_lease)
-    operations = [*request.txn.success, *request.txn.failure]
-    while operations:
-        operation = operations.pop()
-        operations += [*operation.request_txn.success, *operation.request_txn.failure]
-        if operation.request_put.key:
-            yield operation.request_put, False

@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
+from itertools import chain
 
 from google.protobuf.message import DecodeError
 
@@ -19,10 +20,16 @@ from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.cluster.member import conf_state_from_json, format_id
 from trioetcd.actors.raft.core.errors import ConfChangeRefused
 from trioetcd.actors.raft.types import ConfState, Entry, SnapshotMetadata
-from trioetcd.actors.snapshot.recovery import Recovered
+from trioetcd.actors.snapshot.recovery import Recovered, recover
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import Kind, parse_state
-from trioetcd.actors.wal.segments import LogCorrupt, SegmentScan, contiguous_tail, segments
+from trioetcd.actors.wal.segments import (
+    LogCorrupt,
+    SegmentsBroken,
+    SegmentScan,
+    contiguous_tail,
+    segments,
+)
 from trioetcd.actors.wal.tail import committed_entries
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.storage.disk_policy import lack_of_room, second_database_room
@@ -87,11 +94,7 @@ class Rebuilder:
         require_beginning(self.disk, self.directory)
 
     def _require_room(self, size: int) -> None:
-        directory = f"{self.settings.data_dir or ''}/member/snap"
-        space = self.disk.space(directory)
-        room = size if space is None else second_database_room(space)
-        if lack := lack_of_room("a second database", directory, size, room):
-            raise CannotRebuild(lack)
+        require_room(self.disk, f"{self.settings.data_dir or ''}/member/snap", size)
 
     def _apply(self, engine: Engine, index: int, term: int) -> Generator[None, None, ConfState]:
         settings, stored = self.settings, engine.get(META, CONF_STATE)
@@ -147,11 +150,33 @@ def require_beginning(disk: Disk, directory: str) -> None:
         raise CannotRebuild("the log begins at a snapshot restore, so it lacks the restored data")
 
 
+def require_whole_log(disk: Disk, wal: str, snap: str) -> None:
+    """Check that a log has all entries, without applying them.  Raises CannotRebuild."""
+    require_beginning(disk, wal)
+    with _explained():
+        (index, term, _), wanted = recover(disk, wal, snap).position, 1  # it has read the rest
+        with closing(committed_entries(disk, wal, 1, index, term)) as slices:
+            for entry in chain.from_iterable(slices):
+                if entry.index != wanted:
+                    break
+                wanted += 1
+    if wanted <= index:
+        raise CannotRebuild(f"the log lacks entry {wanted}")
+
+
+def require_room(disk: Disk, snap: str, size: int) -> None:
+    """Check that a second database of `size` bytes fits.  Raises CannotRebuild."""
+    space = disk.space(snap)
+    room = size if space is None else second_database_room(space)
+    if lack := lack_of_room("a second database", snap, size, room):
+        raise CannotRebuild(lack)
+
+
 @contextmanager
 def _explained() -> Iterator[None]:
     try:
         yield
-    except (LogCorrupt, OSError, UnknownEntry) as error:
+    except (LogCorrupt, SegmentsBroken, OSError, UnknownEntry) as error:
         raise CannotRebuild(str(error)) from error
     except (DecodeError, ConfChangeRefused, ValueError) as error:
         raise CannotRebuild(f"the log has a record that cannot be applied: {error}") from error

@@ -25,6 +25,7 @@ from trioetcd.cli.util.interrupts import unwinding_on_signals
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.offline.salvage import Salvaged, Salvager
 from trioetcd.server.storage.database_fit import why_unfit
+from trioetcd.server.storage.rebuild import CannotRebuild, require_whole_log
 
 MAX_DOUBTS = 50  # shown as text; JSON has all
 
@@ -65,13 +66,16 @@ def _salvager(
 
 
 def _spare_databases(invocation: Invocation, path: str) -> tuple[list[str], list[str]]:
-    """The spares that fit the log, and doubts about the others, which may be another cluster's."""
+    """The spares that a startup would use, and doubts about the others, which may be foreign."""
     disk, (snap, wal) = invocation.disk, places(path, invocation.parsed.text("wal-dir"))
     fitting, doubts = [], []
     for spare in () if is_go(disk, path) else spares(disk, snap):
         if why := why_unfit(disk, spare, wal):
             doubts.append(f"{spare} was not read ({why}): {HOW_TO_USE}")
-        else:
+            continue
+        try:
+            require_whole_log(disk, wal, snap)
+        except CannotRebuild:
             fitting.append(spare)
     return fitting, doubts
 
