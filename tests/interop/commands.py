@@ -17,11 +17,12 @@ from tests.interop.etcd_programs import program
 from tests.interop.processes import GO, Server, clean_environment, serve_command
 from tests.prerequisites import require_program
 
-CLIENT_URL, PEER_URL = "https://127.0.0.1:12379", "https://127.0.0.1:12380"
+# These are only advertised, so that all servers have the same ids. They listen on free ports.
+ADDRESS = "127.0.0.1:12379"
+CLIENT_URL, PEER_URL = f"https://{ADDRESS}", "https://127.0.0.1:12380"
 FLAGS = (
     "--name infra0"
-    f" --initial-advertise-peer-urls {PEER_URL} --listen-peer-urls {PEER_URL}"
-    f" --listen-client-urls {CLIENT_URL} --advertise-client-urls {CLIENT_URL}"
+    f" --initial-advertise-peer-urls {PEER_URL} --advertise-client-urls {CLIENT_URL}"
     " --initial-cluster-token etcd-cluster-1"
     f" --initial-cluster infra0={PEER_URL} --initial-cluster-state new"
     " --client-cert-auth --trusted-ca-file=ca.pem --cert-file=etcd.pem --key-file=etcd-key.pem"
@@ -68,16 +69,17 @@ def make_certificates(directory: Path) -> None:
 
 
 class VerbatimServer(Server):
-    """Started with FLAGS and nothing else, where the certificates are."""
+    """Started with FLAGS, its ports and nothing else, where the certificates are."""
 
     def __init__(self, kind: str, home: Path) -> None:
         super().__init__(kind, home, FLAGS)
         self.data_dir = home / "infra0.etcd"
-        self.client_port = 12379
 
     def _command(self) -> list[str]:
         extra = ["--logger=zap"] if self.kind in GO else []  # 3.4's default has another format
-        return [*serve_command(self.kind), *FLAGS, *extra]
+        clients = "--listen-client-urls", f"https://{self.address}"
+        peers = "--listen-peer-urls", f"https://127.0.0.1:{self._peer_port}"
+        return [*serve_command(self.kind), *FLAGS, *clients, *peers, *extra]
 
 
 class Printed(NamedTuple):
@@ -97,11 +99,12 @@ class Terminal:
     """Runs etcdctl 3.4 with the server's certificates, or others."""
 
     directory: Path
+    address: str  # on which the server listens
     certificate: bool = True
     lease: str = ""  # id of the one granted last
 
     def _argv(self, arguments: list[str]) -> list[str]:
-        argv = [program("3.4", "etcdctl"), f"--endpoints={CLIENT_URL}", "--cacert=ca.pem"]
+        argv = [program("3.4", "etcdctl"), f"--endpoints=https://{self.address}", "--cacert=ca.pem"]
         if self.certificate:
             argv += ["--cert=etcd.pem", "--key=etcd-key.pem"]
         return [*argv, *(one.replace(LEASE, self.lease) for one in arguments)]
@@ -149,6 +152,7 @@ class Terminal:
         return Printed(command, status, self._comparable(out), self._comparable(err))
 
     def _comparable(self, data: bytes) -> bytes:
+        data = data.replace(self.address.encode(), ADDRESS.encode())  # both are equally wide
         if self.lease:
             number = int(self.lease, 16)
             for shape in (self.lease.encode(), b"%d" % number, varint(number)):

@@ -1,7 +1,7 @@
 """Debian's etcdctl cannot tell trioetcd from the etcd it comes with.
 
-Both are started with the same flags, over TLS, one after the other since the flags name ports;
-both are given the same commands; everything printed is the same.
+Both are started with the same flags except for their ports, over TLS. Both are given the same
+commands, and everything printed is the same.
 """
 
 from __future__ import annotations
@@ -152,7 +152,7 @@ def transcript(kind: str, home: Path) -> Transcript:
     found = {}
     try:
         server.start()
-        terminal = Terminal(home)
+        terminal = Terminal(home, server.address)
         found.update({part.__name__: part(terminal) for part in FIRST_LIFE})
         server.restart()
         found.update({f"{part.__name__} again": part(terminal) for part in SECOND_LIFE})
