@@ -172,13 +172,10 @@ def test_an_election_is_followed(server: Server, shape: str):
             server.etcdctl("put", "k5/3", "third")
             follower.lines(lines)
             ended = follower.end(signal.SIGINT)
-        # Each run is some revisions later.
-        revisions = sorted(
-            {int(one) for one in re.findall(rb'[Rr]evision"(?: : |:)(\d+)', ended.out)}
-        )
-        out = ended.out
-        for place, revision in enumerate(revisions):
-            out = re.sub(rb"\b%d\b" % revision, b"r%d" % place, out)
+        # Each run is some revisions later. A term or a version may have the same number as one.
+        field = re.compile(rb'([Rr]evision"(?: : |:))(\d+)')
+        revisions = sorted({int(number) for _, number in field.findall(ended.out)})
+        out = field.sub(lambda one: one[1] + b"r%d" % revisions.index(int(one[2])), ended.out)
         return ended._replace(out=out)
 
     assert both(run).status == 0
