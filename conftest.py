@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import faulthandler
 import gc
 import os
 import signal
 import sys
-from collections.abc import Iterator
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -16,6 +14,7 @@ from hypothesis.internal.conjecture import providers
 pytest_plugins = [
     "pytester",
     "tests.collection",
+    "tests.hangs",
     "tests.prerequisites",
     "tests.repeatability",
     "tests.retries",
@@ -47,8 +46,6 @@ pytest.register_assert_rewrite(
     "tests.wire.tls.engine_pair",
 )
 
-CPU_SECONDS = 480  # for one test, without the processes that it starts
-HAS_CPU_TIMER = hasattr(signal, "SIGVTALRM")  # not on Windows
 COLLECTED_OBJECTS = 20_000  # new objects, after which the garbage collector runs
 
 # The same examples at every run, however slow the machine is at the moment.  Others are found with
@@ -76,21 +73,6 @@ def pytest_configure() -> None:
     _take_interrupts()
     # No proxy for gRPC, while pip keeps its own.  grpcio does not know `*`.
     os.environ["no_grpc_proxy"] = "*,localhost,127.0.0.1,::1"  # noqa: SIM112
-    if HAS_CPU_TIMER:
-        faulthandler.register(signal.SIGVTALRM, os.dup(2), chain=True)
-
-
-@pytest.fixture(autouse=HAS_CPU_TIMER)
-def _cpu_limit(request: pytest.FixtureRequest) -> Iterator[None]:
-    """End the process of a test that spins, with a traceback.
-
-    pytest-timeout cannot end a simulation: a supervisor restarts the task in which it raises.
-    A test with a longer `timeout` marker may use that time on the CPU, too.
-    """
-    marker = request.node.get_closest_marker("timeout")
-    signal.setitimer(signal.ITIMER_VIRTUAL, max(CPU_SECONDS, marker.args[0] if marker else 0))
-    yield
-    signal.setitimer(signal.ITIMER_VIRTUAL, 0)
 
 
 def _take_interrupts() -> None:
