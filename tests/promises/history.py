@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.architecture.source import ROOT
 from tests.prerequisites import missing
 
-# 0.1.0 to 0.9.0
+# 0.1.0 to 0.10.0
 RELEASES = (
     "61845ce",
     "b1729a42",
@@ -20,6 +20,7 @@ RELEASES = (
     "0629bc0c",
     "d3fb55cd",
     "0ae74e2e",
+    "d318782b",
 )
 
 

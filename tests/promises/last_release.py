@@ -29,49 +29,19 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 
 # Internal names that the tests use and that have changed since, as replacements of text.  Prefer
 # this list to the next one, because the tests keep running.
-RENAMED = {
-    "ctl.monitor.prometheus": "ctl.prometheus",
-    'disk_space, "_measure"': 'disk_space.meter, "_measure"',
-    "lmdb_engine import has_database": "lmdb_files import has_database",
-    "recipes.settings import parse_settings": "recipes.settings_parser import parse_settings",
-    'replay, "_reports_of"': 'replay, "has_reliable_watches"',
-    "replay._Reports.AFTER_EVENTS": "True",
-    "replay._Reports.NEVER": "False",
-    "util.read_progress import REST_OF_LINE": "terminal import CLEAR_LINE as REST_OF_LINE",
-}
+RENAMED: dict[str, str] = {}
 # Setups that depend on chance or on a corrected fault, as replacements of text.  They must
 # leave the assertions as they are.
-STEADIED = {
-    # These tests need a damaged database, but `db` in their copy is intact, and salvage uses it.
-    "log = home / name / LOG": '(home / name / "member/snap/db").unlink(); log = home / name / LOG',
-    # No fault may be injected into a finalizer, whose log line now passes through trioetcd's code.
-    "is not None and frame.f_code.co_filename.startswith(TRACED):": (
-        'is not None and not frame.f_globals["__name__"].startswith(("weakref", "tests.")):'
-    ),
-}
+STEADIED: dict[str, str] = {}
 # Tests of internals, by the beginning of their IDs.
 INTERNAL = {
-    "tests/cli/ctl/doctor/test_diagnosis.py::test_every_kind_of_long_step": "searches the source",
-    "tests/cli/serve/test_startup_log.py::test_slow_checksums": "patches a former dependency",
     "tests/cli/ctl/doctor/advice/test_coverage.py": "compares the source with the tests",
     "tests/client/contract/test_planted.py": "edits the source",
     "tests/client/lifecycle/test_planted.py": "edits the source",
     "tests/client/recipes/queue/exploration": "drives the queue's private state machine",
 }
 # Wrong results, and the tests that expect them.  The changelog announces each correction.
-CORRECTED = {
-    "commands that were silent in scripts up to 0.8.0 printed their progress": [
-        "tests/cli/ctl/test_long_work.py::test_work_in_many_calls_logs_its_share",
-        "tests/cli/util/test_progress.py::test_only_long_work_shows_steps[verify-steps0-False]",
-        "tests/cli/util/test_progress.py::test_only_long_work_shows_steps[du-steps1-False]",
-    ],
-    "doctor missed a member that had just been partitioned": [
-        "tests/cli/ctl/doctor/advice/test_damage.py::test_a_comparison_that_a_compaction_has",
-    ],
-    "export --since could miss deletions after a compaction, and refused a large prefix": [
-        "tests/cli/ctl/test_replay.py::test_without_reports_a_range_is_exact_or_refused",
-    ],
-}
+CORRECTED: dict[str, list[str]] = {}
 EXPLAINED = [*INTERNAL, *chain(*CORRECTED.values())]
 
 OF_THE_RELEASE = ("conftest.py", "examples", "tests")
