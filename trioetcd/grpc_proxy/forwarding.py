@@ -39,6 +39,7 @@ SERVICES = (
     "v3electionpb.Election",
     "quotapb.Quotas",
     "learnerpb.Learners",
+    "monitorpb.Monitor",
     "grpc.health.v1.Health",
     "grpc.reflection.v1.ServerReflection",
     "grpc.reflection.v1alpha.ServerReflection",  # has the messages of v1

@@ -401,7 +401,8 @@ def _add_lazy_endpoints(
 
         return ProfilePage(ThreadExecutor(1), Sampler)
 
-    pages.add("/metrics", made_late(metrics))
+    services.monitor.metrics_page = made_late(metrics)
+    pages.add("/metrics", services.monitor.metrics_page)
     pages.add("/debug/backup-histories", made_late(backup_histories))
     pages.add("/debug/changes", made_late(lambda: key_pages().changes))
     pages.add("/debug/clients", made_late(clients))

@@ -22,6 +22,7 @@ from trioetcd.server.api.services.health import HealthService
 from trioetcd.server.api.services.kv import KVService
 from trioetcd.server.api.services.lease import LeaseService
 from trioetcd.server.api.services.maintenance import DowngradeService, MaintenanceService
+from trioetcd.server.api.services.monitor import MonitorService
 from trioetcd.server.api.services.peer_rpcs import PeerRPCs
 from trioetcd.server.api.services.quotas import QuotaService
 from trioetcd.server.api.services.reflection import ReflectionService
@@ -64,6 +65,9 @@ class Services:
         self.promotions = _make_promotions(parts, self.member_changes)
         self.cluster = _make_cluster(parts, self.member_changes, self.removals, self.promotions)
         self.maintenance = _make_maintenance(parts)
+        self.monitor = MonitorService(
+            parts.member_id, parts.membership, parts.links, parts.permissions
+        )
         self.auth = _make_auth(parts, seams)
         self.corruption = _make_corruption_checks(parts, self.maintenance)
         self.comparison = Comparison(parts)
@@ -89,6 +93,7 @@ class Services:
             self.auth,
             self.cluster,
             self.maintenance,
+            self.monitor,
             SnapshotService(
                 parts.backend, parts.clients, parts.disk_space.fits_next_to_reserve, parts.log
             ),

@@ -19,6 +19,7 @@ from trioetcd.wire.pb import (
     etcdserverpb,
     healthpb,
     learnerpb,
+    monitorpb,
     quotapb,
     v3electionpb,
     v3lockpb,
@@ -123,6 +124,8 @@ TABLE: dict[str, Row] = {
     "etcdserverpb.Auth/RoleRevokePermission": Row(
         pb.AuthRoleRevokePermissionRequest(role="r", key=b"a", range_end=b"b"), ROOT
     ),
+    "monitorpb.Monitor/Metrics": Row(monitorpb.MetricsRequest(), KNOWN),
+    "monitorpb.Monitor/ProbeVoters": Row(monitorpb.ProbeVotersRequest(), KNOWN),
     "quotapb.Quotas/Set": Row(quotapb.SetRequest(prefix=KEY, max_keys=1), ROOT),
     "quotapb.Quotas/Remove": Row(quotapb.RemoveRequest(prefix=KEY), ROOT),
     "quotapb.Quotas/List": Row(quotapb.ListRequest(), ROOT),

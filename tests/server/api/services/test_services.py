@@ -54,7 +54,7 @@ async def kv(caller: Caller, name: str, request):
     return await caller.call(f"/etcdserverpb.KV/{name}", request, response)
 
 
-NOT_IN_ETCD = ("/grpc.reflection.", "/learnerpb.", "/quotapb.")
+NOT_IN_ETCD = ("/grpc.reflection.", "/learnerpb.", "/monitorpb.", "/quotapb.")
 
 
 @pytest.mark.slow

@@ -56,6 +56,7 @@ def _rules() -> dict[str, Rule]:
             "RoleGrantPermission RoleRevokePermission",
         },
         "/learnerpb.Learners/": {Rule.ROOT: "Add AddReplica"},
+        "/monitorpb.Monitor/": {Rule.OWN: "Metrics ProbeVoters"},
         "/quotapb.Quotas/": {Rule.ROOT: "Set Remove List"},
         # These consist of calls of the services above, each of which is checked.
         "/v3lockpb.Lock/": {Rule.OWN: "Lock Unlock"},
