@@ -2,12 +2,13 @@
 
 A commit that changes a behaviour usually changes its test too, so today's tests cannot show that
 users' programs still work.  The released tests can.  If one of them fails, a promise is broken,
-unless one of the four lists below explains it.  Review them when a release is added.
+unless one of the lists below explains it.  Review them when a release is added.
 """
 
 from __future__ import annotations
 
 import shutil
+import sys
 from itertools import chain
 from pathlib import Path
 
@@ -43,11 +44,21 @@ INTERNAL = {
 # Wrong results, and the tests that expect them.  The changelog announces each correction.
 CORRECTED: dict[str, list[str]] = {}
 EXPLAINED = [*INTERNAL, *chain(*CORRECTED.values())]
+# Tests that may be skipped, by the beginning of their IDs.  Any other skip is a failure.
+MAY_SKIP: list[str] = []
+if sys.version_info >= (3, 14):  # trio-asyncio cannot be imported there
+    MAY_SKIP += [
+        "tests/client/bridge/test_aio.py",
+        "tests/client/test_other_clients.py::test_aetcd_talks_to_a_node",
+        "tests/embedding/test_asyncio_in_trio.py",
+        "tests/testing/test_asyncio_programs.py::test_a_program_runs_in_a_process_that_has",
+    ]
 
 OF_THE_RELEASE = ("conftest.py", "examples", "tests")
 OF_TODAY = (".venv", "actors", "deploy", "docs", "pyproject.toml", "scripts", "trioetcd", "wire")
-# Today's rule for second runs, and the helpers whose errors it knows.
-RETRIES = ("tests/retries.py", "tests/polling.py")
+# Today's rules for second runs, hangs, skips and ports.
+PLUGINS = ("tests.retries", "tests.hangs", "tests.promises.skips")
+MODULES_OF_TODAY = (*PLUGINS, "tests.polling", "tests.free_port")
 
 
 def prepare(clone: Path) -> list[str]:
@@ -55,11 +66,13 @@ def prepare(clone: Path) -> list[str]:
     unpack(LAST_RELEASE, clone, *OF_THE_RELEASE)
     for name in OF_TODAY:
         (clone / name).symlink_to(ROOT / name)
-    for name in RETRIES:
-        shutil.copy(ROOT / name, clone / name)
+    for module in MODULES_OF_TODAY:
+        path = f"{module.replace('.', '/')}.py"
+        shutil.copy(ROOT / path, clone / path)
     _replace(clone, RENAMED | STEADIED)
     left_out = [f"--deselect={test}" if "::" in test else f"--ignore={test}" for test in EXPLAINED]
-    return ["-p", "tests.retries", *left_out]
+    excused = [f"--may-skip={test}" for test in MAY_SKIP]
+    return [*(f"-p{plugin}" for plugin in PLUGINS), *left_out, *excused]
 
 
 def _replace(clone: Path, texts: dict[str, str]) -> None:

@@ -9,7 +9,7 @@ from functools import partial
 
 import pytest
 
-from tests.promises.last_release import EXPLAINED, LONG, SUBJECTS, prepare
+from tests.promises.last_release import EXPLAINED, LONG, MAY_SKIP, SUBJECTS, prepare
 from tests.promises.old_programs import run_pytest
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -47,9 +47,15 @@ def test_the_released_real_time_tests_pass(subject: str, run_released):
     assert run_released("-m", "realtime and not scheduled", *SUBJECTS[subject].split()) > 0
 
 
+def test_a_released_test_that_is_skipped_fails(run_released, tmp_path):
+    (tmp_path / "tests/test_skipped.py").write_text("import pytest\ndef test_it(): pytest.skip()")
+    with pytest.raises(AssertionError, match="test_it was skipped without an excuse"):
+        run_released("tests/test_skipped.py")
+
+
 def test_each_explanation_names_a_released_test(tmp_path):
     prepare(tmp_path)
-    for test in EXPLAINED:
+    for test in (*EXPLAINED, *MAY_SKIP):
         path, _, name = test.partition("[")[0].partition("::")
         assert (tmp_path / path).exists(), test
         assert not name or f"def {name}" in (tmp_path / path).read_text("utf-8"), test
