@@ -12,6 +12,9 @@ if "python$release" -c '' 2>/dev/null; then
     command -v "python$release"
     exit
 fi
+mkdir -p .venv-python
+exec 9>"$home.lock"
+! command -v flock >/dev/null || flock 9 # another part of the sweep may be installing the same release
 if [ ! -x "$home/bin/python" ]; then
     command -v micromamba >/dev/null || {
         echo "neither python$release nor micromamba is on the PATH" >&2

@@ -23,8 +23,8 @@ second_runs() {
         echo "== The tests that missed a deadline, once more"
         mapfile -d '' command <"$file"
         outcome=passed
-        # A selection depends on which cases are collected, and could now leave a failed one out.
-        "${command[@]}" --last-failed -n 0 -m "" --share=1/1 --part=1/1 || outcome=failed status=1
+        # A share depends on which cases are collected, and could now leave a failed one out.
+        "${command[@]}" --last-failed -n 0 -m "" --share=0 || outcome=failed status=1
         sed "s/^/Retried after a missed deadline, in a run that $outcome: /" "${file%.command}.late" >>"$work/retried"
     done
     grep . "$work/retried" || echo "No test was retried."

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the complete sweep with a new seed: all cases of the slow tests, more tests in the other
-# environments, the soak scripts, and the tests on machines. It needs the .venv of ./scripts/test.sh.
+# environments, the soak scripts, and the tests on machines. Several parts can run side by side.
 #
 #   ./scripts/sweep.sh                     all parts, one after the other
 #   ./scripts/sweep.sh tests-3 pypy        some parts
@@ -12,17 +12,16 @@ cd "$(dirname "$0")/.."
 source scripts/stages.sh
 export CI=1 # a part that skips tests has not passed
 
+PART_LIMIT=${TRIOETCD_PART_LIMIT:-90m} # if a part comes close, raise the next two numbers
 TEST_PARTS=8
 SOAK_PARTS=3
-PART_MINUTES=45 # without the installation; if a part comes close, raise the numbers above
 mapfile -t PARTS < <(seq -f tests-%g $TEST_PARTS && seq -f soak-%g $SOAK_PARTS)
-PARTS+=("${PYTHONS[@]/#/python-}" image-python-{server,planted})
+PARTS+=("${PYTHONS[@]/#/python-}" image-python)
 PARTS+=(pypy newest-python lowest-dependencies windows-{1,2} arm machines-{image,systemd,kubernetes,rollouts})
 PROGRAMS+=("${FOR_MACHINES[@]}")
-SCHEDULED_ON_PYPY=(tests/server/node/test_embedded_node.py tests/actors/mvcc/test_store.py
+MORE_ON_PYPY=(tests/server/node/test_embedded_node.py tests/actors/mvcc/test_store.py
     tests/actors/raft/test_{raft,thesis}.py tests/actors/wal/test_log.py)
 IMAGE_PYTHON=3.14 # as in deploy/Containerfile
-SOAK_SECONDS=900 # after which a soak script has failed
 # A brief run of each script in scripts/soak.
 SOAK=(
     "auto_reclaim --megabytes 8 --quotas 4 --seed SEED"
@@ -42,7 +41,8 @@ SOAK=(
 )
 
 commit=$(git rev-parse HEAD)
-# Each run leaves PART.SEED.log here, and also PART.SEED.passed if it passes.
+# Each run leaves PART.SEED.log here, and also PART.SEED.passed if it passes. The parts tests-*
+# add PART.SEED.tsv, for `python -m tests.costs`.
 records=build/sweeps/$commit
 
 soak() {
@@ -51,7 +51,7 @@ soak() {
         run=${SOAK[index]/SEED/$seed}
         stage "Soak: $run"
         # shellcheck disable=SC2086 # a script's name and its arguments
-        timeout $SOAK_SECONDS .venv/bin/python -m scripts.soak.$run && continue
+        .venv/bin/python -m scripts.soak.$run && continue
         echo "Failed: soak: $run"
         status=1
     done
@@ -71,9 +71,8 @@ run_part() {
     soak-*) soak "${1#soak-}" ;;
     python-*) on_python "${1#python-}" bash -c './scripts/local-cluster.sh --help && ./scripts/test.sh &&
         ./scripts/test.sh tests/system/test_local_cluster.py' ;;
-    image-python-server) slow_tests_on_image_python tests/{actors,server,wire,cli/serve} "$seeded" ;;
-    image-python-planted) slow_tests_on_image_python tests/sim/planted tests/grpc_proxy/test_simulation.py "$seeded" ;;
-    pypy) pypy_tests "${SCHEDULED_ON_PYPY[@]}" -m "" "$seeded" && second_runs ;;
+    image-python) slow_tests_on_image_python tests/{actors,server,wire,cli/serve} "$seeded" ;;
+    pypy) pypy_tests "${MORE_ON_PYPY[@]}" -m "" "$seeded" && second_runs ;;
     newest-python) newest_python_tests -m "not realtime" "$seeded" && check_types_on darwin && check_types_on win32 ;;
     lowest-dependencies) lowest_dependencies_tests -m "not realtime" "$seeded" ;;
     windows-*) windows_tests -m "not slow or windows" --part="${1#windows-}/2" "$seeded" && second_runs ;;
@@ -86,13 +85,32 @@ tests_the_commit() {
     [ "$(git rev-parse HEAD)" = "$commit" ] && [ -z "$(git status --porcelain)${PYTEST_ADDOPTS:-}" ]
 }
 
+# `timeout` interrupts a whole process group, so the part runs in a new process of this script.
+# Ctrl-C does not reach that group, and `clean_up` passes it on.
+run_with_time_limit() {
+    local status=0
+    set -m
+    timeout --verbose --signal=INT --kill-after=60 "$PART_LIMIT" \
+        scripts/sweep.sh --seed "$seed" --run-part "$1" </dev/null > >(tee -i "$record.log") 2>&1 &
+    running=$!
+    set +m
+    wait $running || status=1
+    running=
+    return $status
+}
+
+clean_up() {
+    [ -z "$running" ] || { kill -INT $running && wait $running; } || true
+    rm -rf "$work"
+}
+
 run_and_record() {
-    local work=$work/$1 record=$records/$1.$seed began=$SECONDS status=0
+    local record=$records/$1.$seed began=$SECONDS status=0
     tests_the_commit || record=$work/unrecorded
-    mkdir -p "$work" "$records" && rm -f "$record.passed" || return
+    mkdir -p "$records" && rm -f "$record".{passed,tsv} || return
+    [[ $1 != tests-* ]] || local -x TRIOETCD_TEST_PROGRESS=${TRIOETCD_TEST_PROGRESS:-$record.tsv}
     echo "== Part $1 with seed $seed. To repeat it: ./scripts/sweep.sh --seed $seed $1"
-    run_part "$1" 2>&1 | tee "$record.log" || status=1
-    [ $((SECONDS - began)) -le $((PART_MINUTES * 60)) ] || echo "Part $1 took more than $PART_MINUTES minutes."
+    run_with_time_limit "$1" || status=1
     if ! tests_the_commit; then
         echo "This run does not count for a release: the checkout has changes, or PYTEST_ADDOPTS is set."
     elif [ $status = 0 ]; then
@@ -144,15 +162,26 @@ case ${1:-} in
     shift 2
     ;;
 esac
+
+work=$(mktemp -d)
+running= # the process that limits the current part
+trap clean_up EXIT
+if [ "${1:-}" = --run-part ]; then
+    run_part "$2"
+    exit
+fi
+
 [ $# -gt 0 ] || set -- "${PARTS[@]}"
 for part; do
     [[ $part != *" "* && " ${PARTS[*]} " == *" $part "* ]] || usage
 done
-
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
 tests_the_commit || echo "The checkout has changes, or PYTEST_ADDOPTS is set, so nothing is recorded."
-install_tools
+mkdir -p build
+{
+    flock 9 # another part may be installing the same
+    [ -x .venv/bin/pytest ] || ./scripts/test.sh --version
+    install_tools
+} 9>build/installation.lock
 failed=()
 for part; do
     run_and_record "$part" || failed+=("$part")

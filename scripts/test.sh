@@ -5,7 +5,6 @@
 #   ./scripts/test.sh --all               the same, and then scripts/slow-tests.sh
 #   ./scripts/test.sh tests/actors/mvcc   only pytest with these arguments, slow tests included
 #
-# The options --share and --sweep-seed are pytest's; see tests/selection.py and tests/repeatability.py.
 # Without --all it needs only Python and PyPI, and installs nothing outside the clone.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -26,6 +25,8 @@ fi
 .venv/bin/uv pip install -q --python .venv --no-deps --no-build-isolation -e .
 
 if [ $# -gt 0 ] && [ "$*" != --all ]; then
+    rm -f build/last-run.tsv # `python -m tests.costs` reads it
+    export TRIOETCD_TEST_PROGRESS=${TRIOETCD_TEST_PROGRESS:-build/last-run.tsv}
     exec .venv/bin/pytest -q -m "" "$@"
 fi
 
@@ -53,5 +54,5 @@ if [ $# -gt 0 ]; then
 fi
 echo "Lint, types and the quick tests passed in $SECONDS seconds."
 echo "Left out: the slow tests counted above (long simulations, clusters of real processes, the browser,"
-echo "earlier releases, the manual's procedures), PyPy and other Pythons. ./scripts/test.sh --all runs them,"
-echo "with a share of the long sweeps' cases. ./scripts/sweep.sh runs all cases."
+echo "earlier releases, the manual's procedures), PyPy and other Pythons. ./scripts/test.sh --all runs those"
+echo "that CI runs, and ./scripts/sweep.sh runs all of them."

@@ -8,7 +8,7 @@
 #   ./scripts/versions.sh lowest short              the clients, and what leans on dependencies most, as in CI
 #   ./scripts/versions.sh 3.15 library              the clients and embedding, as in the sweep
 #
-# By default the scheduled cases are left out, and so are tests that need the tools in .venv.
+# By default the expensive cases are left out, and so are tests that need the tools in .venv.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/retries.sh
@@ -25,6 +25,7 @@ SHORT=(tests/server/api/gateway tests/actors/auth tests/actors/backend tests/ser
     tests/wire/test_websocket.py tests/wire/grpc/server/test_connection.py)
 LIBRARY=(tests/client tests/compat tests/blocking/test_{client,handles,programs}.py tests/testing/test_{asyncio_programs,nodes}.py
     tests/server/{node,startup}/test_embedded_*.py --ignore=tests/client/transport --ignore=tests/client/test_other_clients.py
+    --ignore=tests/client/recipes/queue/exploration --ignore-glob='*/test_planted.py' # they need only one Python
     -m "not realtime")
 [ "${1:-}" != library ] || set -- "${LIBRARY[@]}" "${@:2}"
 [ "${1:-}" != short ] || set -- "${SHORT[@]}" "${LIBRARY[@]}" "${@:2}"
@@ -32,7 +33,7 @@ LIBRARY=(tests/client tests/compat tests/blocking/test_{client,handles,programs}
     --ignore=tests/promises/test_releases.py \
     --ignore=tests/sim --ignore=tests/cli/ctl/ui --ignore=tests/architecture --ignore=tests/examples \
     --ignore=tests/fuzz --ignore=tests/typecheck --ignore=tests/deploy --ignore=tests/docs/test_{operate,pages}.py \
-    --ignore-glob='tests/promises/test_old_*' -m "not scheduled"
+    --ignore-glob='tests/promises/test_old_*' -m "not expensive"
 
 if [ "$which" = lowest ]; then
     PYTHON=${PYTHON:-.venv/bin/python}

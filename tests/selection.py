@@ -1,22 +1,16 @@
-"""A pytest plugin that divides the tests into the quick set and the slow set.
+"""A pytest plugin that decides which cases run, and in which order.
 
-A test belongs to the slow set if it is marked `slow` or `realtime`. Plain `pytest` runs the quick
-set, `pytest -m slow` the slow set, and `pytest -m ""` both.
+docs/internals/testing.md explains the markers, and which of them run when. Plain `pytest` runs the
+quick set, `pytest -m slow` the slow set, and `pytest -m ""` both. CI adds `--share`, and the sweep
+adds `--part`.
 
-All cases of the slow tests would take hours. The marker `sweep` therefore names the cases of a
-parametrized test that every CI run includes, and marks all its other cases `scheduled`:
+The markers `quick` and `core` can name a sample of a parametrized test's cases:
 
-    @pytest.mark.sweep(3)                   # the first case, the last, and one in the middle
-    @pytest.mark.sweep("etcd-3.5", "xfs")   # the cases whose ID contains one of these texts
-
-The marker `quick` takes the same arguments. It names the cases that stay in the quick set, and
-marks the others `slow`.
-
-Two options divide the work between N runs, and give each case exactly one number from 1 to N.
-`--share=K/N` divides only the scheduled cases, and is for CI. `--part=K/N` divides all tests, and
-is for the complete sweep. A case's number does not depend on which other files are collected.
+    @pytest.mark.core(3)                   # the first case, the last, and one in the middle
+    @pytest.mark.core("etcd-3.5", "xfs")   # the cases whose ID contains one of these texts
 """
 
+import random
 from argparse import ArgumentTypeError
 from collections import Counter, defaultdict
 from textwrap import fill
@@ -24,32 +18,23 @@ from zlib import crc32
 
 import pytest
 
+from tests.costs import file_of, read_costs
+from tests.promises.history import changed_files
+from tests.shares import deal, share
+
 # All tests in these folders drive other programs in real time.
 REALTIME_FOLDERS = ("tests/interop/", "tests/system/")
-# The longest files run first, in this order, so that no worker is left alone with one at the end.
-LONGEST = (
-    "tests/cli/used_store/",
-    "tests/docs/",
-    "tests/deploy/",
-    "tests/promises/",
-    "tests/architecture/",
-    "tests/cli/ctl/ui/",
-    "tests/examples/",
-    *REALTIME_FOLDERS,
-    "tests/sim/",
-    "tests/smoke/",
-    "tests/fuzz/",
-)
 
-LEFT_OUT = pytest.StashKey[dict[str, int]]()  # the number of deselected slow tests, by folder
+LEFT_OUT = pytest.StashKey[dict[str, str]]()  # the summary's paragraphs, by their titles
 
 
 def pytest_addoption(parser):
-    for option, purpose in (
-        ("--share", "of the scheduled cases, run only the K-th of N shares"),
-        ("--part", "run only the K-th of N parts of the tests"),
+    for option, kind, metavar, purpose in (
+        ("--share", int, "N", "as in CI: of the expensive cases, only those of share N (0: all)"),
+        ("--part", _fraction, "K/N", "as in the sweep: only the K-th of N parts of the cases"),
+        ("--shuffle", int, "SEED", "shuffle the files, and the cases in each file"),
     ):
-        parser.addoption(option, type=_fraction, default=(1, 1), metavar="K/N", help=purpose)
+        parser.addoption(option, type=kind, metavar=metavar, help=purpose)
 
 
 def _fraction(text: str) -> tuple[int, int]:
@@ -61,69 +46,121 @@ def _fraction(text: str) -> tuple[int, int]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config, items):
-    """Add the implied markers before `-m` selects, and count what it leaves out."""
-    items.sort(key=lambda item: [not item.nodeid.startswith(folder) for folder in LONGEST])
-    _keep_samples(items, "sweep", others="scheduled")
+    """Runs before `-m` selects, and before pytest groups the cases that share a fixture."""
+    option = config.option
+    seconds = {case: cost.seconds for case, cost in read_costs(config.rootpath).items()}
+    _add_markers(items, seconds)
+    config.stash[LEFT_OUT] = {}
+    if option.markexpr == "not slow":
+        _note(config, "slow tests", _marked(items, "slow"), 'To include them, give pytest -m "".')
+    if option.share:
+        _keep_share(config, items, seconds)
+    if option.part:
+        _keep_part(config, items, seconds)
+    if option.shuffle is not None:
+        random.Random(option.shuffle).shuffle(items)
+    yield
+    _sort_files(items, seconds if option.shuffle is None else {})
+
+
+# -- Markers
+
+
+def _add_markers(items, seconds):
     for item in items:
         if item.nodeid.startswith(REALTIME_FOLDERS):
             item.add_marker("realtime")
-        if item.get_closest_marker("realtime") or item.get_closest_marker("scheduled"):
+        if any(map(item.get_closest_marker, ("realtime", "sweep_only", "scheduled"))):
             item.add_marker("slow")
     quick = [item for item in items if not item.get_closest_marker("slow")]
-    _keep_samples(quick, "quick", others="slow")
-    slow = {item for item in items if item.get_closest_marker("slow")}
-    _divide(config, items)
-    yield
-    if config.option.markexpr == "not slow":
-        config.stash[LEFT_OUT] = dict(Counter(map(_folder, slow)))
+    for marker in ("quick", "sweep"):
+        for item in set(_marked(quick, marker)) - _samples(quick, marker):
+            item.add_marker("slow")
+    for item in set(_marked(items, "slow")) - _samples(items, "core"):
+        if item.nodeid in seconds:
+            item.add_marker("expensive")
 
 
-def _keep_samples(items, marker, *, others):
-    """Add the marker `others` to the cases that the arguments of `marker` do not name."""
+def _marked(items, marker):
+    return [item for item in items if item.get_closest_marker(marker)]
+
+
+def _samples(items, marker):
+    """Return the cases that the arguments of `marker` name."""
     tests = defaultdict(list)
-    for item in items:
-        if item.get_closest_marker(marker):
-            tests[item.parent, item.originalname].append(item)
-    for cases in tests.values():
-        for case in set(cases) - _sample(cases, *cases[0].get_closest_marker(marker).args):
-            case.add_marker(others)
+    for item in _marked(items, marker):
+        tests[item.parent, item.originalname].append(item)
+    return {
+        case
+        for cases in tests.values()
+        for case in _sample(cases, *cases[0].get_closest_marker(marker).args)
+    }
 
 
 def _sample(cases, *wanted):
-    """Return the cases that stay. If no ID matches, all stay, so that none drops out."""
+    """If no ID matches, the sample has all cases, so that none drops out."""
     match wanted:
         case [int(count)]:
             step = (len(cases) - 1) / max(count - 1, 1)
-            return {cases[round(number * step)] for number in range(count)}
-    matching = {case for case in cases for text in wanted if text in case.name.partition("[")[2]}
-    return matching or set(cases)
+            return [cases[round(number * step)] for number in range(count)]
+    matching = [case for case in cases for text in wanted if text in case.name.partition("[")[2]]
+    return matching or cases
 
 
-def _divide(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Deselect the cases of other shares and parts.
+# -- Shares, parts and order
 
-    The scheduled cases of a test are dealt out like cards, so that each run gets equally many.
-    The other tests of a file stay together, because they share servers.
+
+def _keep_share(config, items, seconds):
+    sweep_only = _marked(items, "sweep_only")
+    _deselect(config, items, sweep_only)
+    _note(config, "cases for the sweep", sweep_only, "Only ./scripts/sweep.sh runs them.")
+
+    expensive = _marked(items, "expensive")
+    costs = {item.nodeid: seconds[item.nodeid] for item in expensive}
+    files = changed_files(config.rootpath)
+    turn = share(config.option.share, costs, {case for case in costs if file_of(case) in files})
+    waiting = [item for item in expensive if item.nodeid not in turn]
+    _deselect(config, items, waiting)
+    minutes = sum(costs[item.nodeid] for item in waiting) // 60
+    _note(config, "expensive cases", waiting, f"They take {minutes} minutes, in other shares.")
+
+
+def _keep_part(config, items, seconds):
+    """A case's part depends only on its ID and on the file of costs, so all parts agree on it.
+
+    The cheap cases of a file stay together, because they share servers.
     """
-    kept, others, dealt = [], [], Counter[str]()
+    number, count = config.option.part
+    dealt = {case: index for index, part in enumerate(deal(seconds, count)) for case in part}
+
+    def part_of(case: str) -> int:
+        return dealt.get(case, crc32(file_of(case).encode()) % count) + 1
+
+    _deselect(config, items, [item for item in items if part_of(item.nodeid) != number])
+
+
+def _deselect(config, items, unwanted):
+    config.hook.pytest_deselected(items=unwanted)
+    unwanted = set(unwanted)
+    items[:] = [item for item in items if item not in unwanted]
+
+
+def _sort_files(items, seconds):
+    """The longest files run first, so that no worker is left alone with one at the end."""
+    files = Counter()
     for item in items:
-        if item.get_closest_marker("scheduled"):
-            test = item.nodeid.partition("[")[0]
-            dealt[test] += 1
-            place = crc32(test.encode()) + dealt[test]
-            fractions = [config.option.part, config.option.share]
-        else:
-            place = crc32(item.nodeid.partition("::")[0].encode())
-            fractions = [config.option.part]
-        is_kept = all(place % count + 1 == number for number, count in fractions)
-        (kept if is_kept else others).append(item)
-    items[:] = kept
-    if others:
-        config.hook.pytest_deselected(items=others)
+        files[file_of(item.nodeid)] += seconds.get(item.nodeid, 0)
+    places = {file: place for place, (file, _) in enumerate(files.most_common())}
+    items.sort(key=lambda item: places[file_of(item.nodeid)])
 
 
-def _folder(item):
-    return "/".join(item.nodeid.partition("::")[0].split("/")[:2])
+# -- The summary
+
+
+def _note(config, kind, items, remark):
+    if folders := Counter("/".join(file_of(item.nodeid).split("/")[:2]) for item in items):
+        counts = ", ".join(f"{folder} ({count})" for folder, count in folders.most_common())
+        config.stash[LEFT_OUT][f"left out: {len(items)} {kind}"] = f"{counts}. {remark}"
 
 
 def pytest_sessionfinish(session):
@@ -139,7 +176,6 @@ def pytest_testnodedown(node, error):
 
 
 def pytest_terminal_summary(terminalreporter, config):
-    if left_out := Counter(config.stash.get(LEFT_OUT, {})):
-        folders = ", ".join(f"{folder} ({count})" for folder, count in left_out.most_common())
-        terminalreporter.section(f"left out: {left_out.total()} slow tests")
-        terminalreporter.line(fill(f'{folders}. To include them, give pytest -m "".', 100))
+    for title, text in config.stash.get(LEFT_OUT, {}).items():
+        terminalreporter.section(title)
+        terminalreporter.line(fill(text, 100))

@@ -12,25 +12,28 @@ import yaml
 
 from tests.architecture.dependencies import PROJECT
 from tests.architecture.source import ROOT
+from tests.costs import LAST_RUN, Cost, merge, read_costs, write_costs
 from tests.machines.stages import STAGES
 from tests.prerequisites import require_program
+from tests.shares import SHARE_SECONDS
 
 pytestmark = pytest.mark.slow
 
 # Appended to stages.sh. Only the main run of pytest stays real.
 WITHOUT_DOWNLOADS = """
 install_tools() { :; }
-pypy_tests() { [ ! -e build/broken ]; }
+pypy_tests() { echo "on PyPy"; [ ! -e build/broken ]; }
 newest_python_tests() { :; }
-on_python() { echo "on Python $*"; }
-lowest_dependencies_tests() { :; }
-windows_tests() { :; }
+on_python() { echo "on Python $*"; [ ! -e build/broken ]; }
+lowest_dependencies_tests() { echo "on the lowest versions"; [ ! -e build/broken ]; }
+windows_tests() { echo "on Windows"; [ ! -e build/broken ]; }
 arm_tests() { :; }
 check_types_on() { :; }
 nproc() { echo 0; }
 """
 SETTINGS = """[pytest]
 addopts = -p xdist -p pytest_timeout -p tests.retries -p tests.selection -p tests.timing
+    -p tests.repeatability
 filterwarnings = ignore::pytest.PytestUnknownMarkWarning
 """
 PRELUDE = """
@@ -50,7 +53,7 @@ def is_first_run(name):
 class Repository:
     def __init__(self, home: Path) -> None:
         self.home = home
-        for folder in ("scripts", ".venv/bin", "build"):
+        for folder in ("scripts", "tests", ".venv/bin", "build"):
             (home / folder).mkdir(parents=True)
         for script in ROOT.glob("scripts/*.sh"):
             shutil.copy(script, home / "scripts")
@@ -59,6 +62,7 @@ class Repository:
         shutil.copy(ROOT / ".gitignore", home)
         (home / "pytest.ini").write_text(SETTINGS)
         self.set_python('echo "python $*"')
+        (home / ".venv/bin/pytest").touch(0o755)
         self._git("init")
         self.commit()
 
@@ -117,17 +121,21 @@ def test_write():
 
 def test_each_late_test_gets_a_second_run_and_is_named(repository):
     repository.set_suite("""
-@pytest.mark.sweep(1)
-@pytest.mark.parametrize("number", range(100))
+@pytest.mark.core(2)
+@pytest.mark.parametrize("number", range(20))
 def test_late(number):
     wait_until(lambda: not is_first_run(f"late-{number}"), 0)
 
 def test_punctual():
     assert is_first_run("punctual")
 """)
+    costs = {
+        f"test_suite.py::test_late[{number}]": Cost(SHARE_SECONDS // 3) for number in range(20)
+    }
+    write_costs(repository.home, costs)
     printed = repository.run("scripts/slow-tests.sh")
     late = [path.name for path in repository.home.glob("build/late-*")]
-    assert len(late) > 1
+    assert len(late) == 2 + 3
     assert set(map(repository.runs, late)) == {2}
     named = re.findall(r"Retried .* passed: test_suite.py::test_late\[(\d+)\]", printed)
     assert {f"late-{number}" for number in named} == set(late)
@@ -147,29 +155,89 @@ def test_hangs(counted):
     assert repository.runs("hangs") == 2
 
 
-def test_consecutive_commits_take_all_shares_and_print_how_to_repeat_them(repository):
-    def share_in(printed: str) -> str:
+def test_consecutive_commits_take_turns_and_print_how_to_repeat_them(repository):
+    def turn_in(printed: str) -> tuple[str, str]:
         assert "--sweep-seed" not in printed
-        return re.search(r"python -m pytest .* --share=(\S+)", printed)[1]
+        [environment] = re.findall(r"(?m)^on (.*)", printed)
+        return re.search(r"python -m pytest .* --share=(\S+)", printed)[1], environment
 
-    first = repository.run("scripts/slow-tests.sh")
-    shares, count = {share_in(first)}, int(share_in(first).partition("/")[2])
-    for _ in range(count - 1):
+    runs = []
+    for _ in range(4):
+        runs.append(repository.run("scripts/slow-tests.sh"))
         repository.commit()
-        shares.add(share_in(repository.run("scripts/slow-tests.sh")))
-    assert shares == {f"{number + 1}/{count}" for number in range(count)}
-    repeated = repository.run(re.search("To repeat the run: (.*)", first)[1])
-    assert share_in(repeated) == share_in(first)
-    repository.run(f"scripts/slow-tests.sh --share {count + 1}", status=2)
+    shares, environments = zip(*map(turn_in, runs), strict=True)
+    assert shares == ("1", "2", "3", "4")
+    assert len(set(environments)) == 4
+    assert "left out:   newest-python windows lowest-dependencies\n" in runs[0]
+    repeated = repository.run(re.search("To repeat the run: (.*)", runs[0])[1])
+    assert turn_in(repeated) == turn_in(runs[0])
+    repository.run("scripts/slow-tests.sh --share 0", status=2)
 
 
-def test_a_failure_in_another_environment_fails_ci(repository):
+@pytest.mark.parametrize("share", [1, 2, 3, 4])
+def test_a_failure_in_another_environment_fails_ci(repository, share):
     (repository.home / "build/broken").touch()
-    repository.run("scripts/slow-tests.sh", status=1)
+    repository.run(f"scripts/slow-tests.sh --share {share}", status=1)
+
+
+@pytest.mark.parametrize(
+    ("command", "file"),
+    [("slow-tests.sh", LAST_RUN), ("sweep.sh tests-1 tests-2", "build/sweeps/*/*.tsv")],
+)
+def test_a_run_leaves_the_times_from_which_costs_are_recorded(repository, command, file):
+    repository.set_suite("@pytest.mark.parametrize('n', range(2))\ndef test_it(n): pass")
+    cases = [f"test_suite.py::test_it[{number}]" for number in range(2)]
+    write_costs(repository.home, dict.fromkeys(cases, Cost(100)))
+    repository.commit()
+    repository.run(f"scripts/{command}")
+    costs = read_costs(repository.home)
+    for path in repository.home.glob(file):
+        merge(costs, path.read_text().splitlines())
+    assert costs == {}
+
+
+def test_a_part_that_exceeds_its_time_limit_fails_and_leaves_no_process(repository):
+    # `run` returns only when no process has the output open.
+    repository.set_python('case "$*" in *--part=1/*) sleep 600 | sleep 600;; esac')
+    repository.run("env TRIOETCD_PART_LIMIT=2s scripts/sweep.sh tests-1", status=1)
+    assert "tests-1: FAILED" in repository.run("scripts/sweep.sh --status", status=1)
+
+
+COLLECTS = """
+import sys, pytest
+for arguments in sys.argv[1:]:
+    assert pytest.main([*arguments.split(), "--collect-only", "-n0"]) == 0
+"""
+
+
+def test_each_real_case_is_in_exactly_one_part_of_the_sweep(repository):
+    """Each part's own arguments select from the real suite. The parts python-* add no arguments."""
+
+    def cases(hash_seed: str, *selections: str) -> list[str]:
+        command = [sys.executable, "-c", COLLECTS, *selections]
+        variables = {**os.environ, "PYTHONHASHSEED": hash_seed}  # IDs must not depend on it
+        printed = subprocess.check_output(command, cwd=ROOT, env=variables, text=True)
+        return sorted(re.findall(r"(?m)^tests/\S+\.py::.*", printed))
+
+    printed = repository.run("scripts/sweep.sh")
+    parts = re.findall(r"python -m pytest (.* --part=.*) --missed-deadlines", printed)
+    assert cases("1", "-q", *parts) == cases("2", "-q --markexpr=")
+
+
+def test_the_files_that_pytest_does_not_collect_by_itself_are_in_a_part():
+    runners = (
+        "scripts/stages.sh",
+        "tests/platforms/windows_selection.py",
+        "tests/platforms/test_platforms.py",
+    )
+    text = "".join((ROOT / runner).read_text() for runner in runners)
+    names = [path.name for path in ROOT.glob("tests/**/*_tests.py") if path.name[:5] != "test_"]
+    assert names
+    assert [name for name in names if name not in text] == []
 
 
 def test_the_sweep_has_all_parts_of_the_tests_all_soak_scripts_and_a_new_seed(repository):
-    printed, again = (repository.run("scripts/slow-tests.sh --sweeps") for _ in range(2))
+    printed, again = (repository.run("scripts/sweep.sh") for _ in range(2))
     parts = re.findall(r"--part=(\S+)", printed)
     assert parts == [f"{number + 1}/{len(parts)}" for number in range(len(parts))]
     scripts = [path.stem for path in ROOT.glob("scripts/soak/*.py")]
@@ -204,11 +272,12 @@ def test_a_release_needs_all_parts_on_one_unchanged_commit(repository):
 
 def test_ci_tests_the_newest_python_and_the_sweep_tests_all(repository):
     pythons = re.findall(r"Python :: (3\.\d+)", " ".join(PROJECT["classifiers"]))
-    assert f"on Python {pythons[-1]} ./scripts/test.sh\n" in repository.run("scripts/slow-tests.sh")
+    printed = repository.run("scripts/slow-tests.sh --share 4")
+    assert f"on Python {pythons[-1]} ./scripts/test.sh\n" in printed
     printed = repository.run("scripts/sweep.sh")
     assert re.findall(r"on Python (\S+) .*local-cluster.sh.*test.sh", printed) == pythons
     image = re.findall(r"FROM python:([\d.]+)", (ROOT / "deploy/Containerfile").read_text())
-    assert re.findall(r"on Python (\S+) .* tests/(?:server|sim/planted) ", printed) == image
+    assert re.findall(r"on Python (\S+) .* tests/server ", printed) == [*{*image}]
 
 
 def test_the_workflows_run_all_parts_before_a_release(repository):
@@ -219,4 +288,5 @@ def test_the_workflows_run_all_parts_before_a_release(repository):
     parts = repository.run("scripts/sweep.sh --list").split()
     assert sweeps["sweeps"]["strategy"]["matrix"]["part"] == parts
     assert release["sweeps"]["uses"].endswith("/sweeps.yml")
+    assert "ci.yml" not in str(release)
     assert "sweeps" in release["image-and-chart"]["needs"]

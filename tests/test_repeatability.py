@@ -87,7 +87,7 @@ def test_the_sweeps_seed_is_printed_and_varies_all_but_the_quick_tests(tmp_path)
 SAMPLED = """
 import pytest
 
-@pytest.mark.{marker}(1)
+@pytest.mark.quick(1)
 @pytest.mark.parametrize("seed", range(3))
 def test_case(seed, seed_offset):
     assert seed_offset == 7
@@ -95,8 +95,7 @@ def test_case(seed, seed_offset):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("marker", ["quick", "sweep"])
-def test_a_case_that_is_repeated_alone_keeps_the_sweeps_seed(marker, tmp_path):
-    (suite := tmp_path / "test_suite.py").write_text(SAMPLED.format(marker=marker))
+def test_a_case_that_is_repeated_alone_keeps_the_sweeps_seed(tmp_path):
+    (suite := tmp_path / "test_suite.py").write_text(SAMPLED)
     options = ["-q", "-p", "conftest", "--sweep-seed=7", f"{suite}::test_case[2]"]
     assert subprocess.run([sys.executable, "-m", "pytest", *options], cwd=ROOT).returncode == 0

@@ -26,7 +26,9 @@ def pytest_addoption(parser):
 def pytest_configure(config):
     # Removed from the environment, so that workers and nested runs of pytest add no lines.
     if path := os.environ.pop("TRIOETCD_TEST_PROGRESS", None):
-        config.pluginmanager.register(_Progress(os.path.abspath(path)))
+        path = os.path.abspath(path)
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        config.pluginmanager.register(_Progress(path))
 
 
 class _Progress:

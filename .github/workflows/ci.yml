@@ -5,7 +5,6 @@ on:
   push:
     branches: [main]
   pull_request:
-  workflow_call:
 
 permissions:
   contents: read
@@ -13,7 +12,7 @@ permissions:
 jobs:
   tests:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
     # The tests compare with this Debian release's etcd, and create network namespaces and mounts.
     container:
       image: debian:bookworm
@@ -31,4 +30,5 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: .ci/run
+      # Consecutive runs take consecutive shares, however many commits lie between them.
+      - run: .ci/run --share "$GITHUB_RUN_NUMBER"

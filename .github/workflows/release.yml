@@ -9,10 +9,7 @@ permissions:
   contents: read
 
 jobs:
-  tests:
-    uses: ./.github/workflows/ci.yml
-
-  sweeps:
+  sweeps: # they include everything that CI runs
     uses: ./.github/workflows/sweeps.yml
 
   build:
@@ -41,7 +38,7 @@ jobs:
           retention-days: 35
 
   image-and-chart:
-    needs: [tests, sweeps, build]
+    needs: [sweeps, build]
     runs-on: ubuntu-24.04
     environment: release
     env:

@@ -32,8 +32,7 @@ jobs:
           - python-3.13
           - python-3.14
           - python-3.15
-          - image-python-server
-          - image-python-planted
+          - image-python
           - pypy
           - newest-python
           - lowest-dependencies
@@ -45,7 +44,7 @@ jobs:
           - machines-kubernetes
           - machines-rollouts
     runs-on: ubuntu-24.04
-    timeout-minutes: 65 # 45 for the part, and the rest for the installation and the quick tests
+    timeout-minutes: 105 # 90 for the part, and the rest for the installation
     # The tests compare with this Debian release's etcd, and create network namespaces and mounts.
     # The machines also need cgroups, which only the host's hierarchy can give them.
     container:
@@ -65,4 +64,4 @@ jobs:
         with:
           init-shell: none
       # A job that is run again keeps its seed, because another seed does not make up for a failure.
-      - run: .ci/run --sweeps --seed $((GITHUB_RUN_ID % 1000000000 + 1)) ${{ matrix.part }}
+      - run: ./scripts/sweep.sh --seed $((GITHUB_RUN_ID % 1000000000 + 1)) ${{ matrix.part }}

@@ -1,6 +1,6 @@
 """The image is built, Helm installs the chart on a real API server, and its pods run in the image.
 
-The kubelet and the container engine are stand-ins, so that these tests fit into every CI run. The
+The kubelet and the container engine are stand-ins, so that these tests are short enough for CI. The
 sweep runs the real ones; see `tests/machines`.
 
 The tests share one file, so that one worker builds the image and starts the API server.

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 
-from tests.architecture.source import ROOT
+import pytest
+
 from tests.prerequisites import missing
+
+ROOT = Path(__file__).resolve().parents[2]
 
 # 0.1.0 to 0.10.0
 RELEASES = (
@@ -31,3 +35,21 @@ def unpack(commit: str, folder: Path, *paths: str) -> None:
         missing(f"commit {commit}; fetch the whole history: {archive.stderr.decode()}")
     folder.mkdir(exist_ok=True)
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+
+
+def in_mixed_clusters(releases: Sequence[str]) -> list:
+    """The parameters of a test that mixes releases in a cluster. CI runs only the last release."""
+    earlier = pytest.mark.sweep_only
+    return [pytest.param(one, marks=() if one == RELEASES[-1] else earlier) for one in releases]
+
+
+def changed_files(root: Path) -> set[str]:
+    """The files that differ from the last release's in more than markers. Without git, none do.
+
+    In CI, the tests of earlier releases fail if the history is missing.
+    """
+    if not (git := shutil.which("git")):
+        return set()
+    diff = [git, "diff", "--numstat", "--no-renames", r"-Ipytest\.mark\.", RELEASES[-1]]
+    lines = subprocess.run(diff, cwd=root, capture_output=True, text=True).stdout.splitlines()
+    return {line.split("\t")[2] for line in lines if not line.startswith("0\t0\t")}
