@@ -441,7 +441,6 @@ def after_last_rename(calls: list[str]) -> int:
 
 @pytest.mark.slow
 @ERRORS
-@pytest.mark.sweep(14)
 @pytest.mark.parametrize("name", OPERATIONS)
 def test_each_failed_call_fails_the_operation_and_keeps_the_data(name, number, tmp_path):
     operation = OPERATIONS[name]

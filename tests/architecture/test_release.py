@@ -43,7 +43,6 @@ def test_actionlint_accepts_the_workflows():
 
 
 @pytest.mark.realtime
-@pytest.mark.scheduled
 def test_the_steps_for_other_platforms_pass_in_a_new_environment(tmp_path):
     subprocess.run([UV, "venv", "--seed", "-p", sys.executable, tmp_path / "venv"], check=True)
     path = f"{tmp_path}/venv/bin:{os.defpath}"

@@ -46,7 +46,6 @@ def test_the_unit_provides_the_directory_of_the_manuals_audit_log():
 
 
 @pytest.mark.realtime
-@pytest.mark.sweep("wal-dir", "audit-log")
 @pytest.mark.parametrize(
     "flag",
     [

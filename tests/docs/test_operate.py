@@ -120,7 +120,6 @@ def test_every_seed_plays_every_procedure():
 
 
 @pytest.mark.timeout(SECONDS + 10)
-@pytest.mark.sweep("backup", "year", "migration")
 @pytest.mark.parametrize("pages", SESSIONS.values(), ids=list(SESSIONS))
 @pytest.mark.realtime
 def test_the_commands_do_what_the_pages_say(pages: tuple[str, ...]):

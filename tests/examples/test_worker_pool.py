@@ -46,7 +46,6 @@ async def until_empty(client, prefix: str) -> None:
 
 
 @pytest.mark.realtime
-@pytest.mark.sweep("trioetcd")
 async def test_no_item_is_lost_when_workers_and_the_leader_are_deployed_and_killed(url):
     items, processes = [f"item{number}" for number in range(30)], {}
 

@@ -61,7 +61,6 @@ def test_the_seeds_pass_and_are_always_the_same(name: str):
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize("name", targets.NAMES)
 def test_a_short_run_has_no_findings(name: str, tmp_path: Path):
     assert fuzz(name, EXECUTIONS[name], tmp_path)["executions"] == EXECUTIONS[name]
@@ -69,14 +68,12 @@ def test_a_short_run_has_no_findings(name: str, tmp_path: Path):
 
 
 @pytest.mark.slow
-@pytest.mark.scheduled
 def test_the_same_seed_gives_the_same_inputs(tmp_path: Path):
     first, second = (fuzz("snapshots", 2000, tmp_path / name) for name in ("a", "b"))
     assert first["digest"] == second["digest"]
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(1)
 @pytest.mark.parametrize("name", BUGS)
 def test_the_fuzzer_finds_a_planted_bug(name: str, tmp_path: Path):
     run = python("-m", "tests.fuzz.planted", name, tmp_path)

@@ -75,7 +75,6 @@ def violations(error: BaseException) -> list[str]:
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(1)
 @pytest.mark.parametrize("seed", range(2))
 def test_the_guarantees_hold_under_faults(seed: int, seed_offset: int):
     simulate(seed + seed_offset)
@@ -88,7 +87,6 @@ def test_the_bug_still_applies_to_the_source(bug: str):
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)  # if the bug is missed, all seeds run
-@pytest.mark.sweep(3)
 @pytest.mark.parametrize("bug", BUGS)
 def test_the_bug_is_noticed_as_the_violation_that_it_is(bug: str, monkeypatch):
     guarantee, function, *_ = BUGS[bug]

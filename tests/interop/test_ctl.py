@@ -24,19 +24,16 @@ def test_every_command_prints_what_etcdctl_prints(version: str, tmp_path: Path):
     assert not table.idle()
 
 
-@pytest.mark.scheduled
 def test_at_gos_server_too(tmp_path: Path):
     assert not wrong_rows(
         compare("etcd-3.5.1", "3.5", tmp_path, ("table", "protobuf"), whole=False)
     )
 
 
-@pytest.mark.scheduled
 def test_what_etcdctl_3_4_does_otherwise_is_known(tmp_path: Path):
     assert not wrong_rows(compare("trioetcd", "3.4", tmp_path, ("simple",), whole=False))
 
 
-@pytest.mark.scheduled
 def test_random_lines_print_the_same(tmp_path: Path):
     """Others: python scripts/ctl_table.py --random 1000 --seed 7."""
     assert not wrong_rows(compare_random("trioetcd", tmp_path, seed=6, count=100))
@@ -53,7 +50,6 @@ READS = (
 )
 
 
-@pytest.mark.sweep("trioetcd")
 @pytest.mark.parametrize("kind", ["trioetcd", "etcd-3.5.1"])
 def test_at_one_server_every_byte_is_the_same(kind: str, tmp_path: Path):
     """Nothing is masked but a lease's remaining time, the programs' names and NEWER_JSON."""

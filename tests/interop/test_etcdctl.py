@@ -22,8 +22,6 @@ from tests.interop.commands import (
     make_certificates,
 )
 
-pytestmark = pytest.mark.sweep("fast path")
-
 MEMBER = "d05e7521f6de6bab, started, infra0, https://127.0.0.1:12380, https://127.0.0.1:12379"
 CLUSTER_ID, MEMBER_ID = 9009280429028817385, 15014566996435954603
 COMPARED = 'mod("a") > "0"\nvalue("b") = "nothing"\n'

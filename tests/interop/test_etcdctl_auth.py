@@ -196,7 +196,6 @@ def both(request, tmp_path_factory: pytest.TempPathFactory):
         )
 
 
-@pytest.mark.sweep("3.5")
 @pytest.mark.parametrize("part", PARTS)
 def test_it_prints_the_same(part: str, both):
     ours, theirs = both
@@ -204,7 +203,6 @@ def test_it_prints_the_same(part: str, both):
     assert not different, "\n\n".join(different)
 
 
-@pytest.mark.sweep("3.5")
 def test_what_newer_releases_refuse_is_refused(both):
     ours, _ = both
     for printed, words in zip(ours["newer"], NEWER.values(), strict=True):

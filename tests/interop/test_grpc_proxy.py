@@ -106,7 +106,6 @@ def test_etcdctl_works_with_users_and_tls_and_gains_no_certificates_rights(kind,
 
 
 @BOTH
-@pytest.mark.sweep("trioetcd")
 def test_1000_watchers_cost_one_and_miss_nothing_when_the_leader_is_killed(kind, tmp_path: Path):
     cluster = Trio(tmp_path, kind=kind)
     with started([cluster.member(name) for name in NAMES]) as members:

@@ -39,7 +39,6 @@ def joining_flags(added: subprocess.CompletedProcess[str], url: str) -> list[str
     ]
 
 
-@pytest.mark.sweep("3.5")
 @pytest.mark.parametrize("kind", GO)
 def test_members_join_a_cluster_of_etcd_with_users(kind: str, tmp_path: Path):
     join_and_replace(kind, tmp_path, f"--reported-version={kind.removeprefix('etcd-')}")
@@ -64,7 +63,6 @@ def test_a_learner_that_runs_etcd_is_promoted_by_the_leader(tmp_path: Path):
             assert learner.is_running
 
 
-@pytest.mark.sweep("3.4")
 @pytest.mark.parametrize("kind", GO)
 def test_etcd_replays_the_log_of_a_forced_new_cluster(kind: str, tmp_path: Path):
     with moving_cluster([kind, "trioetcd"], tmp_path) as (cluster, load):

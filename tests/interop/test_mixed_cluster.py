@@ -46,7 +46,6 @@ def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[MovingCl
         yield cluster
 
 
-@pytest.mark.sweep("3.5")
 @pytest.mark.parametrize(
     ("kind", "leader", "changed"),
     [("etcd-3.4.23", "m1", "m3"), ("etcd-3.5.1", "m1", "m3"), ("etcd-3.5.1", "m3", "m2")],
@@ -92,7 +91,6 @@ def change(server: Server, old: bytes, new: bytes) -> None:
                 commit.put(b"term", commit.get(b"term"))
 
 
-@pytest.mark.sweep("3.5")
 async def test_mixed_operation_is_reported_only_at_a_terminal(
     cluster: MovingCluster, monkeypatch: pytest.MonkeyPatch
 ):
@@ -133,7 +131,6 @@ def test_passwords_set_at_either_kind_are_valid_at_all_members(tmp_path: Path):
                         client.log_in()
 
 
-@pytest.mark.sweep("3.4")
 def test_either_kind_takes_the_lead_and_promotes_a_learner(cluster: MovingCluster):
     for leader, new in (("m3", cluster.members["m1"].kind), ("m1", "trioetcd")):
         cluster.lead(leader)
@@ -148,7 +145,6 @@ def test_either_kind_takes_the_lead_and_promotes_a_learner(cluster: MovingCluste
         cluster.check_hashes()
 
 
-@pytest.mark.sweep("3.5")
 def test_puts_through_etcd_are_not_lost_when_a_leader_of_trioetcd_goes(cluster: MovingCluster):
     """etcd itself loses them, and its clients wait for the request timeout."""
     with open_client(f"http://{cluster.members['m1'].address}") as client:
@@ -213,7 +209,6 @@ def test_etcd_joins_again_after_a_downgrade(tmp_path: Path):
         cluster.check_hashes()
 
 
-@pytest.mark.sweep("3.4")
 @pytest.mark.parametrize("kind", GO)
 def test_a_new_cluster_forms_before_its_last_member_starts(kind: str, tmp_path: Path):
     """Until then the cluster has no version that says which entries its members can read."""

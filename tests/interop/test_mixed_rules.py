@@ -101,7 +101,6 @@ def enable_users(cluster: MovingCluster) -> None:
     cluster.user = {"user": "root", "password": "p"}
 
 
-@pytest.mark.scheduled
 @pytest.mark.parametrize("gap", ["nested", "nospace"])
 def test_the_gaps_in_old_etcds_permission_checks_are_not_copied(gap, cluster: MovingCluster):
     """Here the members do differ, as the manual says."""

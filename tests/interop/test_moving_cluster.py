@@ -15,7 +15,6 @@ CATCH_UP_ENTRIES = 5000  # that etcd keeps for members that are behind
 WRITERS = 64
 
 
-@pytest.mark.sweep("3.5")
 @pytest.mark.parametrize("kind", GO)
 def test_a_cluster_goes_over_and_back_without_losing_a_write(kind: str, tmp_path: Path):
     with moving_cluster([kind] * 3, tmp_path) as (cluster, load):
@@ -31,7 +30,6 @@ def test_a_cluster_goes_over_and_back_without_losing_a_write(kind: str, tmp_path
         assert not load.lost()
 
 
-@pytest.mark.sweep("3.4")
 @pytest.mark.parametrize("kind", GO)
 def test_a_member_whose_log_is_gone_gets_a_snapshot_from_either_kind(kind: str, tmp_path: Path):
     with moving_cluster([kind], tmp_path, ["--snapshot-count=500"]) as (cluster, _):

@@ -23,11 +23,6 @@ def certs(tmp_path_factory) -> Path:
     return create_certs(tmp_path_factory.mktemp("procedures") / "certs")
 
 
-@pytest.mark.sweep(
-    "trioetcd-kubeadm.restore_on_the_first_machine-https",
-    "trioetcd-gardener.turn_tls_on-http",
-    "3.5.1-etcd_guide.take_back_a_mistyped_url-https",
-)
 @pytest.mark.parametrize(
     ("kind", "name", "scheme"),
     [

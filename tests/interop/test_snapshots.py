@@ -178,7 +178,6 @@ def test_the_database_of_a_data_directory_is_taken_too(tmp_path: Path):
         assert state_of(server) == expected
 
 
-@pytest.mark.sweep("trioetcd")
 @pytest.mark.parametrize("kind", ["trioetcd", "etcd-3.4.23"])
 def test_many_keys_are_the_same_everywhere_and_change_alike(kind: str, tmp_path: Path):
     round_trip(kind, 8000, 4, tmp_path, print)  # enough for whole pages to be copied

@@ -14,7 +14,6 @@ from tests.sim.checks.violations import WrongResult
 
 
 @pytest.mark.slow
-@pytest.mark.sweep("-https", "turn_tls_on")
 @pytest.mark.parametrize(
     ("name", "scheme"), [(name, scheme) for name in SCENARIOS for scheme in schemes_of(name)]
 )

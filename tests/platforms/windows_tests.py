@@ -73,7 +73,6 @@ def test_the_installed_package_runs_with_code_page_1252():
 # -- Programs
 
 
-@pytest.mark.sweep(1)
 @pytest.mark.parametrize("number", [0, 1])
 def test_the_programs_of_the_readme(etcd, number):
     blocks = [one for part in chapters(ROOT / "README.md") for one in part if one.role == "program"]
@@ -83,7 +82,6 @@ def test_the_programs_of_the_readme(etcd, number):
     assert agrees(blocks[number].output, output_of("-c", program))
 
 
-@pytest.mark.scheduled
 @pytest.mark.parametrize(
     ("page", "name", "queue", "output"),
     [
@@ -156,7 +154,6 @@ loop.close()
 """
 
 
-@pytest.mark.scheduled
 @pytest.mark.parametrize("loop", LOOPS)
 def test_a_handlers_exception_ends_an_idle_loop(etcd, loop):
     with started("-c", OPENED_BY_ANOTHER_TASK, etcd.url, loop) as process:
@@ -183,13 +180,11 @@ if __name__ == "__main__":
 """
 
 
-@pytest.mark.scheduled
 def test_a_spawned_child_releases_only_its_own_lock(etcd, tmp_path):
     (tmp_path / "spawner.py").write_text(SPAWNER)
     assert output_of(tmp_path / "spawner.py", etcd.url) == "0 spawn 0 1\n"
 
 
-@pytest.mark.scheduled
 def test_cmd_can_run_the_command_that_installs_an_extra():
     command = f"{extras.install_command('s3')} --no-index"
     assert b"already satisfied: boto3" in subprocess.check_output(command, shell=True)
@@ -204,13 +199,11 @@ def test_pipes_carry_bytes_and_arguments_are_unicode(store):
     assert run("ctl", "get", TEXT) == TEXT.encode() + b"\n" + BINARY + b"\n"
 
 
-@pytest.mark.scheduled
 def test_errors_are_utf8_too(store):
     for words in ([TEXT], ["ctl", TEXT], ["util", TEXT], ["util", "snapshot", "status", TEXT]):
         assert TEXT.encode() in run(*words, status=1)
 
 
-@pytest.mark.scheduled
 def test_exports_and_snapshots_keep_their_bytes(store):
     store.put(TEXT, BINARY)
     exported = run("ctl", "export", "caf")
@@ -224,7 +217,6 @@ def test_exports_and_snapshots_keep_their_bytes(store):
     assert status["revision"] == store.get(TEXT).mod_revision
 
 
-@pytest.mark.scheduled
 def test_a_closed_pipe_ends_a_command_without_a_message(store):
     store.put("k", bytes(1 << 20))
     with piped("ctl", "get", "k") as process:
@@ -233,7 +225,6 @@ def test_a_closed_pipe_ends_a_command_without_a_message(store):
         assert process.wait() == 1
 
 
-@pytest.mark.scheduled
 def test_a_transaction_does_not_wait_for_the_end_of_its_pipe(store):
     with piped("ctl", "txn") as process:
         process.stdin.write(b"\r\nput k v\r\n\r\n\r\n")
@@ -242,13 +233,11 @@ def test_a_transaction_does_not_wait_for_the_end_of_its_pipe(store):
     assert store.text("k") == "v"
 
 
-@pytest.mark.scheduled
 def test_no_password_is_awaited_from_the_null_device(store):
     errors = run("ctl", "user", "add", "u", stdin=DEVNULL, creationflags=OWN_CONSOLE, status=128)
     assert b"password" in errors
 
 
-@pytest.mark.scheduled
 def test_text_that_is_typed_in_a_console_is_stored_as_utf8(store):
     session = in_console(f"\rput k {TEXT}\r\r\r", "ctl", "txn", "--interactive")
     assert "SUCCESS" in session["screen"]
@@ -256,14 +245,12 @@ def test_text_that_is_typed_in_a_console_is_stored_as_utf8(store):
     assert session["escape codes"] == {"before": False, "during": True, "after": False}
 
 
-@pytest.mark.scheduled
 def test_a_typed_password_is_hidden(store):
     screen = in_console("secret\rsecret\r", "ctl", "user", "add", "u")["screen"]
     assert "User u created" in screen
     assert "secret" not in screen
 
 
-@pytest.mark.sweep("lock")
 @pytest.mark.parametrize(
     ("command", "awaited", "status"),
     [
@@ -283,13 +270,11 @@ def test_ctrl_c_ends_a_command(store, command, awaited, status):
     assert store.leases() == []
 
 
-@pytest.mark.scheduled
 def test_lock_runs_a_program(store):
     assert run("ctl", "lock", "l", "cmd", "/c", "echo %ETCD_LOCK_KEY%").startswith(b"l/")
     assert b"exit status 7" in run("ctl", "lock", "l", "cmd", "/c", "exit 7", status=7)
 
 
-@pytest.mark.scheduled
 def test_lock_finds_a_script_on_the_path(store, tmp_path, monkeypatch):
     (tmp_path / "my tools").mkdir()
     (tmp_path / "my tools/greet.cmd").write_text("@echo hello %1")
@@ -298,7 +283,6 @@ def test_lock_finds_a_script_on_the_path(store, tmp_path, monkeypatch):
     assert b"file not found" in run("ctl", "lock", "l", "absent", status=1)
 
 
-@pytest.mark.scheduled
 def test_new_certificates_work_with_etcd(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for words in ("init", "node member --hosts 127.0.0.1", "client root", "renew root"):
@@ -314,7 +298,6 @@ def test_new_certificates_work_with_etcd(tmp_path, monkeypatch):
         assert b"unknown authority" in run(*put, status=1)  # to the system's certificate store
 
 
-@pytest.mark.sweep(1)
 @pytest.mark.parametrize("command", ["serve", "util snapshot restore saved", "util link bin"])
 def test_what_windows_lacks_is_refused(store, tmp_path, command):
     store.maintenance.save_snapshot("saved")

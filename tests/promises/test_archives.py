@@ -64,7 +64,6 @@ def revision_of(kind: str, archive: Path, *flags: str) -> int:
     return int(backup(kind, "restore", archive, f"--output={output}", *flags).split()[2])
 
 
-@pytest.mark.sweep(2)
 def test_an_archive_of_an_earlier_release_restores_whole(server: Server, tmp_path: Path):
     archive = tmp_path / "archive"
     fill(server)
@@ -79,7 +78,6 @@ def test_an_archive_of_an_earlier_release_restores_whole(server: Server, tmp_pat
         assert state_of(copy) == saved
 
 
-@pytest.mark.sweep(2)
 def test_an_upgrade_and_the_way_back_continue_one_history(server, earlier: str, tmp_path: Path):
     archive = tmp_path / "archive"
     marks = [mark(server, archive)]

@@ -15,7 +15,6 @@ from trioetcd.cli.ctl.commands.export_format import FileHeader, Item, tail
 
 
 @pytest.mark.realtime
-@pytest.mark.sweep("0.7.0")
 @pytest.mark.parametrize("commit", RELEASES[6:10], ids=["0.7.0", "0.8.0", "0.9.0", "0.10.0"])
 def test_imported_keys_are_updated_and_own_keys_are_kept(commit: str, tmp_path: Path):
     old, file = tmp_path / "old", tmp_path / "export"

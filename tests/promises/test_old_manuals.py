@@ -13,7 +13,6 @@ TESTS[RELEASES[0]] = "test_documents.py"
 
 @pytest.mark.realtime
 @pytest.mark.timeout(900)
-@pytest.mark.sweep(RELEASES[0])  # the last manual takes minutes, and is much like today's
 @pytest.mark.parametrize("release", RELEASES)
 def test_the_programs_of_a_manual_behave_as_they_did(release, tmp_path):
     assert run_tests_of(release, tmp_path, f"tests/docs/{TESTS[release]}") >= 4

@@ -63,7 +63,6 @@ def test_data_directories_and_snapshots_open_whole(release: str, sources, tmp_pa
         assert state_of(server) == saved
 
 
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize("release", RELEASES[1:])
 async def test_a_rolling_upgrade_and_the_way_back_lose_nothing(release, sources, tmp_path: Path):
     """Under load, and with either release leading each mixed cluster."""
@@ -116,7 +115,6 @@ async def test_a_lost_log_is_healed_by_this_release_and_opened_by_0_3(sources, t
         await cluster.alike()
 
 
-@pytest.mark.sweep(RELEASES[-1])
 @pytest.mark.parametrize("release", RELEASES)
 async def test_leases_are_renewed_under_a_leader_of_either_release(release, sources, tmp_path):
     async with cluster_of(f"trioetcd:{sources[release]}", tmp_path) as cluster:
@@ -196,13 +194,11 @@ async def test_a_member_that_cannot_store_long_names_is_refused(first_release: s
         assert "Traceback" not in second.log
 
 
-@pytest.mark.sweep(RELEASES[-1])
 @pytest.mark.parametrize("release", RELEASES)
 def test_members_join_a_cluster_of_an_earlier_release(release: str, sources, tmp_path: Path):
     join_and_replace(f"trioetcd:{sources[release]}", tmp_path)
 
 
-@pytest.mark.sweep(RELEASES[-1])
 @pytest.mark.parametrize("release", RELEASES[2:])
 def test_earlier_releases_replay_a_forced_new_cluster(release: str, sources, tmp_path: Path):
     with running("trioetcd", tmp_path, peer_url=PEER_URL) as server:

@@ -25,7 +25,6 @@ def test_the_same_seed_is_the_same_run(members: int):
     assert one.operations > 5
 
 
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize(
     ("members", "seed"),
     [*((1, seed) for seed in range(ONE)), *((3, seed) for seed in range(THREE))],

@@ -9,7 +9,6 @@ from tests.sim.embedded import run
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.sweep(1)
 @pytest.mark.parametrize("seed", range(2))
 def test_there_is_one_cluster_and_one_run_for_each_period(seed, seed_offset):
     assert len(run(seed + seed_offset).marks) == 1

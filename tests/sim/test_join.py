@@ -145,7 +145,7 @@ async def check_quorum(cluster: Cluster, others: list[FaultyMember], member: Fau
     ("size", "fault", "replaces"),
     [(1, "joiner", False), (1, "leader", False), (2, "disk", False), (3, "disk", True)],
 )
-@pytest.mark.parametrize("stride", [5, pytest.param(1, marks=pytest.mark.scheduled)])
+@pytest.mark.parametrize("stride", [5, 1])
 def test_a_join_can_be_repeated_after_a_crash_at_any_step(
     monkeypatch, size, fault, replaces, stride
 ):

@@ -57,7 +57,6 @@ async def accepts_write(cluster: Cluster, member: FaultyMember) -> bool:
 # -- Copies from before the cluster grew
 
 
-@pytest.mark.sweep(3)
 @pytest.mark.parametrize("writes_alone", [1, 150])
 @pytest.mark.parametrize(("own_terms", "other_terms"), [(0, 0), (4, 0), (0, 4)])
 def test_the_first_member_rejoins_whatever_it_has_done_alone(writes_alone, own_terms, other_terms):
@@ -192,7 +191,6 @@ def test_an_empty_first_member_decides_nothing_next_to_one_member_without_a_lead
     scenario(play, members=1, **FAST)
 
 
-@pytest.mark.sweep(1)
 @pytest.mark.parametrize("seed", range(4))
 def test_a_former_majority_rejoins_the_cluster_that_has_outgrown_it(seed):
     async def play(cluster: Cluster) -> None:

@@ -44,7 +44,6 @@ def repairs(member: FaultyMember) -> int:
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(3)
 @pytest.mark.parametrize(
     ("state", "bucket"),
     [
@@ -75,7 +74,6 @@ def test_a_member_repairs_itself_under_load(state: str, bucket: str):
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize(
     ("is_running", "real_storage"), [(True, False), (True, True), (False, True)]
 )
@@ -201,7 +199,6 @@ def test_a_member_under_repair_keeps_the_quorum():
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize("is_running", [False, True])
 @pytest.mark.parametrize("members", [1, 3])
 def test_members_that_are_all_damaged_rebuild_from_their_logs(members: int, is_running: bool):
@@ -292,7 +289,6 @@ async def raise_alarm(member: FaultyMember, blamed: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(4)
 @pytest.mark.parametrize("damaged", [(0,), (1,), (0, 1), (1, 2)])  # the leader is 0
 @pytest.mark.parametrize("check", ["corrupt_check_interval", "compact_hash_check_interval", ""])
 def test_a_comparison_of_hashes_repairs_the_damaged_members_and_blames_none(check, damaged):

@@ -214,7 +214,6 @@ async def copies(cluster: Cluster) -> list:
 
 # The voters' logs end before the lost writes, after them, and so far after that they are on disk.
 @pytest.mark.slow
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize(("members", "later_puts"), [(1, 0), (1, 5), (1, 60), (3, 0)])
 def test_a_replica_serves_nothing_and_keeps_its_data_when_the_voters_are_set_back(
     members, later_puts

@@ -131,7 +131,6 @@ def crash_during_the_setup(starting: Starting, seed: int) -> None:
     assert OTHER_PASSWORD not in log
 
 
-@pytest.mark.sweep(3)
 @pytest.mark.parametrize("seed", range(12))
 def test_no_anonymous_call_is_served_wherever_members_crash(starting, seed):
     crash_during_the_setup(starting, seed)

@@ -40,7 +40,6 @@ def test_a_single_member_keeps_its_promises_when_it_loses_power(seed: int, seed_
 
 @pytest.mark.slow
 @pytest.mark.timeout(1500)  # dozens of seeds, each of which can take seconds
-@pytest.mark.scheduled
 def test_every_feature_and_every_fault_takes_effect(seed_offset: int):
     """Run the seeds that choose something which has had no effect yet."""
     missing, runs = {*FEATURES, *FAULTS}, 0

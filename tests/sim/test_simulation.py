@@ -99,7 +99,6 @@ def test_a_disk_that_ignores_syncs_is_detected(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.scheduled
 def test_elections_because_of_slow_syncs_are_detected(monkeypatch):
     """As in 0.4.0: `log-end` delays the log, and a write that spans two checks counts as stuck."""
 
@@ -117,7 +116,6 @@ def test_elections_because_of_slow_syncs_are_detected(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.scheduled
 def test_refusing_writes_that_would_fit_is_detected(monkeypatch):
     """As in 0.4.0: a member stops writing when it has no space for a defragmentation."""
     reserving = [replace(one, reserve_defrag_space=True) for one in simple_settings(3)]
@@ -127,7 +125,6 @@ def test_refusing_writes_that_would_fit_is_detected(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.scheduled
 def test_ignoring_a_failure_to_save_a_healing_is_detected(monkeypatch):
     """As in 0.4.0.  A member on its old volume then elects a leader that lacks entries."""
     monkeypatch.setattr(IdentityFile, "require_saved", lambda file, part: file.save())
@@ -171,7 +168,6 @@ def test_a_watch_that_loses_a_response_is_detected(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.scheduled
 def test_discarding_late_read_indexes_is_detected(monkeypatch):
     confirm = reads._PendingReads._confirm
 

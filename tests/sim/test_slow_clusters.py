@@ -11,7 +11,6 @@ from tests.sim.workloads.rpc import enable_auth
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(3)
 @pytest.mark.parametrize(
     ("members", "election_timeout", "round_trip", "sync"),
     [

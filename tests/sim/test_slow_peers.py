@@ -101,7 +101,6 @@ def test_a_member_that_lost_its_disk_is_healed(election_timeout, round_trip):
     run_scenario(3, play, **timeouts(election_timeout))
 
 
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize(
     ("value_bytes", "bytes_per_second", "retention"),
     [

@@ -62,7 +62,6 @@ def test_a_follower_whose_disk_hangs_renews_leases_and_serves_serializable_reads
 
 
 @pytest.mark.usefixtures("small_buffer")
-@pytest.mark.sweep(1)
 @pytest.mark.parametrize("members", [3, 5])
 def test_a_leader_that_cannot_apply_hands_over(members):
     async def play(cluster: Cluster) -> None:
@@ -116,7 +115,6 @@ def lose_entries(monkeypatch):
     return lose
 
 
-@pytest.mark.sweep(1)
 @pytest.mark.parametrize(("members", "cut_off"), [(3, 2), (5, 3), (5, 4)])
 def test_a_leader_whose_entries_reach_no_quorum_hands_over(members, cut_off, lose_entries):
     async def play(cluster: Cluster) -> None:
@@ -159,7 +157,6 @@ def test_a_leader_stays_if_its_entries_wait_for_the_disks_of_the_followers():
     run_scenario(7, play)
 
 
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize(("seed", "pause"), [(1, 1.3), (2, 1.3), (3, 1.3), (4, 2.0), (5, 3.0)])
 def test_members_that_are_short_of_cpu_keep_their_links(seed, pause):
     async def starve(cluster: Cluster, member: FaultyMember) -> None:

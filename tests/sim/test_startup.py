@@ -320,7 +320,6 @@ def test_a_minority_that_has_bootstrapped_again_stops_when_it_meets_the_older_cl
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(1)
 @pytest.mark.parametrize("members", [3, 5])
 def test_recovery_does_not_undo_a_restore_of_one_member_after_the_other(members):
     async def play(cluster: Cluster) -> None:

@@ -7,7 +7,7 @@ import pytest
 from tests.interop.differential.run import Differential, servers
 
 
-@pytest.mark.sweep(1)
+@pytest.mark.quick(1)
 @pytest.mark.parametrize("calls", [500, 1500])
 def test_random_calls_and_watches_get_the_responses_of_etcd(calls, tmp_path):
     with (

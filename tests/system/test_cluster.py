@@ -25,7 +25,6 @@ async def test_the_history_is_linearizable_under_faults(tmp_path: Path):
         await load.judge()
 
 
-@pytest.mark.scheduled
 async def test_the_fault_run_catches_a_planted_stale_read(tmp_path: Path):
     async with (
         cluster_of("module:tests.system.stale_reads", tmp_path) as cluster,

@@ -76,7 +76,6 @@ def stopped_members(tmp_path_factory: pytest.TempPathFactory) -> tuple[Member, M
     return trio.run(prepare)
 
 
-@pytest.mark.sweep(4)
 @pytest.mark.parametrize(
     "faults",
     [

@@ -38,7 +38,6 @@ async def restore_members(cluster: Cluster, snapshot: Path) -> None:
         )
 
 
-@pytest.mark.sweep("trioetcd")
 @pytest.mark.parametrize("kind", ["trioetcd", [*GO][-1]])
 async def test_members_begun_from_one_snapshot_are_a_cluster(kind: str, tmp_path: Path):
     snapshot, expected = await trio.to_thread.run_sync(saved_by, kind, tmp_path)

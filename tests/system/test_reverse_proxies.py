@@ -69,7 +69,6 @@ async def client_behind(name: str, backends: list[int], home: Path) -> AsyncIter
         yield client
 
 
-@pytest.mark.sweep("trioetcd")
 async def test_caches_and_reads_get_through_a_freeze_and_a_restart(kind: str, tmp_path: Path):
     async def keep_reading(client: Client) -> None:
         while True:
@@ -101,7 +100,6 @@ async def test_caches_and_reads_get_through_a_freeze_and_a_restart(kind: str, tm
         await until(are_current, PATIENCE, "the caches catch up")
 
 
-@pytest.mark.sweep("trioetcd")
 async def test_a_lock_behind_a_load_balancer_outlasts_a_partition(kind: str, tmp_path: Path):
     async with cluster_of(kind, tmp_path) as cluster:
         sick = await cluster.follower()

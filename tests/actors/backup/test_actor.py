@@ -547,7 +547,6 @@ async def restart(world: World, member) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(3)
 @pytest.mark.parametrize("members", [1, 3])
 @pytest.mark.parametrize("fault", ["down", "hanging", "full"])
 def test_the_lag_survives_a_change_of_leader(world, members, fault, monkeypatch):

@@ -247,7 +247,6 @@ class Life:
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(1)
 @pytest.mark.parametrize("thousand", range(2))
 def test_recovery_returns_all_acknowledged_and_only_written_entries(thousand: int):
     for seed in range(thousand * 1000, thousand * 1000 + 1000):

@@ -137,9 +137,6 @@ class Fault:
         return response
 
 
-@pytest.mark.sweep(
-    "trioetcd-lock", "trioetcd-queue", *(f"trioetcd-{one.__name__}-lost" for one in RECIPES)
-)
 @pytest.mark.parametrize("kind", ["lost-response", "late-request", "interruption"])
 @pytest.mark.parametrize("recipe", RECIPES)
 def test_a_recipe_survives_a_fault_of_any_request(server, admin, recipe, kind):

@@ -40,7 +40,6 @@ def delay_events(monkeypatch) -> None:
 
 
 @pytest.mark.realtime
-@pytest.mark.sweep("3.5")
 @pytest.mark.parametrize("proxy", ["direct", "trioetcd", "go"])
 @pytest.mark.parametrize("kind", SERVERS)
 async def test_silence_is_not_taken_for_the_end(kind, proxy, tmp_path, monkeypatch):

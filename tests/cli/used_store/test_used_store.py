@@ -68,7 +68,6 @@ def snapshot(tmp_path_factory) -> Path:
     return used_snapshot(tmp_path_factory.mktemp("used"))
 
 
-@pytest.mark.scheduled
 @pytest.mark.realtime
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("kind", ["trioetcd", "etcd-3.5.1", *(f"etcd-{one}" for one in EXTRA)])

@@ -536,7 +536,7 @@ def test_a_replay_begins_at_a_snapshot_with_nothing_from_after_its_target(target
     assert target.allows(Position(index=20, term=2, revision=10, time=0, request="")) == is_allowed
 
 
-@pytest.mark.scheduled
+@pytest.mark.slow
 async def test_the_revision_that_stands_in_for_a_time_lacks_only_what_is_announced(
     capsys, tmp_path
 ):

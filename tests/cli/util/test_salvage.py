@@ -229,7 +229,6 @@ async def test_a_member_runs_on_what_was_saved(salvage, run, tmp_path: Path):
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(1)
 @pytest.mark.parametrize("seed", range(int(os.environ.get("SALVAGE_SEEDS", "25"))))
 def test_no_random_damage_goes_unreported_or_loses_the_other_pages(salvage, seed: int, tmp_path):
     rng = random.Random(seed)

@@ -16,7 +16,7 @@ from trioetcd.testing import serve
 from trioetcd.wire.errors import KeyNotProvided, QuotaExceeded
 from trioetcd.wire.pb import etcdserverpb
 
-pytestmark = pytest.mark.sweep("trioetcd-", "3.5-uvloop")
+pytestmark = pytest.mark.quick("trioetcd-", "3.5-uvloop")
 
 LOOPS = {
     "asyncio": asyncio.SelectorEventLoop,

@@ -49,7 +49,6 @@ def test_trio(step):
     compare(TrioHost(), "lock", step, CANCEL, LOSS, BOTH[1])
 
 
-@pytest.mark.sweep(10)
 @pytest.mark.parametrize("canceller", CANCELLERS)
 @pytest.mark.parametrize("block", BLOCKS)
 def test_asyncio_with_a_cancellation(block, canceller):
@@ -66,14 +65,12 @@ def test_asyncio_with_a_dropped_cancellation(step):
     compare(AsyncioHost(careless), "term", step, LOSS)
 
 
-@pytest.mark.sweep(10)
 @pytest.mark.parametrize("step", [put, try_lock, stm, pause])
 @pytest.mark.parametrize("wrapper", WRAPPERS)
 def test_asyncio_with_wrapped_calls(wrapper, step):
     compare(AsyncioHost(wrapper), "lease", step, LOSS, CANCEL)
 
 
-@pytest.mark.sweep(7)
 @pytest.mark.parametrize("canceller", CANCELLERS)
 @pytest.mark.parametrize("step", [put, pause])
 @pytest.mark.parametrize("wrapper", WRAPPERS)
@@ -81,7 +78,6 @@ def test_asyncio_with_a_loss_and_a_cancellation(wrapper, step, canceller):
     compare(AsyncioHost(wrapper, canceller), "lease", step, *BOTH)
 
 
-@pytest.mark.sweep(4)
 @pytest.mark.parametrize("block", BLOCKS)
 def test_blocking_with_ctrl_c(etcd, block):
     compare(BlockingHost(etcd), block, put, CANCEL)

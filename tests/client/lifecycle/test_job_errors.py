@@ -36,7 +36,6 @@ CALLERS = [*(f"{kind} {{}} plain" for kind in CLIENTS), "trio {} async", "asynci
 USES = [caller.format(recipe) for caller in CALLERS for recipe in ("queue", "schedule")]
 
 
-@pytest.mark.sweep("queue async", "blocking")
 @pytest.mark.parametrize("use", [*USES, "blocking watch plain", "blocking watch on_error"])
 def test_no_odd_exception_or_result_stops_the_work(server, use):
     output = output_of(PROGRAMS / "odd_jobs.py", server.url, *use.split())

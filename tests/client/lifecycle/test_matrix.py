@@ -12,7 +12,6 @@ from tests.client.lifecycle.process import CLIENTS
 pytestmark = pytest.mark.realtime
 
 
-@pytest.mark.sweep(16)
 @pytest.mark.parametrize("ending", STATUS)
 @pytest.mark.parametrize("activity", ["waits", "holds"])
 @pytest.mark.parametrize("kind", CLIENTS)
@@ -20,7 +19,6 @@ def test_a_process_leaves_no_lock_behind(server, kind, activity, ending):
     check_locks(server, kind, activity, ending)
 
 
-@pytest.mark.sweep(8)
 @pytest.mark.parametrize("ending", STATUS)
 @pytest.mark.parametrize("kind", CLIENTS)
 def test_jobs_finish_or_are_cut_off_in_order(server, kind, ending):

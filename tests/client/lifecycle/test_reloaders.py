@@ -55,7 +55,6 @@ def running(command, folder):
             os.killpg(server.pid, signal.SIGKILL)
 
 
-@pytest.mark.sweep("--debug", "django")
 @pytest.mark.parametrize(
     "command",
     [
@@ -87,7 +86,6 @@ def test_only_the_reloaded_process_has_a_worker(etcd, wsgi, command):
         assert (output().count("welcome"), output().count("hello")) == (1, 4)
 
 
-@pytest.mark.sweep(1)
 @pytest.mark.parametrize(
     "command",
     [

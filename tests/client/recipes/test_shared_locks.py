@@ -214,7 +214,7 @@ async def test_waiters_get_their_slots_although_the_database_is_full(local, auto
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("waiters", [100, pytest.param(1000, marks=pytest.mark.scheduled)])
+@pytest.mark.parametrize("waiters", [100, 1000])
 @pytest.mark.parametrize("size", [1, 40])
 async def test_a_release_costs_a_few_requests_in_a_long_line(local, size, waiters, autojump_clock):
     async def record(connection, path, request, metadata):

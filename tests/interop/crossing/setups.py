@@ -57,8 +57,8 @@ def covering(first: list[Setup]) -> list[Setup]:
     return chosen
 
 
-IN_EVERY_RUN = [
+FIRST_SETUPS = [
     Setup("trioetcd", "3.5", "direct", "plain", "reader", "used"),
     Setup("mixed", "3.5", "proxy", "tls", "writer", "compacted"),
 ]
-SETUPS = covering(IN_EVERY_RUN)
+SETUPS = covering(FIRST_SETUPS)

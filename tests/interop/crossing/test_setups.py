@@ -18,7 +18,7 @@ from tests.interop.crossing.deployment import Deployment
 from tests.interop.crossing.refusals import is_supported
 from tests.interop.crossing.scenario import Clients, Commands
 from tests.interop.crossing.script import open_script
-from tests.interop.crossing.setups import IN_EVERY_RUN, SETUPS, Setup
+from tests.interop.crossing.setups import SETUPS, Setup
 from trioetcd.cli.ctl.command import all_commands
 
 # Commands that may differ from the last release where that release differs from the model.  The
@@ -40,7 +40,6 @@ def test_every_command_that_uses_keys_has_a_row():
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.sweep(*map(str, IN_EVERY_RUN))
 @pytest.mark.parametrize("setup", SETUPS, ids=str)
 def test_the_scenario(setup, releases, tmp_path):
     with ExitStack() as stack:

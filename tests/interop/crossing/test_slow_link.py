@@ -43,7 +43,6 @@ async def relay(port: int, client: trio.SocketStream) -> None:
         nursery.start_soon(copy, server, client)
 
 
-@pytest.mark.scheduled
 @pytest.mark.parametrize(("line", "limit", "status", "error_lines"), CASES)
 async def test_a_script_on_a_slow_link(line, limit, status, error_lines, releases, tmp_path):
     results: dict[str, Printed] = {}

@@ -39,7 +39,6 @@ def meet(threads, handlers, *already_waiting):
     return infos
 
 
-@pytest.mark.scheduled
 def test_64_handlers_complete_a_rendezvous(tmp_path, create, threads):
     with running("trioetcd", tmp_path) as server:
         handlers = list(threads.map(lambda _: create(server.address, (64, 64)), range(64)))

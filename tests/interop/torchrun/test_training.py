@@ -75,7 +75,6 @@ async def train(agents):
     return [agent.steps()[-1] for agent in agents]
 
 
-@pytest.mark.sweep("trioetcd")
 @pytest.mark.parametrize("kind", ["trioetcd", "etcd-3.5.1"])
 async def test_training_survives_the_loss_of_the_leader_and_the_first_agent(kind, tmp_path, start):
     async with cluster_of(kind, tmp_path) as cluster:

@@ -146,7 +146,6 @@ async def test_a_block_that_continues_after_leaving_is_ended(autojump_clock):
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize("names", ["ab", "abc"])
 @pytest.mark.parametrize("pause", [0, 0.05, 0.1])
 async def test_of_members_that_all_leave_the_last_one_stays(names, pause, autojump_clock):

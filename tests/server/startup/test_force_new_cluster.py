@@ -144,7 +144,6 @@ TAILS: dict[str, Changes] = {
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(8)
 @pytest.mark.parametrize("committed", [True, False], ids=["committed", "uncommitted"])
 @pytest.mark.parametrize("tail", TAILS)
 async def test_a_voter_continues_alone(tail: str, committed: bool, autojump_clock):

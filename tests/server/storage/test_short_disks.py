@@ -63,7 +63,6 @@ async def assert_whole(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize("free", [0, MIB])
 @pytest.mark.parametrize("place", [0, 1], ids=["leader", "follower"])
 async def test_one_member_steps_aside_and_the_others_take_writes(place, free, autojump_clock):
@@ -85,7 +84,6 @@ async def test_one_member_steps_aside_and_the_others_take_writes(place, free, au
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize("at_once", [True, False])
 @pytest.mark.parametrize("places", [(0, 1), (1, 2), (2, 1, 0)], ids=str)
 async def test_without_a_majority_only_deletions_work(places, at_once, autojump_clock):

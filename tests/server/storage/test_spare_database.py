@@ -131,7 +131,6 @@ async def test_a_spare_that_fits_the_log_is_used(restored, accident, tmp_path, c
     assert not list(snap_of(restored).glob("db.unused*"))
 
 
-@pytest.mark.sweep("empty")
 @pytest.mark.parametrize("accident", DROPPED_LINKS)
 async def test_a_crash_while_a_spare_is_put_into_place_loses_nothing(restored, accident):
     shell(DROPPED_LINKS[accident], snap := snap_of(restored))

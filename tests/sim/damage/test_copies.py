@@ -33,7 +33,6 @@ def copied_keys(cluster: Cluster) -> dict[bytes, bytes]:
     return {member.name.encode(): b"1" for member in cluster.members}
 
 
-@pytest.mark.sweep(3)
 @pytest.mark.parametrize("pause", [0, 10])
 @pytest.mark.parametrize("order", [(0, 1, 2), (2, 1, 0), (0, 1), (0, 1, 2, 3, 4)], ids=str)
 def test_a_cluster_of_copies_continues_from_the_latest_one(order, pause):
@@ -45,7 +44,6 @@ def test_a_cluster_of_copies_continues_from_the_latest_one(order, pause):
     scenario(play, members=len(order))
 
 
-@pytest.mark.sweep(1)
 @pytest.mark.parametrize("complete", range(3))
 def test_copies_continue_next_to_one_that_has_its_own_log_end(complete):
     async def play(cluster: Cluster) -> None:
@@ -73,7 +71,6 @@ def test_healings_since_the_copies_were_made_do_not_count():
     scenario(play)
 
 
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize("operations", range(1, 30, 4))
 def test_a_power_loss_while_the_latest_copy_resumes_changes_nothing(operations):
     async def play(cluster: Cluster) -> None:
@@ -88,7 +85,6 @@ def test_a_power_loss_while_the_latest_copy_resumes_changes_nothing(operations):
     scenario(play)
 
 
-@pytest.mark.sweep("2-1", "3-2")
 @pytest.mark.parametrize(("members", "rolled_back"), [(2, 1), (3, 2), (5, 3), (5, 4)])
 def test_copies_wait_for_the_member_that_has_the_later_writes(members, rolled_back):
     async def play(cluster: Cluster) -> None:
@@ -103,7 +99,6 @@ def test_copies_wait_for_the_member_that_has_the_later_writes(members, rolled_ba
     scenario(play, members=members)
 
 
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize("is_first", [False, True])
 @pytest.mark.parametrize(("file", "kind"), [("volume", "missing"), ("last segment", "cut")])
 def test_a_majority_of_copies_heals_a_member_without_a_usable_log(file, kind, is_first):

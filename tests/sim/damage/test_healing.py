@@ -89,7 +89,6 @@ def test_an_empty_member_that_could_not_ask_at_startup_abstains_when_it_is_calle
 
 
 @pytest.mark.slow
-@pytest.mark.sweep("volume")
 @pytest.mark.parametrize("files", [("log",), ("volume",), ("log", "database")], ids=str)
 def test_a_healing_survives_a_power_loss_at_any_step(files):
     async def play(cluster: Cluster) -> None:

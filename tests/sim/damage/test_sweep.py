@@ -19,7 +19,6 @@ WORST_ORDER = (1, 2, 0)  # the damaged member, the one that was away, and then t
 PLACES = 10  # of damage that are tried; at some, 0.3.0 has noticed it, too
 
 
-@pytest.mark.sweep(4)
 @pytest.mark.parametrize(
     "fault",
     [one for one in faults(3) if one.member == 1 and one[1:] != ("volume", "stale")],
@@ -29,7 +28,6 @@ def test_a_member_with_one_damaged_file_heals(fault):
     assert run(Case((fault,), WORST_ORDER))
 
 
-@pytest.mark.sweep("5-4")
 @pytest.mark.parametrize(("members", "count"), [(3, 15), (5, 4)])
 def test_no_write_is_lost_to_two_faults(members, count):
     rng = random.Random(members)

@@ -46,7 +46,6 @@ def has_leader_and_other_voters(scene: Scene) -> bool:
     return len(scene.own.voters) > 1 and any(one.parts.raft.status.is_leader for one in nodes)
 
 
-@pytest.mark.sweep(4)
 @pytest.mark.parametrize(("name", "source", "beginning"), CASES)
 def test_each_choice_loses_only_what_it_announces(name: str, source: str, beginning: str):
     trace: list[str] = []
@@ -76,7 +75,6 @@ def test_no_force_is_advised_next_to_a_clone():
     assert not any(FORCE in line for line in trace)
 
 
-@pytest.mark.sweep(1)
 @pytest.mark.parametrize(
     ("choice", "error"),
     [

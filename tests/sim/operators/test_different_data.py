@@ -59,7 +59,6 @@ async def let_a_clone_vote(operator: Operator, site: Site, writes: int) -> Machi
 
 
 @pytest.mark.slow
-@pytest.mark.sweep("20")
 @pytest.mark.parametrize("writes", [3, 20])  # fewer or more than the clone's side
 def test_the_writes_of_a_clones_quorum_are_noticed_and_recovered(writes: int, monkeypatch):
     trace: list[str] = []

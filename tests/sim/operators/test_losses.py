@@ -327,7 +327,6 @@ async def former_members_call_a_forced_cluster_without_a_leader(operator, site):
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(6)
 @pytest.mark.parametrize("rule", STORIES)
 def test_the_rule_prevents_a_loss(rule: str, monkeypatch):
     play, members, loss, otherwise = STORIES[rule]

@@ -15,7 +15,6 @@ from trioetcd.server.healing import clone_check
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.sweep(3)
 @pytest.mark.parametrize("seed", range(10))
 def test_both_clusters_keep_serving_their_own_data(seed: int, seed_offset: int):
     outcome = simulate_operators(seed + seed_offset)

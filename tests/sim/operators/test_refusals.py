@@ -205,7 +205,6 @@ async def lease_expires_on_copy(operator, site, refuses):
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(4)
 @pytest.mark.parametrize("situation", STORIES, ids=[one.__name__ for one, _ in STORIES.values()])
 def test_the_message_names_a_remedy_that_works(situation: str):
     story, members = STORIES[situation]

@@ -15,7 +15,6 @@ pytestmark = pytest.mark.slow
 ORDERS = {"".join(map(str, order)): order for order in permutations(range(3))}
 
 
-@pytest.mark.sweep("restart-012", "restart-120", "wipe-first-012", "revert-210", "move-201")
 @pytest.mark.parametrize("order", ORDERS)
 @pytest.mark.parametrize("name", [name for name in PROCEDURES if name != "correct-address"])
 def test_no_write_is_lost_and_all_members_serve_again(name: str, order: str):

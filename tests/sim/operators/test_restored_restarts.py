@@ -10,7 +10,6 @@ from tests.sim.restores import restore_member, snapshot_of
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize("gracefully", [False, True])
 @pytest.mark.parametrize("compaction", ["of the restore", "unfinished in the snapshot"])
 def test_a_pending_compaction_does_not_change_the_history(compaction: str, gracefully: bool):

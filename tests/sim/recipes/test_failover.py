@@ -44,7 +44,6 @@ def counted(monkeypatch):
     return count
 
 
-@pytest.mark.sweep(8)
 @pytest.mark.parametrize(("leads", "timeout"), [(False, 0), (False, None), (True, 0.3)])
 @pytest.mark.parametrize("sickness", SICKNESSES)
 @pytest.mark.parametrize("route", ROUTES)
@@ -56,7 +55,6 @@ def test_calls_and_watches_succeed_while_a_member_is_sick(route, sickness, leads
     run_scenario(1, play)
 
 
-@pytest.mark.sweep(4)
 @pytest.mark.parametrize("sickness", SICKNESSES)
 @pytest.mark.parametrize("route", ROUTES)
 def test_a_lock_outlasts_a_sick_member(route, sickness):
@@ -98,7 +96,6 @@ def test_a_member_is_logged_and_gets_no_call_until_it_has_answered_a_probe(count
     run_scenario(1, play)
 
 
-@pytest.mark.sweep(3)
 @pytest.mark.parametrize("trouble", ["slow-disks", "slow-network", "short-timeout"])
 @pytest.mark.parametrize("route", ROUTES)
 def test_slowness_opens_no_connection_and_ends_no_call(route, trouble, counted):

@@ -17,7 +17,6 @@ def test_a_recipe_keeps_its_guarantee_when_requests_fail(recipe: str, seed_offse
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(3)
 @pytest.mark.parametrize(("seed", "fault"), list(enumerate(EPISODES)))
 def test_all_recipes_keep_their_guarantees_in_an_episode(seed: int, fault: str, seed_offset: int):
     scenario = RecipeScenario(recipes=tuple(RECIPES), faults=(*CONSTANT, fault))

@@ -10,8 +10,6 @@ from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backend import checksums
 from trioetcd.actors.backend.lmdb_environment import LIB_VERSION
 
-pytestmark = pytest.mark.scheduled
-
 
 async def test_spare_databases_are_renamed_on_all_members(tmp_path):
     """The first two members accept writes while the third is still being corrected."""

@@ -15,7 +15,6 @@ from tests.system.advice.operator import ETCD, Operator, ctl, data_of, operating
 from tests.system.cluster import Member
 from trioetcd.wire.support.tasks import background_tasks
 
-pytestmark = pytest.mark.scheduled
 AS_3_5 = "--reported-version=3.5.0"
 
 

@@ -16,8 +16,6 @@ from tests.sim.checks.violations import LostWrite
 from tests.system.advice.operator import Operator, ctl, data_of, operating, util
 from tests.system.cluster import Member
 
-pytestmark = pytest.mark.scheduled
-
 
 def flags_for(member: Member, members: list[Member]) -> list[str]:
     """The flags with which this member is restored as one of `members`."""

@@ -46,7 +46,6 @@ def test_each_command_is_listed():
     assert {one.path[0] for one in all_commands()} - OTHERS == {one.split()[0] for one in LINES}
 
 
-@pytest.mark.scheduled
 @pytest.mark.parametrize(("kind", "name"), CASES, indirect=["kind"])
 async def test_every_command_ends(kind, name, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

@@ -107,7 +107,6 @@ async def observe(site: Site, fault: Fault, load: str) -> None:
         await ask_all([*observers, alerts], partial(expect, ""))
 
 
-@pytest.mark.sweep("hung disk-follower-idle")
 @pytest.mark.parametrize("load", ["idle", "busy"])
 @pytest.mark.parametrize("role", ROLES)
 @pytest.mark.parametrize("name", FAULTS)
@@ -116,7 +115,6 @@ async def test_the_observers_name_the_victim_until_its_repair(name, role, load, 
         await observe(site, FAULTS[name], load)
 
 
-@pytest.mark.scheduled
 @pytest.mark.parametrize("role", ROLES)
 @pytest.mark.parametrize("kind", ["etcd-3.4.23", "etcd-3.5.1", "0.9.0"], indirect=True)
 async def test_a_hung_disk_is_noticed_at_servers_that_do_not_report_it(kind, role, tmp_path):
@@ -128,7 +126,6 @@ async def test_a_hung_disk_is_noticed_at_servers_that_do_not_report_it(kind, rol
         await expect("", partial(doctor, site))
 
 
-@pytest.mark.sweep("etcd-3.5.1")
 @pytest.mark.parametrize("kind", ["trioetcd", "etcd-3.4.23", "etcd-3.5.1", "0.9.0"], indirect=True)
 async def test_the_leader_cannot_stop_while_only_it_connects_the_others(kind, tmp_path):
     async def is_needed() -> bool:

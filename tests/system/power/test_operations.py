@@ -29,8 +29,6 @@ from trioetcd.cli.util.main import util
 from trioetcd.server.startup import spare_database
 from trioetcd.testing import open_cluster
 
-pytestmark = pytest.mark.scheduled
-
 KEYS = 10
 OWNER = 1234
 STEPS = ("link", "replace", "unlink", "mkdir", "chown", "fsync", "fdatasync")

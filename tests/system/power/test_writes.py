@@ -76,7 +76,6 @@ async def lost_in_a_cut(
     return {key for member in members for key in await ledger.lost_by(member)}
 
 
-@pytest.mark.sweep("ext4-1")
 @pytest.mark.parametrize("size", [1, 3])
 @pytest.mark.parametrize("kind", MOUNT_OPTIONS)
 async def test_no_acknowledged_write_is_lost(kind, size, tmp_path, seed_offset):
@@ -95,7 +94,6 @@ async def test_no_acknowledged_write_is_lost(kind, size, tmp_path, seed_offset):
                 assert "later writes may be missing" not in member.log
 
 
-@pytest.mark.scheduled
 @pytest.mark.parametrize("kind", MOUNT_OPTIONS)
 async def test_a_cut_reveals_an_acknowledgement_before_the_sync(kind, tmp_path, seed_offset):
     ledger = Ledger(rng := random.Random(seed_offset))

@@ -112,7 +112,6 @@ BUGS = [
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(5)
 @pytest.mark.parametrize(("method", "right", "wrong"), BUGS)
 def test_the_comparison_finds_a_planted_bug(method, right: str, wrong: str, monkeypatch):
     source, names = inspect.getsource(method), dict(method.__globals__)

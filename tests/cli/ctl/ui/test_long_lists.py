@@ -90,7 +90,6 @@ LISTS = {
 }
 
 
-@pytest.mark.sweep("access")
 @pytest.mark.parametrize("view", LISTS)
 async def test_a_long_list_says_how_much_it_omits(view, page: Page, client):
     create, limit, selector = LISTS[view]

@@ -43,7 +43,6 @@ async def refreshed(page: Page, view: str) -> None:
     await page.until(f"document.dispatchEvent(new Event('visibilitychange')), {reads}.length > 2")
 
 
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize("view", ["overview", "leases", "queues", "schedules", "quotas", "actors"])
 async def test_scroll_positions_and_selected_text_stay(page, client, view):
     async def add(name: str) -> None:

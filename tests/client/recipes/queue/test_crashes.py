@@ -23,7 +23,6 @@ def start(way, nursery, queue, work, concurrency):
 
 
 @both_ways
-@pytest.mark.sweep(6)
 @pytest.mark.parametrize("max_attempts", [None, 2, 3, 10])
 @pytest.mark.parametrize("killer", "ad")
 async def test_healthy_items_get_away_from_a_killer_however_long_they_take(
@@ -58,7 +57,6 @@ async def test_items_run_together_again_after_a_single_crash(local, autojump_clo
 
 
 @both_ways
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize("seconds", [28, 33, 100])
 def test_jobs_that_succeed_as_an_outage_begins_are_acknowledged_after_it(way, seconds):
     done = []

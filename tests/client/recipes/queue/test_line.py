@@ -53,7 +53,6 @@ def requests(monkeypatch):
 
 
 @all_ways
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize("is_backlog", [False, True])
 async def test_the_cost_of_an_item_does_not_depend_on_the_workers(
     autojump_clock, requests, way, is_backlog

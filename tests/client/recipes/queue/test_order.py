@@ -54,7 +54,6 @@ async def test_an_ordered_queue_waits_for_a_job_that_a_deploy_has_left(local, au
     assert await drain(queue, wait=1) == ["a", "c"]
 
 
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize("way", ["take", "run_worker"])
 @pytest.mark.parametrize("seed", range(3))
 def test_a_sole_worker_keeps_the_order_through_an_outage(way, seed):

@@ -32,7 +32,6 @@ async def fill(client, queue, prefix, unit):
 
 @all_quotas
 @both_kinds
-@pytest.mark.sweep(8)
 @pytest.mark.parametrize("ordered", [False, True])
 @pytest.mark.parametrize("way", ["take", "run_worker"])
 async def test_a_full_queue_drains_although_every_item_fails(

@@ -128,9 +128,7 @@ def test_an_answer_means_the_same_whole_and_frame_by_frame(name: str):
 
 
 @pytest.mark.quick(4)
-@pytest.mark.parametrize(
-    "seed", [*range(10), *(pytest.param(n, marks=pytest.mark.scheduled) for n in range(10, 100))]
-)
+@pytest.mark.parametrize("seed", range(100))
 def test_many_answers_mean_the_same_together_and_frame_by_frame(seed: int):
     """Most look alike, and are read at one go; what does not must not be taken for it."""
     rng = random.Random(seed)

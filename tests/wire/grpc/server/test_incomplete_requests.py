@@ -136,7 +136,6 @@ def streams(count: int, first: int = 1) -> range:
 
 @pytest.mark.slow
 @KINDS
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize(("count", "size"), [(40, 250_000), (120, 250_000), (300, 30_000)])
 async def test_large_requests_sent_concurrently_are_all_answered(
     count, size, fields, autojump_clock

@@ -48,7 +48,6 @@ def test_a_damaged_database_is_repaired_once_it_has_space():
     operate(play)
 
 
-@pytest.mark.scheduled
 def test_the_file_of_a_damaged_database_is_deleted():
     async def play(operator: Operator) -> None:
         await trio.sleep(2)
@@ -63,7 +62,6 @@ def test_the_file_of_a_damaged_database_is_deleted():
     operate(play, real_storage=True)
 
 
-@pytest.mark.sweep("False")
 @pytest.mark.parametrize("is_lost", [False, True])
 def test_a_member_with_an_incomplete_log_gets_a_leader(is_lost: bool):
     async def play(operator: Operator) -> None:
@@ -109,7 +107,6 @@ def test_a_majority_with_incomplete_logs_is_replaced():
     operate(play)
 
 
-@pytest.mark.sweep("True")
 @pytest.mark.parametrize("has_alarm", [False, True])
 def test_a_member_with_other_data_is_replaced(has_alarm: bool):
     async def play(operator: Operator) -> None:
@@ -160,7 +157,6 @@ def test_a_member_with_a_write_of_its_own_is_saved_and_replaced():
     operate(play)
 
 
-@pytest.mark.sweep("m2-other-True")
 @pytest.mark.parametrize("has_alarm", [False, True])
 @pytest.mark.parametrize(("chosen", "value"), [("m1", "value"), ("m2", "other")])
 def test_one_of_several_different_databases_is_chosen(chosen: str, value: str, has_alarm: bool):
@@ -193,7 +189,6 @@ def test_one_of_several_different_databases_is_chosen(chosen: str, value: str, h
     operate(play, corrupt_check_interval=5.0 if has_alarm else 0.0)
 
 
-@pytest.mark.sweep("meanwhile")
 @pytest.mark.parametrize("lost", ["key", "meanwhile"])
 def test_a_loss_that_is_not_announced_fails(lost: str):
     async def play(operator: Operator) -> None:

@@ -350,7 +350,6 @@ def test_a_member_that_was_forced_by_mistake_is_stopped():
     operate(play)
 
 
-@pytest.mark.sweep("True")
 @pytest.mark.parametrize("is_needed", [False, True])
 def test_a_separate_cluster_is_stopped_or_corrected(is_needed: bool):
     async def play(operator: Operator) -> None:

@@ -192,7 +192,6 @@ def test_kubernetes_objects_are_left_to_kubectl(full: str):
     operate(play, 1, **({"quota_bytes": 4 * MIB} if full == "database" else {}))
 
 
-@pytest.mark.scheduled
 @pytest.mark.parametrize("writes", [7, 100], ids=["nearly full", "full"])
 @pytest.mark.parametrize("step", ["delete keys", "delete Kubernetes' objects"])
 def test_keys_are_deleted_as_reclaim_advises(step: str, writes: int):

@@ -61,7 +61,6 @@ def without_collections():
     gc.enable()
 
 
-@pytest.mark.sweep("stale-ticket", "short-jobs", "network", "sole-worker")
 @pytest.mark.quick(1)
 @pytest.mark.parametrize(
     "name",
@@ -72,7 +71,6 @@ def test_no_run_violates_a_rule(name):
 
 
 @pytest.mark.slow
-@pytest.mark.sweep(2)
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_planted_bug_is_noticed(monkeypatch, bug):
     method, old, new, scenario, violation = BUGS[bug]
