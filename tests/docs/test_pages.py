@@ -48,6 +48,7 @@ def has_networks() -> bool:
     return subprocess.run([*OWN_NETWORK, "true"], capture_output=True).returncode == 0
 
 
+@pytest.mark.core("start")
 @pytest.mark.parametrize("group", GROUPS)
 @pytest.mark.realtime
 def test_the_blocks_do_what_the_pages_say(group: str):

@@ -15,6 +15,7 @@ SEED = 4
 PUT = Write(frozenset({(b"a", b"1")}))
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("rounds", [3, 20])
 def test_what_was_acknowledged_survives_kill_9(rounds: int, tmp_path: Path):
     with running("trioetcd", tmp_path, ["--snapshot-count=500"]) as server:

@@ -31,6 +31,7 @@ def differential(request, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
         run.close()
 
 
+@pytest.mark.core("-trioetcd")
 def test_random_traffic_gets_etcds_responses(differential: Differential):
     report = differential.run(CALLS)
     assert not report.mismatches, report
@@ -38,6 +39,7 @@ def test_random_traffic_gets_etcds_responses(differential: Differential):
     assert in_json > CALLS / 8, report
 
 
+@pytest.mark.core("-trioetcd")
 @pytest.mark.parametrize("scene", SCENES, ids=lambda scene: scene.__name__)
 def test_each_scene_gets_etcds_responses(differential: Differential, scene):
     known = differential.report.mismatch_count

@@ -14,6 +14,7 @@ SEED = 4
 CALLS = 1500  # a second of a core for a hundred of them
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("kind", REFERENCES)
 def test_random_users_get_etcds_responses(kind: str, tmp_path: Path):
     with servers(tmp_path, kind, ["--bcrypt-cost=4"]) as addresses:

@@ -172,6 +172,7 @@ def theirs(tmp_path_factory: pytest.TempPathFactory) -> Transcript:
 PARTS = [part.__name__ for part in FIRST_LIFE] + [f"{part.__name__} again" for part in SECOND_LIFE]
 
 
+@pytest.mark.core("fast path")
 @pytest.mark.parametrize("part", PARTS)
 def test_it_prints_the_same(part: str, ours: Transcript, theirs: Transcript):
     different = [f"{a}\n{b}" for a, b in zip(ours[part], theirs[part], strict=True) if a != b]

@@ -64,6 +64,7 @@ def revision_of(kind: str, archive: Path, *flags: str) -> int:
     return int(backup(kind, "restore", archive, f"--output={output}", *flags).split()[2])
 
 
+@pytest.mark.core
 def test_an_archive_of_an_earlier_release_restores_whole(server: Server, tmp_path: Path):
     archive = tmp_path / "archive"
     fill(server)

@@ -22,6 +22,7 @@ def run_released(tmp_path, monkeypatch):
     return partial(run_pytest, tmp_path, *prepare(tmp_path))
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("subject", SUBJECTS)
 def test_the_released_quick_tests_pass(subject: str, run_released):
     assert run_released("-m", "not slow", *SUBJECTS[subject].split()) > 100

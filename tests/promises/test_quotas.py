@@ -8,7 +8,7 @@ import pytest
 from tests.interop.processes import running
 from tests.interop.snapshots import PEER_URL, restored, save
 from tests.polling import late_means, until
-from tests.promises.history import RELEASES
+from tests.promises.history import RELEASES, in_mixed_clusters
 from tests.promises.members import PATIENCE, client_of, replace, said
 from tests.sim.checks.violations import Divergence
 from tests.system.cluster import cluster_of
@@ -18,6 +18,7 @@ from trioetcd.errors import EtcdError, QuotaExceeded
 pytestmark = pytest.mark.realtime
 
 
+@pytest.mark.sweep_only
 @pytest.mark.parametrize("release", RELEASES[:2])
 async def test_quotas_need_this_release_on_every_member(release: str, sources, tmp_path: Path):
     earlier = f"trioetcd:{sources[release]}"
@@ -78,7 +79,7 @@ async def test_a_snapshot_keeps_its_quotas_and_is_restorable_by_etcd(tmp_path: P
             assert (await client.get_prefix("a")).count == 2
 
 
-@pytest.mark.parametrize("kind", [RELEASES[0], "etcd-3.5.1"])
+@pytest.mark.parametrize("kind", [*in_mixed_clusters(RELEASES[:1]), "etcd-3.5.1"])
 async def test_a_member_without_quotas_joins_only_after_they_are_removed(kind, sources, tmp_path):
     if kind in RELEASES:
         kind = f"trioetcd:{sources[kind]}"

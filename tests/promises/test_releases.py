@@ -15,7 +15,7 @@ from tests.free_port import free_port
 from tests.interop.joining import join_and_replace
 from tests.interop.processes import running
 from tests.interop.snapshots import PEER_URL, fill, restored, save, state_of
-from tests.promises.history import RELEASES
+from tests.promises.history import RELEASES, in_mixed_clusters
 from tests.promises.members import client_of, replace, said
 from tests.system.cluster import cluster_of
 from tests.system.load import load_on
@@ -34,6 +34,7 @@ def first_release(sources) -> str:
     return f"trioetcd:{sources[RELEASES[0]]}"
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("release", RELEASES)
 def test_data_directories_and_snapshots_open_whole(release: str, sources, tmp_path: Path):
     """The directory is left by SIGKILL, so that its log is replayed, and is given back as well."""
@@ -63,7 +64,8 @@ def test_data_directories_and_snapshots_open_whole(release: str, sources, tmp_pa
         assert state_of(server) == saved
 
 
-@pytest.mark.parametrize("release", RELEASES[1:])
+@pytest.mark.core(RELEASES[-1])
+@pytest.mark.parametrize("release", in_mixed_clusters(RELEASES[1:]))
 async def test_a_rolling_upgrade_and_the_way_back_lose_nothing(release, sources, tmp_path: Path):
     """Under load, and with either release leading each mixed cluster."""
     earlier = f"trioetcd:{sources[release]}"
@@ -91,6 +93,7 @@ async def test_a_rolling_upgrade_and_the_way_back_lose_nothing(release, sources,
             assert "Traceback" not in member.log
 
 
+@pytest.mark.sweep_only
 async def test_a_lost_log_is_healed_by_this_release_and_opened_by_0_3(sources, tmp_path: Path):
     earlier = f"trioetcd:{sources['5515ef75']}"
     async with cluster_of(earlier, tmp_path) as cluster:
@@ -115,7 +118,8 @@ async def test_a_lost_log_is_healed_by_this_release_and_opened_by_0_3(sources, t
         await cluster.alike()
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.core(RELEASES[-1])
+@pytest.mark.parametrize("release", in_mixed_clusters(RELEASES))
 async def test_leases_are_renewed_under_a_leader_of_either_release(release, sources, tmp_path):
     async with cluster_of(f"trioetcd:{sources[release]}", tmp_path) as cluster:
         new, old, _ = cluster.members.values()
@@ -129,6 +133,7 @@ async def test_leases_are_renewed_under_a_leader_of_either_release(release, sour
                 assert (await client.time_to_live(-1)).remaining == -1
 
 
+@pytest.mark.sweep_only
 async def test_long_names_wait_until_no_member_of_the_first_release_is_left(
     first_release: str, tmp_path: Path
 ):
@@ -174,6 +179,7 @@ async def test_a_name_that_crashed_the_first_release_survives_the_upgrade(
             assert sorted(await client.auth.roles()) == [LONG, "short"]
 
 
+@pytest.mark.sweep_only
 async def test_a_member_that_cannot_store_long_names_is_refused(first_release: str, tmp_path: Path):
     async with cluster_of("trioetcd", tmp_path, 1, ["--strict-reconfig-check=false"]) as cluster:
         [first] = cluster.members.values()
@@ -194,7 +200,8 @@ async def test_a_member_that_cannot_store_long_names_is_refused(first_release: s
         assert "Traceback" not in second.log
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.core(RELEASES[-1])
+@pytest.mark.parametrize("release", in_mixed_clusters(RELEASES))
 def test_members_join_a_cluster_of_an_earlier_release(release: str, sources, tmp_path: Path):
     join_and_replace(f"trioetcd:{sources[release]}", tmp_path)
 

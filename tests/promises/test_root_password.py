@@ -14,6 +14,7 @@ PASSWORD = "s3cret"
 ROOT = f"--user=root:{PASSWORD}"
 
 
+@pytest.mark.sweep_only
 def test_0_5_opens_the_data_and_joins_the_cluster(sources, tmp_path: Path):
     earlier = f"trioetcd:{sources['a2ae131c']}"
     with running("trioetcd", tmp_path / "a", environment={"ETCD_ROOT_PASSWORD": PASSWORD}) as first:

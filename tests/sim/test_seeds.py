@@ -17,6 +17,7 @@ QUICK_SEED = 2  # the shortest one of them
 MAX_SEEDS = 100  # within which everything must have taken effect
 
 
+@pytest.mark.core
 @pytest.mark.parametrize(
     "seed",
     [
@@ -32,6 +33,7 @@ def test_a_cluster_keeps_its_promises_under_faults(seed: int, seed_offset: int):
 
 
 @pytest.mark.quick(2)
+@pytest.mark.core(2)
 @pytest.mark.parametrize("seed", range(8))
 def test_a_single_member_keeps_its_promises_when_it_loses_power(seed: int, seed_offset: int):
     scenario = Scenario(members=1, faults=("power-loss", "torn-write"), seconds=1.0, pause=0.2)

@@ -133,6 +133,7 @@ def test_ignoring_a_failure_to_save_a_healing_is_detected(monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.core
 def test_reads_without_a_read_index_are_detected(monkeypatch):
     always = property(lambda self: True, lambda self, value: None)
     monkeypatch.setattr(RaftStatus, "reads_open", always)
@@ -141,6 +142,7 @@ def test_reads_without_a_read_index_are_detected(monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.core
 def test_a_partly_visible_transaction_is_detected(monkeypatch):
     hide = Store.begin_unpublished
 
@@ -155,6 +157,7 @@ def test_a_partly_visible_transaction_is_detected(monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.core
 def test_a_watch_that_loses_a_response_is_detected(monkeypatch):
     numbers = count(1)
     offer = StreamSink.offer
@@ -181,6 +184,7 @@ def test_discarding_late_read_indexes_is_detected(monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.core
 def test_lease_responses_from_a_lagging_leader_are_detected(monkeypatch):
     def unconfirmed(self, queries, reply) -> None:
         self.local.ask(queries, reply)

@@ -15,6 +15,7 @@ from tests.system.load import load_on
 SMALL_LOG = ["--snapshot-count=100", "--snapshot-catchup-entries=50"]
 
 
+@pytest.mark.core
 async def test_the_history_is_linearizable_under_faults(tmp_path: Path):
     async with (
         cluster_of("trioetcd", tmp_path, flags=SMALL_LOG) as cluster,

@@ -76,6 +76,7 @@ def stopped_members(tmp_path_factory: pytest.TempPathFactory) -> tuple[Member, M
     return trio.run(prepare)
 
 
+@pytest.mark.core(2)
 @pytest.mark.parametrize(
     "faults",
     [

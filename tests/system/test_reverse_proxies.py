@@ -69,6 +69,7 @@ async def client_behind(name: str, backends: list[int], home: Path) -> AsyncIter
         yield client
 
 
+@pytest.mark.core("trioetcd")
 async def test_caches_and_reads_get_through_a_freeze_and_a_restart(kind: str, tmp_path: Path):
     async def keep_reading(client: Client) -> None:
         while True:

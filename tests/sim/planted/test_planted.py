@@ -20,6 +20,7 @@ def test_the_bug_still_applies_to_the_source(name: str):
 
 @pytest.mark.slow
 @pytest.mark.timeout(1500)  # if the bug is missed, all seeds run
+@pytest.mark.core(8)
 @pytest.mark.parametrize("name", BUGS)
 def test_the_bug_is_noticed_as_the_violation_that_it_is(name: str, seed_offset: int):
     """No seed is fixed, because any change of the product changes what a seed does."""

@@ -17,6 +17,7 @@ def test_a_recipe_keeps_its_guarantee_when_requests_fail(recipe: str, seed_offse
 
 
 @pytest.mark.slow
+@pytest.mark.core(1)
 @pytest.mark.parametrize(("seed", "fault"), list(enumerate(EPISODES)))
 def test_all_recipes_keep_their_guarantees_in_an_episode(seed: int, fault: str, seed_offset: int):
     scenario = RecipeScenario(recipes=tuple(RECIPES), faults=(*CONSTANT, fault))

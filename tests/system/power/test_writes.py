@@ -76,6 +76,7 @@ async def lost_in_a_cut(
     return {key for member in members for key in await ledger.lost_by(member)}
 
 
+@pytest.mark.core("ext4-1")
 @pytest.mark.parametrize("size", [1, 3])
 @pytest.mark.parametrize("kind", MOUNT_OPTIONS)
 async def test_no_acknowledged_write_is_lost(kind, size, tmp_path, seed_offset):
