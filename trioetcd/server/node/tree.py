@@ -257,8 +257,7 @@ def edge(parts: Components, services: Services) -> list[Child]:
         )
         children.append(Child("audit", audit))
     if services.tracing is not None:
-        tracing = partial(services.tracing.run, parts.backend_executor, parts.log)
-        children.append(Child("tracing", tracing))
+        children.append(Child("tracing", partial(services.tracing.run, parts.log)))
     return children
 
 

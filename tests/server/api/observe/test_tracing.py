@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import grpc
@@ -99,6 +100,25 @@ async def test_a_members_spans_join_the_trace_of_our_client(collector, channel):
             await client.put("a", "")
     assert {"etcdserverpb.KV/Put", "etcdserverpb.Watch/Watch"} <= {s.name for s in collector.spans}
     assert {int.from_bytes(span.trace_id) for span in collector.spans} == {request.context.trace_id}
+
+
+@pytest.mark.slow
+async def test_an_export_that_never_ends_does_not_hold_up_a_stop(monkeypatch):
+    tracing = require_module("trioetcd.server.api.observe.tracing")
+    has_stopped, has_returned = threading.Event(), threading.Event()
+
+    def export(*_):
+        has_stopped.wait(30)
+        has_returned.set()
+
+    monkeypatch.setattr(tracing.OTLPSpanExporter, "export", export)
+    monkeypatch.setattr(tracing, "STOP_SECONDS", 0.05)
+    settings = TracingSettings(address=f"127.0.0.1:{free_port()}", sampling_ratio=1.0)
+    async with open_node(NodeSettings(tracing=settings), log=(log := LinesLog())) as node:
+        await Caller(node).put(b"a")
+    assert not has_returned.is_set()
+    has_stopped.set()
+    assert "last spans" in str(log.errors_of("distributed tracing failed"))
 
 
 async def test_without_the_extra_a_member_serves_and_names_the_remedy(monkeypatch):

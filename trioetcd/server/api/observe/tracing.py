@@ -21,7 +21,7 @@ from opentelemetry.sdk.trace.export import BatchSpanProcessor
 from opentelemetry.sdk.trace.sampling import ParentBasedTraceIdRatio
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from trioetcd.actors.kernel import Executor
+from trioetcd.actors.kernel.executor import AbandoningExecutor
 from trioetcd.server.api.observe.interceptors import Ended
 from trioetcd.server.api.observe.request_times import RequestTimes
 from trioetcd.wire.errors import Status
@@ -29,8 +29,10 @@ from trioetcd.wire.grpc.metadata import first
 from trioetcd.wire.grpc.server.service import Context, Method
 from trioetcd.wire.support.log import Log
 
-EXPORT_SECONDS = 3  # for one export; an unreachable collector delays a shutdown by this much
+EXPORT_SECONDS = 3  # for one export; before 1.35, the SDK repeats a failed one for a minute
+STOP_SECONDS = EXPORT_SECONDS + 1  # that a stopping member waits for the last export
 QUEUED_SPANS = 2048  # unsent; the SDK's default
+_FAILED = "distributed tracing failed"
 _HEADERS = ("traceparent", "tracestate")  # W3C Trace Context
 _SERVER_FAULTS = {  # other statuses are the client's fault, and leave the span's status unset
     *(Status.UNKNOWN, Status.DEADLINE_EXCEEDED, Status.UNIMPLEMENTED),
@@ -68,11 +70,7 @@ class Tracing:
         self._extract = TraceContextTextMapPropagator().extract
 
     async def run(
-        self,
-        executor: Executor,
-        log: Log,
-        *,
-        task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+        self, log: Log, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
         """Export spans until cancelled, and then the remaining ones."""
         exporter = OTLPSpanExporter(self._address, insecure=True, timeout=EXPORT_SECONDS)
@@ -86,9 +84,11 @@ class Tracing:
         try:
             await trio.sleep_forever()
         finally:
-            with trio.CancelScope(shield=True):
-                await executor.run(self._provider.shutdown)
+            with trio.move_on_after(STOP_SECONDS, shield=True) as waiting:
+                await AbandoningExecutor(1).run(self._provider.shutdown)
             sdk_log.removeHandler(handler)
+            if waiting.cancelled_caught:
+                log.warning(_FAILED, error=f"{self._address} did not take the last spans in time")
 
     def ended(self, call: Ended) -> None:
         metadata, method = call.context.metadata, call.method
@@ -147,5 +147,5 @@ class _LogHandler(logging.Handler):
         self._token = trio.lowlevel.current_trio_token()
 
     def emit(self, record: logging.LogRecord) -> None:
-        warn = partial(self._log.warning, "distributed tracing failed", error=record.getMessage())
+        warn = partial(self._log.warning, _FAILED, error=record.getMessage())
         self._token.run_sync_soon(warn)
