@@ -11,6 +11,7 @@ from trioetcd.cli.command import ETCD, Catalog, Entry
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.formatting import printable, printable_json
 from trioetcd.cli.standard_streams import say
+from trioetcd.wire.support.crc import crc_fault
 
 
 @dataclass(frozen=True)
@@ -33,6 +34,12 @@ class Invocation(command.TypedCommand):
     def print(self, text: str) -> None:
         """Write to standard output; what files contain is escaped."""
         say(printable_json(text) if self.format == "json" else printable(text))
+
+
+def require_right_checksums() -> None:
+    """Call it before any data are checked or written.  Raises CommandFailed."""
+    if fault := crc_fault():
+        raise CommandFailed(fault)
 
 
 Run = Callable[[Invocation], None]

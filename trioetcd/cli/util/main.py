@@ -14,7 +14,7 @@ from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import FORMATS, printable
 from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, parse_flags, usage
 from trioetcd.cli.standard_streams import say
-from trioetcd.cli.util.command import CATALOG, Command, Invocation
+from trioetcd.cli.util.command import CATALOG, Command, Invocation, require_right_checksums
 from trioetcd.wire.net.network import reason
 
 GLOBAL = {
@@ -24,6 +24,7 @@ GLOBAL = {
     "timeout": Flag(10.0, "ignored: a locked data directory is reported at once"),
 }
 PROGRAM = "trioetcd util"
+WITHOUT_CHECKSUMS = ("certs", "completion", "link", "link-etcd3", "version")  # they read no data
 
 
 def util(arguments: Sequence[str], program: str = PROGRAM) -> int:
@@ -65,6 +66,8 @@ def _run(command: Command, arguments: Sequence[str], program: str) -> int:
         parsed = parse_flags({**GLOBAL, **command.flags}, arguments)
         if parsed.text("write-out") not in FORMATS:
             raise CommandFailed("unsupported output format", Exit.BAD_FEATURE)
+        if command.path[0] not in WITHOUT_CHECKSUMS:
+            require_right_checksums()
         command.run(Invocation(parsed, program, RealDisk()))
     except HelpAsked:
         say(f"{command.short}\n\n{text}")

@@ -29,6 +29,7 @@ from trioetcd.server.errors import StartError, as_start_error, describe_os_error
 from trioetcd.server.storage.cleanup import Cleanup
 from trioetcd.server.storage.leftovers import migration_of
 from trioetcd.wire.replica_ids import is_replica_id
+from trioetcd.wire.support.crc import crc_fault
 from trioetcd.wire.support.log import Log
 
 _NO_ACCESS = "cannot access data directory: "
@@ -74,6 +75,9 @@ class DataDirectory:
     """The directory of one member, until `close`.  All methods block."""
 
     def __init__(self, settings: NodeSettings, disk: Disk, databases: Databases) -> None:
+        """Raises StartError if this process could not tell intact files from damaged ones."""
+        if fault := crc_fault():
+            raise StartError(fault)
         self.paths = Paths.of(settings)
         self.disk = disk
         self.databases = databases

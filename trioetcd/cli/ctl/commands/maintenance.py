@@ -184,8 +184,10 @@ def _defragment_directory(directory: str) -> None:
     """Raises CommandFailed."""
     # Server modules, which other commands do not need.
     from trioetcd.actors.wal.disk import RealDisk
+    from trioetcd.cli.util.command import require_right_checksums
     from trioetcd.cli.util.data_dir import opened
 
+    require_right_checksums()
     try:
         with opened(RealDisk(), directory) as found:
             found.engine.defragment()

@@ -21,6 +21,7 @@ from trioetcd.cli.ctl.watchdog import unless_stalled
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import Table
 from trioetcd.cli.util.command import Invocation as OfflineInvocation
+from trioetcd.cli.util.command import require_right_checksums
 from trioetcd.cli.util.commands.snapshot import RESTORE, restore_snapshot
 from trioetcd.cli.util.data_dir import as_snapshot
 from trioetcd.wire.errors import EtcdError
@@ -81,6 +82,7 @@ async def status(invocation: Invocation) -> None:
     _deprecated(invocation, "status")
     path = invocation.only_argument("snapshot status requires exactly one argument")
     check_style(invocation.parsed)
+    require_right_checksums()
     try:
         with as_snapshot(path) as file, closing(RealDisk().open(file)) as source:
             found = status_of(source)
@@ -121,6 +123,7 @@ def _shown(status: Status) -> Answer:
 
 async def restore(invocation: Invocation) -> None:
     _deprecated(invocation, "restore")
+    require_right_checksums()
     restore_snapshot(OfflineInvocation(invocation.parsed, invocation.program, RealDisk()))
 
 
