@@ -41,7 +41,7 @@ from trioetcd.actors.backend.lmdb_environment import (
 )
 from trioetcd.actors.backend.lmdb_files import (
     CONVERTED_NAME,
-    COPY_SUFFIX,
+    COPY_NAME,
     DAMAGED_SUFFIX,
     INCOMING_NAME,
     READ_BYTES,
@@ -98,14 +98,14 @@ class LMDBEngine:
         self.damage = ""
         self._quarantine_path = directory / (name + DAMAGED_SUFFIX)
         self._defragmented = directory / (name + ".defrag")
-        self._copy = directory / (name + COPY_SUFFIX)
+        self._copy = directory / COPY_NAME
         self._next: OpenDatabase | None = None  # the database that will replace this one
         self._is_renamed = fsync  # the name is not durable yet; at first this is not known
         self._fsync = fsync
         self._log = log or NullLog()
         self._map_bytes = map_bytes or FIRST_MAP_BYTES
         self._retired: list[Closeable] = []  # files and copies to close on the executor
-        self._kept = KeptDatabases(directory)
+        self._kept = KeptDatabases(directory, self._log)
         try:
             self._use(self._open())
         except DatabaseDamaged as error:
@@ -418,7 +418,12 @@ class LMDBEngine:
         if self._path.exists():
             # Deleting the damaged file has to free its space.
             database_link.follow(self._path, None, self._log)
+            has_earlier = self._quarantine_path.exists()
             replace_file(self._path, self._quarantine_path)
+            if has_earlier:
+                self._log.info(
+                    "replaced an earlier damaged database", path=str(self._quarantine_path)
+                )
         self._switch_to(self._open_stand_in())
         self.damage = f"{self._path} is damaged: it was moved to {self._quarantine_path}"
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import mmap
 import os
+import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -18,7 +19,7 @@ from trioetcd.wire.support import portability
 INCOMING_NAME = "incoming.lmdb"  # another member's database while it is being received
 REBUILT_NAME = "rebuilt.lmdb"  # a database while it is being rebuilt from the log
 CONVERTED_NAME = "converted.lmdb"  # a database while it is being converted from etcd's
-COPY_SUFFIX = ".copy"  # copy of a slow snapshot; the file is unlinked as soon as it is open
+COPY_NAME = "slow-snapshot.tmp"  # copy of a slow snapshot; unlinked as soon as it is open
 KEPT_SUFFIX = ".snap.lmdb"  # a received database, after its log index; etcd's is `.snap.db`
 DAMAGED_SUFFIX = ".damaged"  # the last database that was quarantined
 STAND_IN_SUFFIX = ".empty"  # stands in for a damaged database; unlinked as soon as it is open
@@ -34,6 +35,11 @@ def has_database(directory: Path) -> bool:
 def kept_name(index: int) -> str:
     """The name of a received database that ends with this log entry."""
     return f"{index:016x}{KEPT_SUFFIX}"
+
+
+def is_kept_name(name: str) -> bool:
+    """Whether `kept_name` returns this name for some index."""
+    return re.fullmatch("[0-9a-f]{16}" + re.escape(KEPT_SUFFIX), name) is not None
 
 
 def lock_of(path: Path) -> Path:

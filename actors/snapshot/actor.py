@@ -181,11 +181,15 @@ class _Saver:
         obsolete = await self.wal.record_snapshot(SnapshotRecord(*metadata), segments)
         if obsolete:
             await self.remove_segments(obsolete)
+            self._log_purged([segment.name for segment in obsolete])
         handle.snapshot_saved(index)
         self.log.info("saved snapshot to disk", snapshot_index=index)
         compacted = max(0, index - kept_entries)
         self.compact(compacted)
         self.log.info("compacted Raft logs", compact_index=compacted)
-        await self.executor.run(
-            files.purge, self.disk, self.directory, index, retention.max_snapshots
-        )
+        purge = partial(files.purge, self.disk, self.directory, index, retention.max_snapshots)
+        self._log_purged(await self.executor.run(purge))
+
+    def _log_purged(self, names: list[str]) -> None:
+        for name in names:
+            self.log.info("purged", file=name)

@@ -81,7 +81,7 @@ def read(disk: Disk, path: str) -> Snapshot:
 
 def newest_first(disk: Disk, directory: str) -> Iterator[Snapshot]:
     """Read the undamaged snapshots, newest first."""
-    for name in reversed(_names(disk, directory)):
+    for name in reversed(names_in(disk, directory)):
         with suppress(SnapshotBroken):
             yield read(disk, f"{directory}/{name}")
 
@@ -89,7 +89,7 @@ def newest_first(disk: Disk, directory: str) -> Iterator[Snapshot]:
 def tidy(disk: Disk, directory: str) -> list[SnapshotMetadata]:
     """Rename damaged files to `.broken`, and list the intact ones."""
     intact = []
-    for path in (f"{directory}/{name}" for name in _names(disk, directory)):
+    for path in (f"{directory}/{name}" for name in names_in(disk, directory)):
         try:
             intact.append(read(disk, path).metadata)
         except SnapshotBroken:
@@ -103,15 +103,15 @@ def purge(disk: Disk, directory: str, index: int, keep: int) -> list[str]:
     `index` is that of a valid snapshot. Later files may be invalid: a leader's snapshot whose
     installation was interrupted must not displace the one that is needed.
     """
-    names = [name for name in _names(disk, directory) if _index_of(name) <= index]
+    names = [name for name in names_in(disk, directory) if _index_of(name) <= index]
     removed = names[:-keep] if keep else []
     for name in removed:
         disk.unlink(f"{directory}/{name}")
     return removed
 
 
-def _names(disk: Disk, directory: str) -> list[str]:
-    """File names, oldest first."""
+def names_in(disk: Disk, directory: str) -> list[str]:
+    """The names of the snapshot files, oldest first."""
     names = [name for name in disk.list(directory) if _NAME.fullmatch(name)]
     return sorted(names, key=_index_of)
 

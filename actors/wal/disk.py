@@ -206,6 +206,16 @@ class RealDisk:
         if self._fsync:
             durable_files.sync_directory(path)
 
+    def write_unnamed_file(self, directory: str) -> None:
+        """Write and sync one byte on a directory's disk, in a file that no other program sees."""
+        descriptor = portability.open_unnamed_file(directory)
+        try:
+            durable_files.write_all(descriptor, b"\0", 0)
+            if self._fsync:
+                durable_files.sync_data(descriptor)
+        finally:
+            os.close(descriptor)
+
     def space(self, path: str) -> Space | None:
         free, size = portability.disk_usage(path)
         free += portability.speculative_bytes(path)

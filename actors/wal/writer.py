@@ -86,11 +86,10 @@ class LogWriter:
         It is made in another directory, which is then renamed, so that a crash leaves all of it or
         nothing.
         """
-        scratch = directory + ".tmp"
-        for name in disk.list(scratch):
-            disk.unlink(f"{scratch}/{name}")
+        scratch, first = directory + ".tmp", Segment(0, 0)
+        if others := [name for name in disk.list(scratch) if name != first.name]:
+            raise OSError(f"{scratch} is needed for a new log, but holds {others[0]}: move it away")
         disk.mkdir(scratch)
-        first = Segment(0, 0)
         file = disk.create(f"{scratch}/{first.name}", segment_bytes)
         writer = cls(disk, directory, [first], file, 0, 0, metadata, HardState(), segment_bytes)
         writer._write_segment_header()

@@ -202,6 +202,13 @@ def open_file(path: StrPath, flags: int, mode: int = 0o600) -> int:
     return os.open(path, flags | getattr(os, "O_BINARY", 0), mode)
 
 
+def open_unnamed_file(directory: StrPath) -> int:
+    """Create a file that never has a name, so that the directory stays as it is; only Linux can."""
+    if sys.platform == "linux" and hasattr(os, "O_TMPFILE"):
+        return os.open(directory, os.O_WRONLY | os.O_TMPFILE, 0o600)
+    raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+
+
 def read_at(descriptor: int, count: int, offset: int) -> bytes:
     """`os.pread`.  On Windows only one thread at a time may use the descriptor."""
     if sys.platform == "win32":

@@ -19,8 +19,8 @@ pytestmark = pytest.mark.slow
 
 COMMANDS = [
     "serve --data-dir=data --listen-client-urls={url} --advertise-client-urls={url}",
-    "util verify --data-dir=data",
-    "util salvage --data-dir=data --output=salvaged.db",
+    "util verify data",
+    "util salvage data --output=salvaged.db",
     "util snapshot restore data/member/snap/db --data-dir=new --skip-hash-check",
     "ctl defrag --data-dir=data",
     "ctl snapshot status data/member/snap/db",

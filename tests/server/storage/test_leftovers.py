@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.server.startup.storage import situation_of
+from tests.server.storage.file_names import UNFINISHED, create
 from trioetcd import NodeSettings, StartError, open_node
 from trioetcd.actors.backend.lmdb_files import kept_name
 from trioetcd.actors.snapshot.actor import Retention
@@ -18,15 +19,6 @@ from trioetcd.actors.snapshot.recovery import recover
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.server.storage import leftovers
 
-UNFINISHED = [
-    *("data/member.moving/snap/db", "log.moving/a.wal", "log.moving.tmp/a.wal", "log.tmp/a.wal"),
-    *("log/1.tmp", "data/fixtures/client/.key.pem.part", "data/fixtures/peer/.key.pem.old"),
-    *(f"data/member/{name}.tmp" for name in ("identity", "log-end", "a.joined", "given-up")),
-    *("data/member/probe.tmp3", "data/member/snap/probe.tmp", "data/member/snap/db.link"),
-    *(f"data/member/snap/1.snap.{end}" for end in ("tmp", "db.part", "lmdb", "lmdb-lock")),
-    *(f"data/member/snap/{name}.lmdb" for name in ("incoming", "rebuilt", "converted")),
-    *(f"data/member/snap/db.lmdb.{end}" for end in ("defrag", "defrag-lock", "copy", "empty")),
-]
 KEPT = [
     *("data/member.part/snap/db", "data/member.etcd/snap/db", "data/member/given-up-1-1.db"),
     *(f"data/member/snap/{name}" for name in ("db.unused", "db.lmdb.damaged", "db.bak", "db.tmp")),
@@ -36,12 +28,6 @@ KEPT = [
 
 def settings_in(root: Path) -> NodeSettings:
     return NodeSettings(data_dir=root / "data", wal_dir=root / "log")
-
-
-def create(root: Path, *names: str) -> None:
-    for name in names:
-        (root / name).parent.mkdir(parents=True, exist_ok=True)
-        (root / name).write_bytes(b"half")
 
 
 async def revision_after_a_put(root: Path) -> int:

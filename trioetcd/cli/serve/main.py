@@ -97,7 +97,7 @@ def serve(arguments: Sequence[str], program: str = "trioetcd serve") -> int:
     log_command_line(config, log, arguments)
     try:
         check_data_dir(config.node.data_dir or Path(), log)
-        is_new = _is_new(config.node)
+        is_new = _is_new(config.node, log)
         if is_new:
             check_may_bootstrap(config.node, os.environ)
         searches = config.node.adds_itself or config.cluster.discovery.is_enabled
@@ -125,10 +125,10 @@ def check_initial_cluster(config: ServerConfig) -> None:
         check_bootstrap(node.initial_cluster, node.name, node.peer_urls, resolve_blocking)
 
 
-def _is_new(settings: NodeSettings) -> bool:
+def _is_new(settings: NodeSettings, log: LineLog) -> bool:
     """Whether the member has no data, so that the flags about the initial cluster count."""
     disk = RealDisk(fsync=settings.fsync)
-    with closing(DataDirectory(settings, disk, real_databases(settings))) as directory:
+    with closing(DataDirectory(settings, disk, real_databases(settings), log)) as directory:
         directory.cleanup.refuse_unfinished()  # before --auto-tls or discovery write anything
         return directory.is_empty()
 

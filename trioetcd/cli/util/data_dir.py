@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import sys
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
@@ -20,6 +21,7 @@ from trioetcd.actors.bolt.snapshot_contents import buckets_of
 from trioetcd.actors.bolt.writer import BoltWriter
 from trioetcd.actors.wal.disk import DataDirLocked, Disk, RealDisk
 from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.log_output import LineLog
 from trioetcd.server.storage.cleanup import Cleanup
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.version import STORAGE_VERSION
@@ -59,8 +61,10 @@ def listed(disk: Disk, directory: str) -> list[str]:
 
 
 @contextmanager
-def opened(disk: Disk, data_dir: str, wal_dir: str = "") -> Iterator[DataDir]:
-    """Open the data directory inside the block.
+def opened(
+    disk: Disk, data_dir: str, wal_dir: str = "", *, deletes_leftovers: bool = False
+) -> Iterator[DataDir]:
+    """Open the data directory inside the block.  Only a command that writes `deletes_leftovers`.
 
     Raises:
         CommandFailed: it is no directory of trioetcd, it is broken, or a member runs on it.
@@ -77,7 +81,8 @@ def opened(disk: Disk, data_dir: str, wal_dir: str = "") -> Iterator[DataDir]:
     with locked(disk, f"{data_dir}/member/lock", data_dir):
         if not Path(snap, FILE_NAME).stat().st_size:  # the engine would create a new database
             raise CommandFailed(f"{snap}/{FILE_NAME} is empty{spare_hint(disk, snap)}")
-        Cleanup(disk, data_dir, wal).before_opening()
+        if deletes_leftovers:
+            Cleanup(disk, data_dir, wal, LineLog([sys.stderr], as_json=False)).before_opening()
         try:
             engine = LMDBEngine(Path(snap))
         except (UnusableDatabase, OSError) as error:

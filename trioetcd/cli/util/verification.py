@@ -420,12 +420,11 @@ def verify(
 
 def _snapshots(disk: Disk, snap: str, report: DirectoryReport) -> Iterator[Snapshot]:
     """The snapshots, newest first; a file that cannot be read is a fault."""
-    for name in sorted(disk.list(snap), reverse=True):
-        if name.endswith(".snap"):
-            try:
-                yield files.read(disk, f"{snap}/{name}")
-            except files.SnapshotBroken as error:
-                report.fault(str(error))
+    for name in reversed(files.names_in(disk, snap)):
+        try:
+            yield files.read(disk, f"{snap}/{name}")
+        except files.SnapshotBroken as error:
+            report.fault(str(error))
 
 
 def _read(

@@ -1,19 +1,18 @@
 """Notices a disk that has stopped completing writes, even while the member has nothing to write.
 
 The histograms of syncs cannot show such a disk, because they count a sync only when it returns.
-A probe sets a directory's timestamp and syncs it, so it needs no file of its own.  Only scrapes
-start probes, and nothing in the member waits for one or acts on its result.
+A probe writes to a file without a name, so it changes nothing that `tar` or `rsync` could notice.
+Only scrapes start probes, and nothing in the member waits for one or acts on its result.
 """
 
 from __future__ import annotations
 
 import errno
 import math
-import os
 import threading
 import time
 
-from trioetcd.actors.wal.disk import Disk
+from trioetcd.actors.wal.disk import RealDisk
 
 PAUSE_SECONDS = 1.0  # after a probe, so that frequent scrapes do not burden the disk
 # Other errors, such as a full disk or a missing permission, show that the file system responds.
@@ -23,7 +22,7 @@ _DISK_ERRORS = (errno.EIO, errno.EROFS)
 class DiskProbe:
     """Probes one directory, on at most one thread, which does not keep the process from exiting."""
 
-    def __init__(self, disk: Disk, directory: str) -> None:
+    def __init__(self, disk: RealDisk, directory: str) -> None:
         self._disk = disk
         self._directory = directory
         self._thread: threading.Thread | None = None
@@ -48,9 +47,11 @@ class DiskProbe:
         self._ended_at = time.monotonic()
 
     def _write(self) -> bool:
-        try:
-            os.utime(self._directory)
-            self._disk.sync_directory(self._directory)
-        except OSError as error:
-            return error.errno not in _DISK_ERRORS
+        # The other steps also reach a disk that is full, or has no unnamed files, such as NFS.
+        for step in (self._disk.write_unnamed_file, self._disk.sync_directory, self._disk.space):
+            try:
+                step(self._directory)
+            except OSError as error:
+                if error.errno in _DISK_ERRORS:
+                    return False
         return True

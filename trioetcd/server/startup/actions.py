@@ -51,7 +51,7 @@ class Situation:
 def open_storage(plan: Plan, situation: Situation) -> Storage:
     """Carry out a plan that neither waits nor refuses.  Raises StartError."""
     with as_start_error(), ExitStack() as on_failure:
-        situation.directory.cleanup.after_planning(partial(_may_install, situation), situation.log)
+        situation.directory.cleanup.after_planning(partial(_may_install, situation))
         storage = _ACTIONS[plan.action](plan, situation)
         on_failure.callback(storage.log_writer.close)
         storage.is_copy = situation.state.is_copy_of_voter

@@ -41,6 +41,7 @@ def _check_storage(settings: NodeSettings, directory: DataDirectory) -> None:
         for path in (member, directory.paths.snap):
             _try_files(disk, path)
         with creating_log(wal):
+            directory.cleanup.before_new_log()
             _try_log_directory(disk, wal)
     except DiskFull as error:
         disk.mkdir(parent := os.path.dirname(wal) or ".")
@@ -59,14 +60,13 @@ def _check_storage(settings: NodeSettings, directory: DataDirectory) -> None:
 
 def _try_files(disk: Disk, directory: str) -> None:
     """Write small files that exist together, and remove them."""
+    names = [f"{TRIAL_FILE}{number}" for number in range(SPARE_FILES)]
     try:
-        for number in range(SPARE_FILES):
-            write_file(
-                disk, f"{directory}/{TRIAL_FILE}{number}", f"{directory}/{TRIAL_FILE}", [b"\0"]
-            )
+        for name in names:
+            write_file(disk, f"{directory}/{name}", f"{directory}/{TRIAL_FILE}", [b"\0"])
     finally:
         for name in disk.list(directory):
-            if name.startswith(TRIAL_FILE):
+            if name in (TRIAL_FILE, *names):
                 disk.unlink(f"{directory}/{name}")
 
 
@@ -76,8 +76,6 @@ def _try_log_directory(disk: Disk, wal: str) -> None:
     The last one fails for a mount point or a symbolic link.
     """
     scratch = f"{wal}.tmp"
-    for name in disk.list(scratch):
-        disk.unlink(f"{scratch}/{name}")
     disk.mkdir(scratch)
     _try_files(disk, scratch)
     try:

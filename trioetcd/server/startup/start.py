@@ -221,7 +221,9 @@ async def start_node(
     if secure_urls and tls.server is None and hooks.serve_early is None and settings.has_peers:
         raise StartError(f"the peer URL {secure_urls[0]} needs certificates: give --peer-certs-dir")
     async with AsyncExitStack() as stack:
-        directory = stack.enter_context(closing(DataDirectory(settings, seams.disk, databases)))
+        directory = stack.enter_context(
+            closing(DataDirectory(settings, seams.disk, databases, log))
+        )
         storage, join_request = await _open(settings, seams, directory, log, tls, hooks)
         stack.callback(storage.close)
         directory.link_database(log, has_lost_log=bool(storage.lost))

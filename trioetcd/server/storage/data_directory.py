@@ -14,6 +14,7 @@ The small files describe the log and the database, and mean nothing without them
 from __future__ import annotations
 
 import os.path
+import re
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass
@@ -27,10 +28,10 @@ from trioetcd.actors.wal.disk import Disk, Lock, write_file
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error, describe_os_error
 from trioetcd.server.storage.cleanup import Cleanup
-from trioetcd.server.storage.leftovers import migration_of
+from trioetcd.server.storage.leftovers import DATABASE_FILES, LOG_FILES, migration_of
 from trioetcd.wire.replica_ids import is_replica_id
 from trioetcd.wire.support.crc import crc_fault
-from trioetcd.wire.support.log import Log
+from trioetcd.wire.support.log import Log, NullLog
 
 _NO_ACCESS = "cannot access data directory: "
 
@@ -74,14 +75,19 @@ class Databases:
 class DataDirectory:
     """The directory of one member, until `close`.  All methods block."""
 
-    def __init__(self, settings: NodeSettings, disk: Disk, databases: Databases) -> None:
+    def __init__(
+        self, settings: NodeSettings, disk: Disk, databases: Databases, log: Log | None = None
+    ) -> None:
         """Raises StartError if this process could not tell intact files from damaged ones."""
         if fault := crc_fault():
             raise StartError(fault)
         self.paths = Paths.of(settings)
         self.disk = disk
         self.databases = databases
-        self.cleanup = Cleanup(disk, self.paths.root, self.paths.wal, databases.are_files)
+        self._log = log or NullLog()
+        self.cleanup = Cleanup(
+            disk, self.paths.root, self.paths.wal, self._log, databases.are_files
+        )
         self._lock: Lock | None = None
         self._backend: Backend | None = None
 
@@ -181,16 +187,28 @@ class DataDirectory:
         for path in filter(self.exists, paths):
             self.disk.unlink(path)
             self.disk.sync_directory(os.path.dirname(path))
+            self._log.info("deleted a file of the member's earlier data", path=path)
 
     def delete_data(self) -> None:
-        """Delete the log, and then the database.  A crash in between leaves an incomplete log."""
-        self._delete_files(self.paths.wal)
+        """Delete the log, and then the database.  A crash in between leaves an incomplete log.
+
+        Raises:
+            StartError: a file that is not ours leaves no room for a new log; nothing is deleted.
+        """
+        wal, snap = self.paths.wal, self.paths.snap
+        names = self.disk.list(wal)
+        if others := [name for name in names if not re.fullmatch(LOG_FILES, name)]:
+            raise StartError(
+                f"trioetcd has not written {wal}/{others[0]}: move it away, because the member "
+                "needs an empty directory for its new log"
+            )
+        self.remove(*(f"{wal}/{name}" for name in names))
         if not self.is_empty():
             self._close_backend()
-            self._delete_files(self.paths.snap)
-
-    def _delete_files(self, directory: str) -> None:
-        self.remove(*(f"{directory}/{name}" for name in self.disk.list(directory)))
+            names = [name for name in self.disk.list(snap) if re.fullmatch(DATABASE_FILES, name)]
+            if self.has_unused_database():
+                names.remove(database_link.LINK_NAME)  # `link_database` sets it aside
+            self.remove(*(f"{snap}/{name}" for name in names))
 
     def record_join(self, member_id: int) -> None:
         """Record that this learner is to promote itself, unless its id says what it is.

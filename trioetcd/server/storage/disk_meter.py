@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from trioetcd.actors.backend.actor import BackendActor
-from trioetcd.actors.backend.lmdb_files import DAMAGED_SUFFIX, INCOMING_NAME, KEPT_SUFFIX
+from trioetcd.actors.backend.database_link import FILE_NAME
+from trioetcd.actors.backend.lmdb_files import DAMAGED_SUFFIX, INCOMING_NAME, is_kept_name
 from trioetcd.actors.raft.core.log import Log as RaftLog
 from trioetcd.actors.snapshot.actor import Snapshotter
 from trioetcd.actors.wal.disk import Disk, Space
@@ -154,6 +155,5 @@ class DiskMeter:
         except OSError as error:
             self._failed(error)
             return False
-        return any(
-            one == INCOMING_NAME or one.endswith((KEPT_SUFFIX, DAMAGED_SUFFIX)) for one in names
-        )
+        others = INCOMING_NAME, FILE_NAME + DAMAGED_SUFFIX
+        return any(name in others or is_kept_name(name) for name in names)

@@ -189,7 +189,7 @@ def _defragment_directory(directory: str) -> None:
 
     require_right_checksums()
     try:
-        with opened(RealDisk(), directory) as found:
+        with opened(RealDisk(), directory, deletes_leftovers=True) as found:
             found.engine.defragment()
             found.engine.swap()
     except (CommandFailed, OSError) as error:

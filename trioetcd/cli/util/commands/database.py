@@ -34,7 +34,7 @@ MIN_TTL = 1  # a store that is only read grants no leases
 def defrag(invocation: Invocation) -> None:
     """Copy the database without its free pages, and replace it by the copy."""
     invocation.no_arguments("defrag command takes no arguments")
-    with opened(invocation.disk, invocation.required("data-dir")) as found:
+    with opened(invocation.disk, invocation.required("data-dir"), deletes_leftovers=True) as found:
         log, began = LineLog([sys.stderr], as_json=False), time.monotonic()
         sizes = log_defragmenting(found.engine, found.path, log)
         try:
