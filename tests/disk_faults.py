@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ctypes
-import mmap
 import os
 import platform
 import struct
@@ -13,6 +12,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
+
+from trioetcd.wire.support import portability
 
 OS_CALLS = (
     *("open", "close", "write", "pwrite", "copy_file_range", "ftruncate", "posix_fallocate"),
@@ -71,14 +72,13 @@ class FailingCall:
 
     @contextmanager
     def installed(self) -> Iterator[None]:
-        class Map(mmap.mmap):
-            flush = self._wrapped("msync", mmap.mmap.flush)
-
         with pytest.MonkeyPatch.context() as patch:
             for name in OS_CALLS:
                 if hasattr(os, name):
                     patch.setattr(os, name, self._wrapped(name, getattr(os, name)))
-            patch.setattr(mmap, "mmap", Map)
+            patch.setattr(
+                portability, "write_back", self._wrapped("write_back", portability.write_back)
+            )
             yield
 
 
@@ -87,6 +87,7 @@ _SYSTEM_CALLS = {
     "x86_64": {"writes": (1, 18, 20, 296), "syncs": (74, 75, 26)},
     "aarch64": {"writes": (64, 68, 66, 70), "syncs": (82, 83, 227)},
 }
+_SYNC_FILE_RANGE = {"x86_64": 277, "aarch64": 84}
 CAN_FAIL_IN_KERNEL = platform.system() == "Linux" and platform.machine() in _SYSTEM_CALLS
 
 
@@ -97,10 +98,13 @@ def run_with_failing_kernel(kind: str, number: int, function: Callable[[], objec
     """
 
     def run() -> None:
-        load_number, jump_if_equal, answer = 0x20, 0x15, 0x06  # classic BPF
-        steps = [(load_number, 0, 0, 0)]
+        load, jump_if_equal, answer = 0x20, 0x15, 0x06  # classic BPF
+        steps = [(load, 0, 0, 0)]  # the number of the call
         for call in _SYSTEM_CALLS[platform.machine()][kind]:
             steps += [(jump_if_equal, 0, 1, call), (answer, 0, 0, 0x50000 | number)]
+        if kind == "syncs":  # without flags, its fourth argument, this call syncs nothing
+            steps += [(jump_if_equal, 0, 3, _SYNC_FILE_RANGE[platform.machine()]), (load, 0, 0, 40)]
+            steps += [(jump_if_equal, 1, 0, 0), (answer, 0, 0, 0x50000 | number)]
         steps.append((answer, 0, 0, 0x7FFF0000))  # allow
         code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
         program = struct.pack("HP", len(steps), ctypes.addressof(code))

@@ -6,7 +6,7 @@ for both EIO and ENOSPC. The writes and syncs inside LMDB are made to fail by th
 These errors are dropped on purpose:
 
     after another error   removing a temporary file, cutting off a torn write: the first is reported
-    not supported         fallocate, a directory's fsync, mmap, copy_file_range: there is a fallback
+    not supported         fallocate, a directory's fsync, copy_file_range: there is a fallback
     not permitted         chown by a user other than root; the sync of an unreadable directory
     no space at startup   preallocating the rest of the last segment: it grows with its records
     rotated log files     a failed rotation or compression keeps the lines where they are
@@ -342,7 +342,8 @@ class Operation(NamedTuple):
     prepare: Callable[[Path], None]
     run: Callable[[Path], object]
     state: Callable[[Path], object]  # the data, as the next process finds them
-    # Its syncs and renames in order, except LMDB's own: f(sync), d(atasync), m(sync), R(ename).
+    # Its syncs and renames in order, except LMDB's own:
+    # f(sync), d(atasync), w(rite back), R(ename).
     order: str
 
 
@@ -360,9 +361,9 @@ OPERATIONS = {
     ),
     "database: create": Operation(nothing, create_database, database_rows, "f"),
     "database: commit": Operation(create_database, commit, database_rows, "f"),
-    "database: defragment": Operation(create_database, defragment, database_rows, "fmfRRf"),
+    "database: defragment": Operation(create_database, defragment, database_rows, "fwfRRf"),
     "database: install a leader's": Operation(
-        create_database, install_received, database_rows, "fdmfRfRRf"
+        create_database, install_received, database_rows, "fdwfRfRRf"
     ),
     "database: quarantine": Operation(create_database, quarantine, damage_or_rows, "fRf"),
     "database: copy a slow snapshot": Operation(
@@ -372,9 +373,9 @@ OPERATIONS = {
         stopped_member,
         lambda root: command("defrag", f"--data-dir={root}/data"),
         member_rows,
-        "fmfRRf",
+        "fwfRRf",
     ),
-    "util snapshot restore": Operation(stopped_member, restore, restored_rows, "fffmffdfRfdRfdRf"),
+    "util snapshot restore": Operation(stopped_member, restore, restored_rows, "fffwffdfRfdRfdRf"),
     "util migrate --output": Operation(stopped_member, export, contents_of("backup"), "fdRf"),
     "util migrate --in-place": Operation(
         stopped_etcd_member, move_to_trioetcd, rows_after_moving, "fffdRffdfRffdRffRfRf"
@@ -408,7 +409,7 @@ OPERATIONS = {
     "audit log": Operation(with_file("audit"), write_audit_line, contents_of("audit"), "d"),
     "log file: compress": Operation(with_file("log"), compress_log, logged_lines, "fRf"),
 }
-LETTERS = {"fsync": "f", "fdatasync": "d", "msync": "m", "replace": "R"}
+LETTERS = {"fsync": "f", "fdatasync": "d", "write_back": "w", "replace": "R"}
 
 
 @pytest.fixture(autouse=True)
@@ -451,7 +452,7 @@ def test_each_failed_call_fails_the_operation_and_keeps_the_data(name, number, t
         operation.run(root)
     new = operation.state(root)
     order = "".join(LETTERS.get(call, "") for call in counted.calls)
-    assert re.sub("m+", "m", order) == operation.order
+    assert re.sub("w+", "w", order) == operation.order
 
     for position, call in enumerate(counted.calls):
         root, failing = copies.fresh(), FailingCall(tmp_path, position, number)
@@ -495,7 +496,7 @@ def test_errors_inside_lmdb_fail_the_operation_and_keep_the_data(run, kind, numb
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("call", ["msync", "fsync", "replace"])
+@pytest.mark.parametrize("call", ["write_back", "fsync", "replace"])
 async def test_a_member_refuses_a_failed_defragmentation_and_keeps_serving(call, tmp_path):
     database = tmp_path / "member/snap"  # the log and the identity are written in the background
     async with open_node(NodeSettings(data_dir=tmp_path)) as node, node.client() as client:
@@ -555,9 +556,15 @@ def files_that_match(pattern: str | re.Pattern[str], *folders: str) -> list[str]
 def test_only_durable_files_makes_the_raw_calls():
     durable_files, platform = "wire/support/durable_files.py", "wire/support/portability.py"
     assert files_that_match(RAW_CALL, *PACKAGES) == [durable_files, platform]
-    assert files_that_match(r"portability\.(sync_|write_at|allocate)", *PACKAGES) == [durable_files]
+    assert files_that_match(r"portability\.(sync_|write_at|write_back|allocate)", *PACKAGES) == [
+        durable_files
+    ]
 
 
-def test_storage_code_has_no_ctypes():
+def test_only_one_call_on_files_uses_ctypes():
+    """ctypes raises no errors by itself; `test_durable_files.py` shows that this call does."""
     folders = "actors", "wire/support", "trioetcd/server", "trioetcd/cli/util"
-    assert files_that_match("ctypes", *folders) == ["trioetcd/server/memory.py"]  # no files
+    assert files_that_match("ctypes", *folders) == [
+        "trioetcd/server/memory.py",  # no files
+        "wire/support/portability.py",
+    ]

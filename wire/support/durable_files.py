@@ -13,7 +13,6 @@ certificate or database that root has replaced.
 
 from __future__ import annotations
 
-import mmap
 import os
 import stat
 from collections.abc import Sequence
@@ -24,7 +23,7 @@ from typing import Self
 from trioetcd.wire.support import portability
 
 PRIVATE = 0o600
-SYNC_PART_BYTES = 8 << 20  # of a large file; other syncs wait for one part, not for the whole file
+SYNC_PART_BYTES = 1 << 20  # of a large file; other syncs wait for one part, not for the whole file
 _GROUP = 0o070
 StrPath = str | os.PathLike[str]
 
@@ -82,18 +81,16 @@ def sync_file(descriptor: int) -> None:
 
 
 def sync_large_file(descriptor: int) -> None:
-    """Like `sync_file`, in parts. The file must be open for reading and writing.
+    """Like `sync_file`, in parts.
 
     A sync waits for everything that is queued at the disk, so one fsync of a gigabyte would delay
-    the WAL's syncs by a second or more. msync(2) is the portable way to sync a part of a file.
+    the WAL's syncs by a second or more. The parts only pace the writes: the file is durable after
+    the one fsync at the end. But a part's error counts, because that fsync would not report it.
     """
-    for offset in range(0, os.fstat(descriptor).st_size - SYNC_PART_BYTES, SYNC_PART_BYTES):
-        try:
-            part = mmap.mmap(descriptor, SYNC_PART_BYTES, offset=offset)
-        except OSError:  # no shared maps here; mmap consumes no write error, so fsync reports it
-            break
-        with part:
-            part.flush()
+    offsets = range(0, os.fstat(descriptor).st_size - SYNC_PART_BYTES, SYNC_PART_BYTES)
+    if offsets and portability.can_write_back(descriptor):
+        for offset in offsets:
+            portability.write_back(descriptor, offset, SYNC_PART_BYTES)
     sync_file(descriptor)
 
 

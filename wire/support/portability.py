@@ -21,9 +21,12 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from functools import lru_cache, partial
+from functools import cache, lru_cache, partial
 from io import BufferedReader, FileIO
-from typing import BinaryIO, Protocol
+from typing import TYPE_CHECKING, BinaryIO, Protocol
+
+if TYPE_CHECKING:
+    from ctypes import CDLL
 
 if sys.platform != "win32":
     import fcntl
@@ -187,6 +190,7 @@ def suspended_seconds() -> float:
 
 # Windows lacks directory syncs and the replacing of open files.
 CAN_STORE_DATABASES = sys.platform != "win32"
+_WRITE_AND_WAIT = 1 | 2 | 4  # SYNC_FILE_RANGE_WAIT_BEFORE, _WRITE and _WAIT_AFTER
 
 
 def check_data_directory_support() -> None:
@@ -269,6 +273,43 @@ def sync_file(descriptor: int) -> None:
             if error.errno not in (*UNSUPPORTED, errno.ENOTTY):  # some network mounts lack it
                 raise
     os.fsync(descriptor)
+
+
+def write_back(descriptor: int, offset: int, size: int) -> None:
+    """Pass a part of a file to the disk, and wait for that; only if `can_write_back`.
+
+    This makes nothing durable.  `mmap.flush` would do it on every system, but holds the GIL while
+    it waits, and so stops all threads.
+    """
+    _sync_file_range(descriptor, offset, size, _WRITE_AND_WAIT)
+
+
+def can_write_back(descriptor: int) -> bool:
+    """Only Linux can, unless a sandbox forbids it.  A call without flags takes no write error."""
+    try:
+        _sync_file_range(descriptor, 0, 0, 0)
+    except (OSError, ImportError, AttributeError):  # Python may lack ctypes, or libc the function
+        return False
+    return True
+
+
+def _sync_file_range(descriptor: int, offset: int, size: int, flags: int) -> None:
+    """See sync_file_range(2), which `os` lacks.  ctypes releases the GIL during the call."""
+    if sys.platform == "linux":
+        from ctypes import c_int64, get_errno
+
+        if _c_library().sync_file_range(descriptor, c_int64(offset), c_int64(size), flags):
+            code = get_errno()
+            raise OSError(code, os.strerror(code))
+    else:
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+
+
+@cache
+def _c_library() -> CDLL:
+    from ctypes import CDLL  # slow to import, and rarely needed
+
+    return CDLL(None, use_errno=True)
 
 
 def open_directory(path: StrPath) -> int:
