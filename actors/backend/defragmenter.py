@@ -73,6 +73,8 @@ class Defragmenter:
         with self._large_writes():
             await self._executor.run(self._engine.defragment)
         is_verified = await self._verifier.verify_copy()
+        with trio.CancelScope(shield=True):  # the last commit must not go to the replaced file
+            await self._executor.run(self._engine.rename_copy)
         self._engine.swap()
         if not is_verified:
             self._verifier.scrub.hurry()

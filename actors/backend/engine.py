@@ -134,13 +134,22 @@ class Engine(Protocol):
         """Close and remove the compact copy, if there is one.  May block."""
         ...
 
+    # `swap`, `quarantine` and `adopt` rename files, and even a rename waits for a busy disk.  So a
+    # running member first calls the matching `rename_` method on the executor, after which they
+    # never block.  Reads see the old database in between, and no transaction may begin.
+
+    def rename_copy(self) -> None:
+        """Do the part of `swap` that may block.
+
+        Raises:
+            OSError: the copy could not be renamed; the database has not changed.
+        """
+        ...
+
     def swap(self) -> None:
         """Replace the database by the compact copy.  Renames files, and does not sync.
 
         Open snapshots continue to read the old file, which a later `begin` closes.
-
-        Raises:
-            OSError: the copy could not be renamed; the database has not changed.
         """
         ...
 
@@ -189,6 +198,10 @@ class Engine(Protocol):
         """Verify the whole database at once.  May block.  Raises DatabaseDamaged."""
         ...
 
+    def rename_damaged(self) -> None:
+        """Do the part of `quarantine` that may block."""
+        ...
+
     def quarantine(self) -> None:
         """Give up the database for good, and let an empty one stand in for it until `adopt`.
 
@@ -229,10 +242,14 @@ class Engine(Protocol):
         ...
 
     def prepare(self, index: int) -> bool:
-        """Do the part of `adopt` that may block.
+        """Check and open the database kept for an index, and rename nothing.  May block.
 
         Returns False if nothing is kept for the index.
         """
+        ...
+
+    def rename_kept(self, index: int) -> None:
+        """After `prepare`, do the rest of `adopt` that may block."""
         ...
 
     def adopt(self, index: int) -> bool:
@@ -376,6 +393,9 @@ class MemoryEngine:
     def discard_copy(self) -> None:
         pass
 
+    def rename_copy(self) -> None:
+        pass
+
     def swap(self) -> None:
         pass
 
@@ -409,6 +429,9 @@ class MemoryEngine:
         with naming(self.name):
             compare(found, self._checksums.sums)
 
+    def rename_damaged(self) -> None:
+        pass
+
     def quarantine(self) -> None:
         self._become(MemoryEngine())
         self.damage = f"{self.name} is damaged and was quarantined"
@@ -430,6 +453,9 @@ class MemoryEngine:
 
     def prepare(self, index: int) -> bool:
         return index in self._kept
+
+    def rename_kept(self, index: int) -> None:
+        pass
 
     def adopt(self, index: int) -> bool:
         kept = self._kept.pop(index, None)

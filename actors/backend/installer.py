@@ -34,6 +34,8 @@ class Installer:
 
     async def quarantine(self) -> None:
         if self._state.health is DatabaseHealth.DAMAGED:
+            with trio.CancelScope(shield=True):
+                await self._executor.run(self._engine.rename_damaged)
             self._engine.quarantine()
             self._backend.reload()
             # This syncs the rename, and closes the file: deleting it must free its space.
@@ -54,6 +56,8 @@ class Installer:
                     await run(received.close)
         is_prepared = await self._open_with_room(engine.prepare, index)
         invariant(is_prepared, "a received snapshot is still there")
+        with trio.CancelScope(shield=True):  # the last commit must not go to the replaced file
+            await run(engine.rename_kept, index)
         engine.adopt(index)
         self._backend.reload()
         restore()

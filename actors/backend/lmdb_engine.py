@@ -100,6 +100,7 @@ class LMDBEngine:
         self._defragmented = directory / (name + ".defrag")
         self._copy = directory / COPY_NAME
         self._next: OpenDatabase | None = None  # the database that will replace this one
+        self._successor: OpenDatabase | None = None  # replaces it on disk, but not yet for reads
         self._is_renamed = fsync  # the name is not durable yet; at first this is not known
         self._fsync = fsync
         self._log = log or NullLog()
@@ -354,17 +355,22 @@ class LMDBEngine:
             opened.close()
             remove(self._defragmented)
 
-    def swap(self) -> None:
-        assert self._next is not None
-        opened, self._next = self._next, None
+    def rename_copy(self) -> None:
         try:
-            self._replace(self._defragmented, opened)
+            self._rename_next(self._defragmented)
         except OSError:
             remove(self._defragmented)
             raise
 
-    def _replace(self, path: Path, opened: OpenDatabase) -> None:
-        """Replace this database by another, without waiting for the disk."""
+    def swap(self) -> None:
+        if self._successor is None:
+            self.rename_copy()
+        self._switch_to_successor()
+
+    def _rename_next(self, path: Path) -> None:
+        """Give the next database, which is at `path`, the name of this one."""
+        assert self._next is not None
+        opened, self._next = self._next, None
         try:
             # The table of readers goes first: LMDB resets it on opening, so it fits either file.
             replace_file(lock_of(path), lock_of(self._path))
@@ -375,11 +381,11 @@ class LMDBEngine:
             self._retire(opened)
             database_link.follow(path, None if self.damage else self._path, self._log)
             raise
-        self._switch_to(opened)
-        self.damage = ""
+        self._successor, self._is_renamed = opened, True
 
-    def _switch_to(self, opened: OpenDatabase) -> None:
-        self._is_renamed = True
+    def _switch_to_successor(self, damage: str = "") -> None:
+        assert self._successor is not None
+        opened, self._successor, self.damage = self._successor, None, damage
         self._read.abort()
         old = self._opened
         self._use(opened)
@@ -414,7 +420,7 @@ class LMDBEngine:
         with naming(self._path):
             checksums.compare(check_open_file(self._opened.file), self._checksums.sums)
 
-    def quarantine(self) -> None:
+    def rename_damaged(self) -> None:
         if self._path.exists():
             # Deleting the damaged file has to free its space.
             database_link.follow(self._path, None, self._log)
@@ -424,8 +430,14 @@ class LMDBEngine:
                 self._log.info(
                     "replaced an earlier damaged database", path=str(self._quarantine_path)
                 )
-        self._switch_to(self._open_stand_in())
-        self.damage = f"{self._path} is damaged: it was moved to {self._quarantine_path}"
+        self._successor, self._is_renamed = self._open_stand_in(), True
+
+    def quarantine(self) -> None:
+        if self._successor is None:
+            self.rename_damaged()
+        self._switch_to_successor(
+            f"{self._path} is damaged: it was moved to {self._quarantine_path}"
+        )
 
     # -- Snapshots
 
@@ -498,13 +510,16 @@ class LMDBEngine:
         self._next = self._open_replacement(kept, self._kept.check(index))
         return True
 
-    def adopt(self, index: int) -> bool:
-        if self._next is None and not self.prepare(index):
-            return False
-        assert self._next is not None
-        opened, self._next = self._next, None
-        self._replace(self._kept.path(index), opened)
+    def rename_kept(self, index: int) -> None:
+        self._rename_next(self._kept.path(index))
         database_link.replace_spare(self._path.parent, self._log)
+
+    def adopt(self, index: int) -> bool:
+        if self._successor is None:
+            if self._next is None and not self.prepare(index):
+                return False
+            self.rename_kept(index)
+        self._switch_to_successor()
         return True
 
     def close(self) -> None:
@@ -515,10 +530,10 @@ class LMDBEngine:
         self.abort()
         self._read.abort()
         with ExitStack() as files:  # all are closed, even if the sync or one of them fails
-            for closeable in (self._opened, self._next, *self._retired):
+            for closeable in (self._opened, self._next, self._successor, *self._retired):
                 if closeable is not None:
                     files.callback(closeable.close)
-            self._next, self._retired = None, []
+            self._next, self._successor, self._retired = None, None, []
             self.sync_swap()
 
 

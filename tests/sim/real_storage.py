@@ -195,13 +195,13 @@ class MountedLMDB(LMDBEngine):
         self._mount.sync()
         super().defragment()
 
-    def swap(self) -> None:
+    def rename_copy(self) -> None:
         self._mount.touch()
-        super().swap()
+        super().rename_copy()
 
-    def quarantine(self) -> None:
+    def rename_damaged(self) -> None:
         self._mount.touch()
-        super().quarantine()
+        super().rename_damaged()
 
     def receive(self, durable_index: int, *, is_rebuilt: bool = False) -> LMDBEngine:
         self._mount.touch()
@@ -215,6 +215,6 @@ class MountedLMDB(LMDBEngine):
             raise
         super().keep(received, index)
 
-    def adopt(self, index: int) -> bool:
+    def rename_kept(self, index: int) -> None:
         self._mount.touch()
-        return super().adopt(index)
+        super().rename_kept(index)
