@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Protocol
 
 import lmdb
@@ -118,7 +119,7 @@ def open_environment(path: Path, map_bytes: int, sums: Sums | None, *, fsync: bo
             )
         try:
             databases = {name: environment.open_db(name.encode()) for name in TREES}
-            file = os.open(path, os.O_RDWR)
+            file = portability.open_without_access_times(path, os.O_RDWR)
         except (lmdb.Error, OSError):
             environment.close()
             raise
@@ -134,19 +135,17 @@ def open_environment(path: Path, map_bytes: int, sums: Sums | None, *, fsync: bo
 def _name_for_lmdb(path: Path) -> Iterator[Path]:
     """The name under which to open a database; LMDB puts its table of readers next to it.
 
-    A copy-on-write file system needs new space whenever that table changes, and answers with
-    SIGBUS if it has none.  There the name is a link in shared memory, if that is available.  No
-    other process needs the table, because the data directory is locked.
+    The event loop writes to that table, through memory, whenever a read transaction begins or ends.
+    In a file, such a write can wait for the journal of a busy disk, and a full copy-on-write file
+    system answers it with SIGBUS.  So the name is a link in shared memory, if that is available.
+    No other process needs the table, because the data directory is locked.
     """
     with ExitStack() as cleanup:
-        if portability.is_copy_on_write(path.parent):
-            from tempfile import TemporaryDirectory  # slow to import, and rarely needed
-
-            with suppress(OSError):
-                directory = Path(cleanup.enter_context(TemporaryDirectory(dir=SHARED_MEMORY)))
-                allocate(directory / "db-lock", LOCK_BYTES)
-                (directory / "db").symlink_to(path.absolute())
-                path = directory / "db"
+        with suppress(OSError):
+            directory = Path(cleanup.enter_context(TemporaryDirectory(dir=SHARED_MEMORY)))
+            allocate(directory / "db-lock", LOCK_BYTES)
+            (directory / "db").symlink_to(path.absolute())
+            path = directory / "db"
         yield path
 
 

@@ -206,6 +206,17 @@ def open_file(path: StrPath, flags: int, mode: int = 0o600) -> int:
     return os.open(path, flags | getattr(os, "O_BINARY", 0), mode)
 
 
+def open_without_access_times(path: StrPath, flags: int) -> int:
+    """Like `open_file`, but a read of cached pages never waits for the disk to record its time.
+
+    Only Linux can do that, and only for the file's owner.
+    """
+    try:
+        return open_file(path, flags | getattr(os, "O_NOATIME", 0))
+    except PermissionError:
+        return open_file(path, flags)
+
+
 def open_unnamed_file(directory: StrPath) -> int:
     """Create a file that never has a name, so that the directory stays as it is; only Linux can."""
     if sys.platform == "linux" and hasattr(os, "O_TMPFILE"):
