@@ -30,6 +30,7 @@ from trioetcd.actors.backend.buckets import ALL
 from trioetcd.actors.backend.checksums import Checksums, Sums, verified
 from trioetcd.actors.backend.engine import Row
 from trioetcd.actors.backend.errors import damaged, naming
+from trioetcd.actors.backend.lmdb_files import lock_of
 from trioetcd.actors.backend.lmdb_format import META_PAGES, TREES
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.support import durable_files, portability
@@ -37,6 +38,7 @@ from trioetcd.wire.support import durable_files, portability
 LIB_VERSION = 0  # LMDB 0.9; py-lmdb 3 also includes 1.0, and neither reads the other's files
 MAX_READERS = 64  # snapshots that are streamed at the same time, and the member's own reads
 LOCK_BYTES = 8192  # of the table of readers: enough for MAX_READERS
+LOCK_MAGIC_BYTES = 4  # with which that table begins
 SHARED_MEMORY = "/dev/shm"
 MIN_MAP_GROWTH_BYTES = 16 << 20  # of a map; a smaller step could not hold one commit
 NO_ADDRESS_SPACE = (
@@ -60,6 +62,7 @@ class OpenDatabase:
     checksums: Checksums
     is_replaced: bool = False  # whether this is not the member's current database
     snapshots: dict[LMDBSnapshot, None] = field(default_factory=dict)
+    guard: ExitStack = field(default_factory=ExitStack)  # see `_keeping_others_out`
 
     def size(self) -> int:
         return (int(self.environment.info()["last_pgno"]) + 1) * self.page_bytes
@@ -82,8 +85,9 @@ class OpenDatabase:
 
     def close(self) -> None:
         """Close the file.  Blocks if it has no name, because the disk space is freed then."""
-        self.environment.close()
-        os.close(self.file)
+        with self.guard:
+            self.environment.close()
+            os.close(self.file)
 
 
 def open_environment(path: Path, map_bytes: int, sums: Sums | None, *, fsync: bool) -> OpenDatabase:
@@ -104,8 +108,10 @@ def open_environment(path: Path, map_bytes: int, sums: Sums | None, *, fsync: bo
     ):  # half is for other uses
         map_bytes = max(map_bytes // 2, least)
     try:
-        allocate(path.with_name(path.name + "-lock"), LOCK_BYTES)
-        with _name_for_lmdb(path) as name:
+        allocate(lock_of(path), LOCK_BYTES)
+        with _name_for_lmdb(path) as name, ExitStack() as on_failure:
+            if name != path:
+                on_failure.enter_context(_keeping_others_out(path))
             environment = lmdb.open(
                 str(name),
                 subdir=False,
@@ -117,18 +123,21 @@ def open_environment(path: Path, map_bytes: int, sums: Sums | None, *, fsync: bo
                 mode=0o600,
                 lib_version=LIB_VERSION,
             )
-        try:
-            databases = {name: environment.open_db(name.encode()) for name in TREES}
-            file = portability.open_without_access_times(path, os.O_RDWR)
-        except (lmdb.Error, OSError):
-            environment.close()
-            raise
+            try:
+                databases = {tree: environment.open_db(tree.encode()) for tree in TREES}
+                file = portability.open_without_access_times(path, os.O_RDWR)
+            except (lmdb.Error, OSError):
+                environment.close()
+                raise
+            guard = on_failure.pop_all()
     except lmdb.MemoryError as error:
         raise OSError(f"cannot open {path}: {NO_ADDRESS_SPACE}") from error
     except (lmdb.Error, OSError) as error:
         raise OSError(f"cannot open {path}: {error}") from error
     page_bytes = environment.stat()["psize"]
-    return OpenDatabase(environment, databases, file, map_bytes, page_bytes, Checksums(sums))
+    return OpenDatabase(
+        environment, databases, file, map_bytes, page_bytes, Checksums(sums), guard=guard
+    )
 
 
 @contextmanager
@@ -138,7 +147,7 @@ def _name_for_lmdb(path: Path) -> Iterator[Path]:
     The event loop writes to that table, through memory, whenever a read transaction begins or ends.
     In a file, such a write can wait for the journal of a busy disk, and a full copy-on-write file
     system answers it with SIGBUS.  So the name is a link in shared memory, if that is available.
-    No other process needs the table, because the data directory is locked.
+    No other member or command needs the table, because the data directory is locked.
     """
     with ExitStack() as cleanup:
         with suppress(OSError):
@@ -147,6 +156,24 @@ def _name_for_lmdb(path: Path) -> Iterator[Path]:
             (directory / "db").symlink_to(path.absolute())
             path = directory / "db"
         yield path
+
+
+@contextmanager
+def _keeping_others_out(path: Path) -> Iterator[None]:
+    """Make LMDB's own tools refuse the database, whose pages they would see change as they read.
+
+    They use the table of readers next to the file.  While it is locked, they do not set it up anew,
+    and without its magic number they reject it.
+    """
+    descriptor = portability.open_file(lock_of(path), os.O_RDWR)
+    try:
+        portability.share_first_byte(descriptor)
+        if any(portability.read_at(descriptor, LOCK_MAGIC_BYTES, 0)):
+            with suppress(OSError):  # a full copy-on-write disk must not keep a member down
+                durable_files.write_all(descriptor, bytes(LOCK_MAGIC_BYTES), 0)
+        yield
+    finally:
+        os.close(descriptor)
 
 
 def allocate(path: Path, size: int) -> None:

@@ -339,6 +339,12 @@ def lock_file(descriptor: int) -> None:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
+def share_first_byte(descriptor: int) -> None:
+    """Take a shared record lock on a file's first byte, until the process closes the file."""
+    if sys.platform != "win32":
+        fcntl.lockf(descriptor, fcntl.LOCK_SH, 1)
+
+
 def unlock_file(descriptor: int) -> None:
     if sys.platform != "win32":
         fcntl.flock(descriptor, fcntl.LOCK_UN)

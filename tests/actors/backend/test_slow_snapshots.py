@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import os
+import subprocess
 import sys
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import asynccontextmanager, closing, nullcontext
 from pathlib import Path
 
 import pytest
@@ -307,7 +308,25 @@ os.kill(os.getpid(), 9)
 
 
 @pytest.mark.slow
-async def test_the_reader_of_a_killed_process_keeps_no_pages(tmp_path: Path, autojump_clock):
+@pytest.mark.skipif(not os.access(lmdb_environment.SHARED_MEMORY, os.W_OK), reason="needs Linux")
+def test_no_other_process_reads_a_database_whose_readers_are_in_shared_memory(tmp_path: Path):
+    def other_process() -> subprocess.CompletedProcess[bytes]:
+        command = [sys.executable, "-c", KILLED_READER, str(tmp_path / "db.lmdb")]
+        return subprocess.run(command, capture_output=True, check=False)
+
+    LMDBEngine(tmp_path, fsync=False).close()
+    assert other_process().stdout == b"reads\n"  # which leaves a valid table, as old releases do
+    with closing(LMDBEngine(tmp_path, fsync=False)) as engine:
+        assert b"MDB_INVALID" in other_process().stderr
+        engine.defragment()
+        engine.swap()
+        assert b"MDB_INVALID" in other_process().stderr
+    assert other_process().stdout == b"reads\n"
+
+
+@pytest.mark.slow
+async def test_the_reader_of_a_killed_process_keeps_no_pages(tmp_path, monkeypatch, autojump_clock):
+    monkeypatch.setattr(lmdb_environment, "SHARED_MEMORY", str(tmp_path / "missing"))
     engine = LMDBEngine(tmp_path, fsync=False)
     async with running(engine) as handle:
         await overwrite(handle, 0)
