@@ -166,7 +166,8 @@ def test_the_check_before_joining_deletes_only_its_own_files(tmp_path):
     with closing(situation.directory):
         with pytest.raises(StartError, match=r"has not written .*notes: move .*log\.tmp away"):
             check_can_start(situation, seams=None)
-        (tmp_path / "log.tmp/notes").unlink()
+        (tmp_path / "log.tmp").rename(tmp_path / "elsewhere")
+        create(tmp_path, "log.tmp/probe.tmp7")
         check_can_start(situation, seams=None)
     assert all(path.exists() for path in foreign)
     assert not (tmp_path / "log.tmp").exists()
@@ -184,7 +185,7 @@ async def test_a_member_that_begins_again_deletes_only_its_own_data(tmp_path):
         with pytest.raises(StartError, match="log/notes: move it away"):
             directory.delete_data()
         assert all(path.exists() for path in ours)
-        (tmp_path / "log/notes").unlink()
+        (tmp_path / "log/notes").rename(tmp_path / "notes")
         directory.delete_data()
     assert set(snap.iterdir()) == others
     assert {fields["path"] for _, _, fields in log.lines} == set(map(str, ours))
