@@ -1,9 +1,10 @@
 """Finds out whether the watches of a session's endpoints are reliable.
 
-A reliable watch responds to a progress request, and only after all earlier events.  It also has the
-deletions of the revision at which the store was compacted.  trioetcd does both, whichever version
-it reports, and etcd does from 3.4.34 and 3.5.16 on.  etcd's gRPC proxy ignores progress requests.
-Source: etcd's pull requests 17566, 17612 and 18474.
+A reliable watch responds to a progress request, and only after all earlier events.  Its server also
+keeps the deletions of the revision at which it compacts, even if it restarts meanwhile.  trioetcd
+does both, whichever version it reports, and etcd does from 3.4.36 and 3.5.18 on.  etcd's gRPC proxy
+ignores progress requests.  For what an earlier server has dropped, see `compacted_revision.py`.
+Source: etcd's pull requests 17566, 17612, 18474, 19249 and 19251.
 """
 
 from __future__ import annotations
@@ -80,4 +81,4 @@ def _is_recent(release: str) -> bool:
         version = parse_version(release)
     except ValueError:  # a new cluster's version is "not_decided"
         return False
-    return version >= (3, 5, 16) or (3, 4, 34) <= version < (3, 5, 0)
+    return version >= (3, 5, 18) or (3, 4, 36) <= version < (3, 5, 0)
