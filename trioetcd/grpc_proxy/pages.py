@@ -3,6 +3,7 @@
     /health, /proxy/health  whether a linearizable read through the proxy succeeds
     /metrics                the metrics of the member that the proxy uses
     /proxy/metrics          the proxy's own metrics
+    /debug/compacted        that endpoint of the member, for keys in the proxy's namespace
 
 Source: etcd server/proxy/grpcproxy (health.go, metrics.go).
 """
@@ -11,9 +12,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Awaitable, Callable, Iterator
+from urllib.parse import parse_qsl
 
 import trio
 
+from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.grpc_proxy.upstream import Upstream
 from trioetcd.grpc_proxy.watches.feeds import Feeds
 from trioetcd.server.api.observe.interceptors import HandlingTimes
@@ -23,13 +26,17 @@ from trioetcd.wire.errors import DeadlineExceeded, EtcdError, PermissionDenied, 
 from trioetcd.wire.grpc.health_probe import HAS_LEADER
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse, not_found
+from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import Address
 from trioetcd.wire.pb import etcdserverpb as pb
 
 HEALTH_SECONDS = 1.0  # for the read of a health check; etcd's value
+_RANGE = "/etcdserverpb.KV/Range"
 
 MemberMetrics = Callable[[Address], Awaitable[HTTPResponse]]
 """Fetches a member's /metrics, or returns the reason why it cannot."""
+MemberPage = Callable[[Address, str, Headers], Awaitable[HTTPResponse]]
+"""The same for any path with its query, and with header fields."""
 
 
 class Pages:
@@ -55,6 +62,20 @@ class Pages:
     async def handle(self, request: HTTPRequest) -> HTTPResponse:
         return await self.routes.get(request.path, not_found)(request)
 
+    async def compacted(self, member_page: MemberPage, request: HTTPRequest) -> HTTPResponse:
+        """The member checks the caller's token, as it does for a call."""
+        query = dict(parse_qsl(request.query, keep_blank_values=True))
+        try:
+            key, end = bytes.fromhex(query["key"]), bytes.fromhex(query["end"])
+        except (KeyError, ValueError):
+            return HTTPResponse(400, b"give ?key=HEX&end=HEX\n")
+        asked = pb.RangeRequest(key=key or b"\0", range_end=end).SerializeToString()
+        keys = pb.RangeRequest.FromString(with_prefix(self._namespace, _RANGE, asked))
+        target = f"/debug/compacted?key={keys.key.hex()}&end={keys.range_end.hex()}"
+        token = request.header(b"authorization")
+        headers = ((b"authorization", token),) if token else ()
+        return await member_page(self._upstream.current.channel.address, target, headers)
+
     async def _health(self, request: HTTPRequest) -> HTTPResponse:
         if request.method != "GET":
             return HTTPResponse(405, b"Method Not Allowed\n", [(b"allow", b"GET")])
@@ -68,7 +89,7 @@ class Pages:
         request = pb.RangeRequest(key=self._namespace + b"a", count_only=True).SerializeToString()
         try:
             with trio.fail_after(HEALTH_SECONDS):
-                await self._upstream.call("/etcdserverpb.KV/Range", request, HAS_LEADER)
+                await self._upstream.call(_RANGE, request, HAS_LEADER)
         except (UserEmpty, PermissionDenied):
             pass  # the cluster works, and the proxy has no credentials
         except EtcdError as error:

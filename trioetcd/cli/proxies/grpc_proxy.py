@@ -32,13 +32,14 @@ from trioetcd.server.metrics.families import CONTENT_TYPE
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.http import HTTPResponse
 from trioetcd.wire.http1.proxy import with_proxy
+from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.http2.limits import MAX_STREAMS, KeepAlive
 from trioetcd.wire.net.network import Address, Network, RealNetwork
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.portability import raise_descriptor_limit
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
 
-METRICS_SECONDS = 10.0  # for a member's /metrics
+PAGE_SECONDS = 10.0  # for an HTTP endpoint of a member
 _SIGNALS = signal.SIGINT, signal.SIGTERM
 
 
@@ -67,6 +68,8 @@ async def _serve(parsed: Parsed, network: Network, log: Log) -> None:
     settings = _settings(parsed, [remote.address for remote in remotes])
     metrics = partial(_member_metrics, network, client_tls)
     async with open_proxy(settings, network, client_tls, metrics, random.Random(), log) as proxy:
+        member_page = partial(_member_page, network, client_tls)
+        proxy.pages.routes["/debug/compacted"] = partial(proxy.pages.compacted, member_page)
         if parsed.is_on("enable-pprof"):
             proxy.pages.routes["/debug/profile"] = ProfilePage(ThreadExecutor(1), Sampler)
         if url := parsed.text("metrics-addr"):
@@ -159,11 +162,17 @@ def _self_signed(parsed: Parsed, address: Address) -> tuple[str, str]:
 
 
 async def _member_metrics(network: Network, tls: ClientTLS, address: Address) -> HTTPResponse:
+    return await _member_page(network, tls, address, "/metrics", ())
+
+
+async def _member_page(
+    network: Network, tls: ClientTLS, address: Address, target: str, headers: Headers
+) -> HTTPResponse:
     failures = OSError, h11.ProtocolError, trio.BrokenResourceError, trio.TooSlowError
     try:
-        with trio.fail_after(METRICS_SECONDS):
-            page = await get_page(network, address, tls, "/metrics", [])
+        with trio.fail_after(PAGE_SECONDS):
+            page = await get_page(network, address, tls, target, headers)
     except failures as error:
-        text = f"cannot get the metrics of {address}: {str(error) or 'timed out'}\n"
+        text = f"cannot get {target} of {address}: {str(error) or 'timed out'}\n"
         return HTTPResponse(500, text.encode())
     return HTTPResponse(page.status, page.body, [(b"content-type", CONTENT_TYPE)])

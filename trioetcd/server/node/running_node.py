@@ -406,6 +406,7 @@ def _add_lazy_endpoints(
     pages.add("/debug/backup-histories", made_late(backup_histories))
     pages.add("/debug/changes", made_late(lambda: key_pages().changes))
     pages.add("/debug/clients", made_late(clients))
+    pages.add("/debug/compacted", made_late(lambda: key_pages().compacted))
     pages.add("/debug/lease-holders", made_late(lease_holders))
     pages.add("/debug/history", parts.old_revisions.page)
     pages.add("/debug/reused-leases", made_late(reused_leases))

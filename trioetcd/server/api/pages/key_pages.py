@@ -2,6 +2,7 @@
 
 /debug/usage?key=&end=             what the keys of a range take, for `ctl du`
 /debug/changes?key=&first=&last=   when and by whom a key was changed, for `ctl history --who`
+/debug/compacted?key=&end=         what the compacted revision has changed, for `ctl export --since`
 """
 
 from __future__ import annotations
@@ -19,8 +20,11 @@ import trio
 from trioetcd.actors.apply.authors import Authors
 from trioetcd.actors.auth.tokens import Principal
 from trioetcd.actors.backend.errors import DatabaseDamaged
+from trioetcd.actors.mvcc.change_feed import Event
 from trioetcd.actors.mvcc.ranges import bounds
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
+from trioetcd.actors.mvcc.rows import NEVER_COMPACTED
+from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.mvcc.usage import KeyUsage
 from trioetcd.actors.mvcc.usage_scan import Place, read_slice
@@ -29,7 +33,7 @@ from trioetcd.server.api.pages.endpoints import AWAITS_AUTH
 from trioetcd.server.api.pipeline.admission import Gate
 from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.server.api.pipeline.permissions import Permissions
-from trioetcd.server.api.pipeline.sliced_work import run_slice
+from trioetcd.server.api.pipeline.sliced_work import in_turns, run_slice
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 
@@ -37,7 +41,9 @@ CATCH_UP_SECONDS = 1.0  # after which a member without a quorum responds from it
 PAUSE_SECONDS = 0.001  # after each slice of a scan, so that most requests meet none
 PAGE_SLICES, PAGE_BYTES = 250, 1 << 20  # of one response about usage
 MAX_CHANGES = 500  # in one response about changes
+SLICE_CHANGES = 1000  # of the compacted revision, in one step
 
+_SIDES = "inside", "outside"
 _TEXT = [(b"content-type", b"text/plain; charset=utf-8"), (b"x-content-type-options", b"nosniff")]
 
 
@@ -134,6 +140,43 @@ class KeyPages:
             is_shown = author.user in ("", caller.username) or self.permissions.auth.is_root(caller)
             change |= {"user": author.user if is_shown else None, "ended_lease": author.ended_lease}
         return change
+
+    async def compacted(self, request: HTTPRequest) -> HTTPResponse:
+        """The compacted revision, and whether it has a change `inside` and `outside` of a range."""
+        query = dict(parse_qsl(request.query, keep_blank_values=True))
+        try:
+            key, end = bytes.fromhex(query["key"]), bytes.fromhex(query["end"])
+            await self._admit(request, key, end)
+            revision, client = self.store.compact_revision, self.clients.of(context_of(request))
+            sides = await in_turns(self._sides_changed(revision, *bounds(key, end)), client)
+        except (KeyError, ValueError):
+            return HTTPResponse(400, b"give ?key=HEX&end=HEX\n", list(_TEXT))
+        except _Refused as refusal:
+            return refusal.response
+        body = json.dumps({"revision": revision, **{side: side in sides for side in _SIDES}})
+        return HTTPResponse(200, f"{body}\n".encode(), [(b"content-type", b"application/json")])
+
+    def _sides_changed(self, revision: int, start: bytes, stop: bytes | None) -> Slices[set[str]]:
+        """Those of `_SIDES` on which the compacted revision has a change.  Raises _Refused."""
+        sides, sub = set(), 0
+        while changes := self._compacted_changes(revision, sub):
+            for change in changes:
+                is_inside = start <= change.key and (stop is None or change.key < stop)
+                sides.add("inside" if is_inside else "outside")
+            sub = changes[-1].sub + 1
+            yield
+        return sides
+
+    def _compacted_changes(self, revision: int, sub: int) -> list[Event]:
+        self._require_whole()
+        if revision != self.store.compact_revision:
+            raise _Refused(HTTPStatus.CONFLICT, "the store was compacted again")
+        if revision == NEVER_COMPACTED:
+            return []
+        try:
+            return self.store.events(revision, revision, SLICE_CHANGES, sub)
+        except DatabaseDamaged as error:
+            raise _Refused(HTTPStatus.SERVICE_UNAVAILABLE, self.gate.unreadable_row()) from error
 
     async def _admit(self, request: HTTPRequest, key: bytes, end: bytes) -> Principal:
         """Catch up with the cluster, and return the caller.  Raises _Refused."""
