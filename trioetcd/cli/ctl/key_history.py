@@ -76,11 +76,28 @@ class KeyHistory:
             return low
         return await _bisect(low + 1, high, is_readable)
 
-    async def _span(self, first: int, last: int) -> tuple[list[Version], int, int]:
-        """The version that a compaction has kept, if any, and the revisions of the later ones."""
+    async def compacted_without_key(self, first: int = 0, last: int = 0) -> int | None:
+        """The compacted revision, if it is between `first` and `last`, and the key is absent there.
+
+        The key may have been deleted at that revision.
+        """
+        present = await self._present()
+        before = max(first - 1, 1)
+        compacted = await self.first_readable(before, present)
+        if before < compacted <= (last or present) and not await self._at(
+            compacted, keys_only=True
+        ):
+            return compacted
+        return None
+
+    async def _present(self) -> int:
         client = await self.session.client()
         with self.session.limit():
-            present = (await client.range(self.key, b"", keys_only=True)).revision
+            return (await client.range(self.key, b"", keys_only=True)).revision
+
+    async def _span(self, first: int, last: int) -> tuple[list[Version], int, int]:
+        """The version that a compaction has kept, if any, and the revisions of the later ones."""
+        present = await self._present()
         start, end = first or 1, min(last or present, present)
         readable = await self.first_readable(start, present)
         if readable == start:

@@ -47,7 +47,7 @@ class Replay:
     last: int
     ends_with_change: bool = False  # `last` is known to have changed one of the keys
     needs_puts: bool = True  # if not, reliable watches leave them out
-    # Fail if the store is compacted at `first`, and may have dropped that revision's deletions.
+    # Fail if the store is compacted at `first`, and its server may drop that revision's deletions.
     needs_all_deletions: bool = False
 
     async def events(self) -> AsyncGenerator[Event, None]:
@@ -55,7 +55,7 @@ class Replay:
         async with aclosing(self._batches()) as batches:
             async for batch in batches:
                 for event in batch.events:
-                    if event.revision <= self.last and self._has(event.key):
+                    if event.revision <= self.last and is_in_range(event.key, self.key, self.end):
                         yield event
 
     async def narrowed_last(self) -> int:
@@ -65,9 +65,6 @@ class Replay:
         """
         found = None if await has_reliable_watches(self.session) else await self._last_change()
         return self.last if found is None else found
-
-    def _has(self, key: bytes) -> bool:
-        return key == self.key or (key > self.key and (self.end == ALL or key < self.end))
 
     async def _batches(self) -> AsyncGenerator[Batch, None]:
         endpoints = (await self.session.client())._endpoints
@@ -181,6 +178,11 @@ class Replay:
         async with long_work(self.session, WORK):
             found = await client.call("/etcdserverpb.KV/Txn", request, etcdserverpb.TxnResponse)
         return [one.response_range.count for one in found.responses]
+
+
+def is_in_range(key: bytes, start: bytes, end: bytes) -> bool:
+    """Whether a request with the key `start` and the range end `end` includes `key`."""
+    return key == start or (key > start and (end == ALL or key < end))
 
 
 def _last_write(page: Listing) -> int:

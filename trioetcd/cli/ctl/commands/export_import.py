@@ -40,6 +40,7 @@ from trioetcd.cli.ctl.commands.import_notes import (
 )
 from trioetcd.cli.ctl.commands.import_record import ImportRecord
 from trioetcd.cli.ctl.commands.keys import encoded
+from trioetcd.cli.ctl.compacted_revision import Changed, changed_at
 from trioetcd.cli.ctl.key_history import KeyHistory
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.ctl.replay import Replay
@@ -119,9 +120,13 @@ async def _changes(
     left = _TTLs(session, await session.client())
     if since < revision:
         start, end = prefix_range(prefix)
-        replay = Replay(session, start, end, since + 1, revision, needs_all_deletions=True)
+        history, first = KeyHistory(session, start), since + 1
+        replay = Replay(session, start, end, first, revision, needs_all_deletions=True)
+        may_lack_deletion = await history.first_readable(since, first) == first
         try:
             async for event in replay.events():
+                if event.revision == first:
+                    may_lack_deletion = False
                 if not is_note(event.key):
                     last.pop(event.key, None)
                     last[event.key] = (
@@ -130,13 +135,27 @@ async def _changes(
                         else await _exported(event.kv, left)
                     )
         except Compacted as error:
-            compacted = await KeyHistory(session, start).first_readable(since, revision)
+            compacted = await history.first_readable(since, revision)
             raise CommandFailed(
                 f"cannot export the changes after revision {since}, because the history is "
                 f"compacted up to revision {compacted}; run a full export, without --since"
             ) from error
+        if may_lack_deletion:
+            await _require_change_elsewhere(session, start, end, first)
     for item in last.values():
         yield item
+
+
+async def _require_change_elsewhere(
+    session: Session, start: bytes, end: bytes, compacted: int
+) -> None:
+    """Raise CommandFailed unless the compacted revision has changed only keys of other ranges."""
+    if await changed_at(session, start, end, compacted) is not Changed.OUTSIDE:
+        raise CommandFailed(
+            f"cannot export the changes after revision {compacted - 1}, because the history is "
+            f"compacted up to revision {compacted}, and a deletion at that revision may be "
+            "missing; run a full export, without --since"
+        )
 
 
 class _TTLs:

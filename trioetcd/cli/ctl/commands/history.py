@@ -10,6 +10,7 @@ from typing import Any
 from trioetcd.cli.ctl.attribution import Attribution, attributions
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
+from trioetcd.cli.ctl.compacted_revision import Changed, changed_at
 from trioetcd.cli.ctl.key_history import KeyHistory, Version
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.ctl.output.go_json import kv_json
@@ -53,6 +54,7 @@ async def history(invocation: Invocation) -> None:
         session.show(own_answer(text, lambda: [_version_json(one) for one in found]))
         if not found:
             _explain_no_versions(invocation, key)
+        await _explain_missing_deletion(invocation, key, found)
         return
     told = await attributions(session, key, [one.revision for one in found])
     by_revision = {one.revision: (one, told[one.revision]) for one in found}
@@ -70,6 +72,8 @@ async def history(invocation: Invocation) -> None:
     )
     if not changes:
         _explain_no_versions(invocation, key)
+    if not parsed.text("history"):
+        await _explain_missing_deletion(invocation, key, [version for version, _ in changes])
 
 
 def _explain_no_versions(invocation: Invocation, key: bytes) -> None:
@@ -83,6 +87,30 @@ def _explain_no_versions(invocation: Invocation, key: bytes) -> None:
     elif not parsed.text("from"):
         message += ": it has never existed, or was deleted before the last compaction"
     invocation.session.console.complain(message)
+
+
+async def _explain_missing_deletion(
+    invocation: Invocation, key: bytes, shown: list[Version]
+) -> None:
+    """Say on standard error if the key may have been deleted at the compacted revision."""
+    parsed, session = invocation.parsed, invocation.session
+    first, last, limit = (parsed.number(name) for name in ("from-rev", "to-rev", "limit"))
+    if 0 < limit == len(shown):
+        return  # older versions were not asked for
+    if parsed.text("write-out") == "json" and not first:
+        return  # nor was that revision, and scripts may take any message for a failure
+    with session.own_limit():
+        compacted = await KeyHistory(session, key).compacted_without_key(first, last)
+        if compacted is None or (shown and shown[0].revision <= compacted):
+            return
+        changed = await changed_at(session, key, b"", compacted)
+    if changed is Changed.INSIDE:
+        session.console.complain(f"the key was deleted at revision {compacted}, which is compacted")
+    elif changed is not Changed.OUTSIDE:
+        session.console.complain(
+            f"a deletion of the key at revision {compacted} may be missing, because the history is "
+            "compacted up to that revision"
+        )
 
 
 async def _archived(invocation: Invocation, key: bytes) -> list[Change]:

@@ -8,6 +8,7 @@ Source: etcd client/v3/mirror/syncer.go, etcdctl/ctlv3/command/make_mirror_comma
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
@@ -16,13 +17,15 @@ import trio
 from trioetcd.cli.ctl.batches import describe_key, exceeds_limit, run_parallel, send_batch
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
+from trioetcd.cli.ctl.compacted_revision import Changed, changed_at
+from trioetcd.cli.ctl.key_history import KeyHistory
 from trioetcd.cli.ctl.member_http import unreachable_reason
-from trioetcd.cli.ctl.session import Access, error_text, secured_access, user_of
+from trioetcd.cli.ctl.session import Access, Session, error_text, secured_access, user_of
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.client import Client
 from trioetcd.client.txn import Operation, delete, put
-from trioetcd.client.values import KeyValue
+from trioetcd.client.values import KeyValue, prefix_range
 from trioetcd.client.watch import Event
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.failures import classify
@@ -157,8 +160,31 @@ async def make_mirror(invocation: Invocation) -> None:
                 session.console.complain(f"destination {destination}: {why}")
             await trio.sleep(REPORT_SECONDS)
 
-    async with background_tasks(report, complain):
+    async with background_tasks(report, complain, partial(_warn_of_lost_deletion, session, plan)):
         await mirror.run()
+
+
+async def _warn_of_lost_deletion(session: Session, plan: Plan) -> None:
+    """Warn if --rev is the compacted revision, and may have lost a deletion.
+
+    This is no refusal, because a mirror may rightly begin at the revision of a restore.
+    """
+    if plan.revision <= 1:
+        return
+    start, end = prefix_range(plan.prefix)
+    with suppress(CommandFailed, EtcdError):  # the mirror reports a source that fails
+        around = plan.revision - 1, plan.revision + 1
+        if await KeyHistory(session, start).first_readable(*around) != plan.revision:
+            return
+        if await changed_at(session, start, end, plan.revision) in (
+            Changed.NOTHING,
+            Changed.UNKNOWN,
+        ):
+            session.console.complain(
+                f"warning: a deletion at revision {plan.revision} may not be mirrored, because the "
+                "history is compacted up to that revision; check the destination for keys that the "
+                "source lacks"
+            )
 
 
 def plan_of(parsed: Parsed) -> Plan:
