@@ -100,7 +100,7 @@ def restore(
         OSError: it cannot be read, or the directory cannot be written.
     """
     with reserved(task, disk, remove_tree):
-        write_member(task, disk, open_engine, log, run_concurrently)
+        write_member(task, disk, open_engine, remove_tree, log, run_concurrently)
 
 
 @contextmanager
@@ -108,18 +108,19 @@ def reserved(task: RestoreTask, disk: Disk, remove_tree: Callable[[str], None]) 
     """Create the directory `RESTORING` for `write_member`, and remove it if the block fails.
 
     No member starts next to that directory, so the block should include all slow preparations.
+    Other files may appear in the data directory meanwhile, and are left alone.
     """
     check_task(task, disk)
     unfinished = f"{task.data_dir}/{RESTORING}"
-    made = unfinished if _exists(task.data_dir, disk) else task.data_dir
+    is_new = not _exists(task.data_dir, disk)
     disk.mkdir(f"{unfinished}/snap")
     try:
         yield
     except BaseException:
-        # `_check_directories` has seen that a WAL directory elsewhere did not exist before.
-        for path in (task.wal_dir.rstrip("/"), made):
-            if _exists(path, disk) and not _exists(f"{task.data_dir}/member", disk):
-                remove_tree(path)
+        if _exists(unfinished, disk):
+            remove_tree(unfinished)
+        if is_new and _exists(task.data_dir, disk) and not disk.list(task.data_dir):
+            remove_tree(task.data_dir)
         raise
 
 
@@ -127,6 +128,7 @@ def write_member(
     task: RestoreTask,
     disk: Disk,
     open_engine: Callable[[Path], Engine],
+    remove_tree: Callable[[str], None],
     log: Log,
     run_concurrently: Callable[[Check], AbstractContextManager[Check]],
     before_rename: Callable[[str], None] = lambda _: None,
@@ -147,13 +149,32 @@ def write_member(
         closing(open_engine(Path(unfinished, "snap"))) as engine,
     ):
         _fill(engine, source, members, task.bump_revision, log, check)
-    before_rename(_write_log(task, members, disk, f"{unfinished}/snap"))
-    disk.rename(unfinished, f"{task.data_dir}/member")
+    with _owning_log(task.wal_dir, disk, remove_tree, log):
+        before_rename(_write_log(task, members, disk, f"{unfinished}/snap"))
+        disk.rename(unfinished, f"{task.data_dir}/member")
     disk.sync_directory(task.data_dir)
     cluster = cluster_id(member.id for member in members)
     for member in members:
         log.info("added member", **member_fields("added", member, cluster))
     log.info("restored snapshot", **fields)
+
+
+@contextmanager
+def _owning_log(
+    wal_dir: str, disk: Disk, remove_tree: Callable[[str], None], log: Log
+) -> Iterator[None]:
+    """Remove the log that the block has created outside of `RESTORING`, if the block fails."""
+    _check_no_log(wal_dir, disk)  # another member may have taken the directory since `check_task`
+    wal = wal_dir.rstrip("/")
+    made = [path for path in (wal, f"{wal}.tmp") if not _exists(path, disk)]
+    try:
+        yield
+    except BaseException:
+        for path in made:
+            if _exists(path, disk):
+                remove_tree(path)
+                log.info("deleted the log of the failed restore", path=path)
+        raise
 
 
 def check_task(task: RestoreTask, disk: Disk) -> list[Member]:
@@ -194,8 +215,12 @@ def _check_directories(task: RestoreTask, disk: Disk) -> None:
         raise SnapshotRefused(f"an interrupted restore has left {path}; remove it{log}")
     if held:
         raise SnapshotRefused(f'data-dir "{task.data_dir}" not empty or could not be read')
-    if _exists(task.wal_dir, disk):
-        raise SnapshotRefused(f'wal-dir "{task.wal_dir}" exists')
+    _check_no_log(task.wal_dir, disk)
+
+
+def _check_no_log(wal_dir: str, disk: Disk) -> None:
+    if _exists(wal_dir, disk):
+        raise SnapshotRefused(f'wal-dir "{wal_dir}" exists')
 
 
 def _exists(path: str, disk: Disk) -> bool:

@@ -124,7 +124,15 @@ def _from_go(invocation: Invocation, path: str, output: str) -> None:
         disk = with_read_progress(invocation.disk)
         log = LineLog([sys.stderr], as_json=False)
         with reserved(task, disk, shutil.rmtree):  # the new data belong to the user of the old ones
-            write_member(task, disk, NewDatabase, log, begun, lambda _: copy_owner(path, output))
+            write_member(
+                task,
+                disk,
+                NewDatabase,
+                shutil.rmtree,
+                log,
+                begun,
+                lambda _: copy_owner(path, output),
+            )
     except (BadURL, BadInitialCluster, BoltCorrupt, SnapshotRefused) as error:
         raise CommandFailed(str(error)) from error
     except OSError as error:

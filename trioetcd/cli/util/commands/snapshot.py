@@ -130,7 +130,7 @@ def restore_file(
     """Call `write_member`, inside `reserving`.  Raises CommandFailed."""
     disk, log = with_read_progress(invocation.disk), LineLog([sys.stderr], as_json=False)
     with _restore_errors(task.snapshot):
-        write_member(task, disk, NewDatabase, log, begun, before_rename)
+        write_member(task, disk, NewDatabase, shutil.rmtree, log, begun, before_rename)
 
 
 @contextmanager
