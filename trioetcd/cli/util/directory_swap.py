@@ -1,16 +1,18 @@
 """Replaces a member's directories by new ones, in steps that can be repeated after a crash.
 
 The replacement of directory `D` is built as `D.moving`.  When everything in it is durable, `D`
-is renamed to `D.etcd` or `D.trioetcd`, and `D.moving` to `D`.  So if `D` is missing, `D.moving` is
-complete, and an interrupted run is finished by renaming it; if `D` exists, it is in use.
+is renamed to `D.etcd` or `D.trioetcd`, and `D.moving` to `D`.  So if `D` was set aside, `D.moving`
+is complete, and an interrupted run is finished by renaming it; if `D` exists, it is in use.
 """
 
 from __future__ import annotations
 
 import os.path
+import re
 from dataclasses import dataclass
 
 from trioetcd.actors.wal.disk import Disk
+from trioetcd.cli.errors import CommandFailed
 from trioetcd.server.storage.leftovers import MOVING
 
 _FOLDERS = ("snap", "wal", "wal.tmp")  # in which files are made
@@ -43,19 +45,23 @@ class Exchange:
         return f"{self.directories[-1]}{MOVING}/wal"
 
     def repair(self, disk: Disk) -> None:
-        """Finish the renames of an interrupted run."""
+        """Finish the renames of an interrupted run.  Raises CommandFailed."""
         for directory in self.directories:
             if not _exists(disk, directory) and _exists(disk, directory + MOVING):
+                _require_set_aside(disk, directory)
                 _move_in(disk, directory)
 
-    def clear(self, disk: Disk) -> None:
-        """Remove the files of a run that was not complete."""
+    def clear(self, disk: Disk) -> list[str]:
+        """Remove the files of a run that was not complete, and return their paths."""
+        removed = []
         for directory in self.directories:
             made = directory + MOVING
             for path in (made, *(f"{made}/{folder}" for folder in _FOLDERS)):
                 for name in disk.list(path):
                     if name not in _FOLDERS:
                         disk.unlink(f"{path}/{name}")
+                        removed.append(f"{path}/{name}")
+        return removed
 
     def swap(self, disk: Disk, suffix: str) -> list[str]:
         """Put the new directories into their places.
@@ -68,6 +74,18 @@ class Exchange:
             disk.rename(directory, kept[-1])
             _move_in(disk, directory)
         return kept
+
+
+def _require_set_aside(disk: Disk, directory: str) -> None:
+    """A directory may also be missing because it was lost, long after an interrupted run."""
+    parent, name = os.path.split(directory)
+    old = re.compile(rf"{re.escape(name)}\.(etcd|trioetcd)(\.[0-9]+)?")
+    if not any(map(old.fullmatch, disk.list(parent or "."))):
+        raise CommandFailed(
+            f"{directory} is missing, but no migration has set it aside, so {directory}{MOVING} "
+            f"may be incomplete or outdated: put {directory} back and repeat this command; if it "
+            f"is lost, move {directory}{MOVING} away, because the member has no data to convert"
+        )
 
 
 def _move_in(disk: Disk, directory: str) -> None:

@@ -6,6 +6,7 @@ The new files are written next to the old ones, and replace them last; see `dire
 from __future__ import annotations
 
 import os.path
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -21,7 +22,7 @@ from trioetcd.actors.raft.types import HardState
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.recovery import recover
 from trioetcd.actors.wal.disk import Disk
-from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
+from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken, segments
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.util.conversion import (
     CannotMove,
@@ -64,7 +65,7 @@ def move(task: Move, disk: Disk, open_engine: Callable[[Path], Engine]) -> str:
         if _holds_target(disk, data_dir, task.back):
             said = f"{data_dir} is already a data directory of {program}\n"
         else:
-            _check_log(disk, places(data_dir, task.wal_dir)[1])
+            check_log(disk, places(data_dir, task.wal_dir)[1])
             said = (_to_etcd if task.back else _to_trioetcd)(task, disk, exchange, open_engine)
     except (CannotMove, BoltCorrupt, LogCorrupt, SegmentsBroken) as error:
         raise CommandFailed(str(error)) from error
@@ -98,8 +99,9 @@ def _holds_target(disk: Disk, data_dir: str, back: bool) -> bool:
     return not back
 
 
-def _check_log(disk: Disk, wal: str) -> None:
-    if not disk.list(wal):
+def check_log(disk: Disk, wal: str) -> None:
+    """Raise CommandFailed if a directory has no log."""
+    if not segments(listed(disk, wal)):
         raise CommandFailed(
             f"no WAL files in {wal}: if the member runs with --wal-dir, pass the same flag to this "
             "command"
@@ -156,7 +158,8 @@ def _to_etcd(task: Move, disk: Disk, exchange: Exchange, _: object) -> str:
 @contextmanager
 def _making(disk: Disk, exchange: Exchange) -> Iterator[None]:
     """Make empty new directories; remove them if the block fails."""
-    exchange.clear(disk)
+    for path in exchange.clear(disk):
+        print(f"deleted {path}, which an interrupted migration has left", file=sys.stderr)
     try:
         yield
         for directory in exchange.directories:

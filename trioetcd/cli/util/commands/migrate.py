@@ -25,9 +25,9 @@ from trioetcd.cli.log_output import LineLog
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.commands.snapshot import RESTORE
-from trioetcd.cli.util.commands.wal import commit_index
+from trioetcd.cli.util.commands.wal import log_end
 from trioetcd.cli.util.data_dir import DataDir, bolt_pages, is_go, locked, opened, places
-from trioetcd.cli.util.in_place_move import Move, move
+from trioetcd.cli.util.in_place_move import Move, check_log, move
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
 from trioetcd.server.offline.restore import RestoreTask, reserved, write_member
@@ -41,7 +41,7 @@ _CLUSTER = ("name", "initial-cluster", "initial-cluster-token", "initial-adverti
 MIGRATE = {
     "in-place": Flag("", "The data directory of a stopped member, which keeps its identity"),
     "back": Flag(False, "With --in-place: convert from trioetcd back to etcd"),
-    "wal-dir": Flag("", "With --in-place: the member's --wal-dir, if it has one"),
+    "wal-dir": Flag("", "The member's --wal-dir, if it has one"),
     "data-dir": Flag("", "The data directory of a stopped member"),
     "output": Flag(
         "",
@@ -69,8 +69,9 @@ def migrate(invocation: Invocation) -> None:
         with locked(invocation.disk, database, database):
             _from_go(invocation, path, needed)
         return
-    with opened(invocation.disk, path) as found:
-        _must_be_whole(invocation, found)
+    with opened(invocation.disk, path, invocation.parsed.text("wal-dir")) as found:
+        applied = int.from_bytes(found.engine.get(META, CONSISTENT_INDEX) or b"", "big")
+        _check_whole(invocation, found.wal, applied)
         if output:
             _to_go(invocation, found, output)
         else:
@@ -101,7 +102,7 @@ def _move(invocation: Invocation) -> Move:
 
 
 def _from_go(invocation: Invocation, path: str, output: str) -> None:
-    snap, wal = places(path)
+    snap, wal = places(path, invocation.parsed.text("wal-dir"))
     database = f"{snap}/db"
     parsed = invocation.parsed
     task = RestoreTask(
@@ -140,26 +141,29 @@ def _from_go(invocation: Invocation, path: str, output: str) -> None:
     invocation.print(f"{output} is ready for `trioetcd serve --data-dir {output}`\n")
 
 
-def _must_be_whole(invocation: Invocation, found: DataDir) -> None:
-    applied = int.from_bytes(found.engine.get(META, CONSISTENT_INDEX) or b"", "big")
-    _check_whole(invocation, found.wal, applied)
-
-
 def _check_whole(invocation: Invocation, wal: str, applied: int) -> None:
-    """Check that the database has all committed entries, since the log is not converted.
+    """Check that the database has all acknowledged writes, since the log is not converted.
 
+    The log records its commit index late, so a request after that index may be acknowledged, too.
     Raises CommandFailed.
     """
+    is_converting = bool(invocation.parsed.text("output"))
+    if is_converting:
+        check_log(invocation.disk, wal)
     try:
-        commit = commit_index(invocation.disk, wal)
+        end = log_end(invocation.disk, wal)
     except (LogCorrupt, SegmentsBroken) as error:
         raise CommandFailed(str(error)) from error
-    if commit > applied:
-        raise CommandFailed(
-            f"the log is committed up to entry {commit}, but the database has applied it only up "
-            f"to entry {applied}: use --in-place, which also migrates the log, or start the member "
-            "once more and stop it with SIGTERM"
-        )
+    if end.commit > applied:
+        ahead = f"the log is committed up to entry {end.commit}"
+    elif end.last_request > applied and is_converting:
+        ahead = f"the log may be committed up to entry {end.last_request}"
+    else:
+        return
+    raise CommandFailed(
+        f"{ahead}, but the database has applied it only up to entry {applied}: use --in-place, "
+        "which also migrates the log, or start the member once more and stop it with SIGTERM"
+    )
 
 
 def _to_go(invocation: Invocation, found: DataDir, output: str) -> None:
