@@ -147,6 +147,12 @@ def as_snapshot(path: str) -> Iterator[str]:
         file = file.with_name(FILE_NAME)
     elif file.name in (LINK_NAME, FILE_NAME) and os.path.isfile(file) and not file.stat().st_size:
         file = file.with_name(FILE_NAME if file.name == LINK_NAME else LINK_NAME)
+        if file.name == LINK_NAME and file.exists():
+            print(
+                f"warning: {path} is empty, so {file} is read instead; if that file is not this "
+                "member's database, it lacks the member's writes",
+                file=sys.stderr,
+            )
     if not _is_lmdb(file):
         yield path
         return

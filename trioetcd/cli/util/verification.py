@@ -72,6 +72,7 @@ class DirectoryReport:
     notes: list[str] = field(default_factory=list)
     faults: list[str] = field(default_factory=list)
     fault_count: int = 0
+    is_replayed: bool = False  # otherwise it is unknown whether the database agrees with the log
 
     def fault(self, text: str) -> None:
         self.fault_count += 1
@@ -249,6 +250,7 @@ class Replay:
         for bucket in ALL:
             compared += compare(bucket, self._engine, offline.engine, FIRST_REVISION, report)
         report.notes.append(f"replayed from the first entry: {compared} rows compared")
+        report.is_replayed = True
 
     def compare_since(
         self, entries: list[Entry], conf_state: ConfState, report: DirectoryReport
@@ -277,20 +279,25 @@ class Replay:
                 break
         else:
             reached = -1
+        compacted = revision_of(self._engine.get(META, SCHEDULED_COMPACTION))
+        if reached == now:
+            lacks_base = compacted > guess
+        else:  # a compaction may have removed the rows with which a guess would succeed
+            lacks_base = "compaction" in requests and compacted > now - len(entries)
+        if lacks_base:
+            report.notes.append("not replayed: history is compacted beyond the snapshot")
+            return
         if reached != now:
             report.fault(
                 "replaying the log from the snapshot does not produce the database's revision"
             )
-            return
-        compacted = revision_of(self._engine.get(META, SCHEDULED_COMPACTION))
-        if compacted > guess:
-            report.notes.append("not replayed: history is compacted beyond the snapshot")
             return
         self._progress("comparing the rows", 0, 0)
         compared = compare(KEY, self._engine, offline.engine, guess, report)
         report.notes.append(
             f"replayed from the snapshot on: {compared} rows since revision {guess} compared"
         )
+        report.is_replayed = True
 
     def _replayed(self, engine: Engine, conf_state: ConfState, entries: list[Entry]) -> Backend:
         times = self._election_timeout, self._heartbeat_interval
@@ -403,7 +410,8 @@ def verify(
         )
         return report
     if not applied and not any(engine.scan(name, b"", None, 1) for name in ALL if name != META):
-        return report  # the member was killed before its first commit: the log has everything
+        report.is_replayed = True  # killed before its first commit: the log has everything
+        return report
     entries = log.entries[: applied - start]
     metadata = etcdserverpb.Metadata.FromString(log.metadata)
     replay = Replay(engine, metadata.ClusterID, election_timeout, heartbeat_interval, progress)

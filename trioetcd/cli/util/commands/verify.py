@@ -33,7 +33,8 @@ def run_verify(invocation: Invocation) -> None:
         report.fault(str(error))
     if invocation.format == "json":
         shown = {"ok": not report.fault_count, "notes": report.notes, "faults": report.faults}
-        invocation.print(json.dumps({**shown, "faultCount": report.fault_count}) + "\n")
+        shown |= {"faultCount": report.fault_count, "replayed": report.is_replayed}
+        invocation.print(json.dumps(shown) + "\n")
     else:
         invocation.print("".join(f"{note}\n" for note in report.notes))
     if report.fault_count:
@@ -41,7 +42,8 @@ def run_verify(invocation: Invocation) -> None:
         more = report.fault_count - len(report.faults)
         raise CommandFailed(f"{named}{f' and {more} more' if more else ''}")
     if invocation.format == "simple":
-        invocation.print(f"{path} is whole\n")
+        unknown = "has no damaged file, but it is unknown whether its database matches its log"
+        invocation.print(f"{path} {'is whole' if report.is_replayed else unknown}\n")
 
 
 def _check(invocation: Invocation, path: str) -> DirectoryReport:
