@@ -147,6 +147,9 @@ class Bucket:
                 raise DestinationError(f"{self.url}: the store does not support ListObjectsV2")
             fields["ContinuationToken"] = page["NextContinuationToken"]
 
+    def has(self, path: str) -> bool:
+        return any(one["Key"] == self._prefix + path for one in self.listing(path, "Contents"))
+
     def _call(self, method: str, **fields: object) -> Any:
         pauses = iter(PART_PAUSES) if method == "upload_part" else self._pauses()
         has_old_credentials = self._client is not None
@@ -272,7 +275,7 @@ class _MultipartUpload:
         except FileLocked:  # an earlier upload has stored it
             self.abort()
         except FileMissing:  # completed by an attempt whose response was lost, or aborted
-            if not any(self._bucket.listing(self._path, "Contents")):
+            if not self._bucket.has(self._path):
                 raise
 
     def abort(self) -> None:

@@ -82,10 +82,11 @@ def test_an_upload_whose_last_response_is_lost_has_succeeded_unless_it_was_abort
     lost, aborted = (of_member(store).begin(name) for name in ("a/lost", "a/aborted"))
     fail(store, [None, 3])
     lost.finish()
+    store.objects["a/aborted.bak"] = store.objects["a/lost"]  # a longer name is another file
     store.fault = lambda request: request.command == "POST" and store.uploads.clear()
     with pytest.raises(FileMissing, match="NoSuchUpload"):
         aborted.finish()
-    assert list(store.objects) == ["a/lost"]
+    assert list(store.objects) == ["a/lost", "a/aborted.bak"]
 
 
 @pytest.mark.slow
