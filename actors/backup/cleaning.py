@@ -23,6 +23,8 @@ from trioetcd.actors.backup.retention import Retention
 from trioetcd.actors.backup.shipment import Shipment
 from trioetcd.actors.backup.unshipped import UnshippedEntries
 
+REPLACED = "replaced"  # by a merged or a later file; this happens every second, and loses nothing
+
 
 class ArchiveCleaner:
     """Removes expired files and merges small ones during one leadership."""
@@ -107,15 +109,19 @@ class ArchiveCleaner:
                 await self._store_coverage()
 
     async def _remove_needless(self, history: History, chain: Chain, expired: list[File]) -> None:
-        await self._remove(history, [file.name for file in expired])
-        await self._remove(history, [file.name for file in retention.outdated(chain)])
+        await self._remove(history, [file.name for file in expired], "expired")
+        await self._remove(history, [file.name for file in retention.outdated(chain)], REPLACED)
         abandoned = await self._access.call(retention.abandoned, chain, self._shipment.term)
-        await self._remove(history, abandoned)
+        await self._remove(history, abandoned, "unfinished")
 
-    async def _remove(self, history: History, names: list[str]) -> None:
+    async def _remove(self, history: History, names: list[str], reason: str) -> None:
+        log = self._access.log
+        report = log.debug if reason == REPLACED else log.info
         with suppress(FileLocked):  # the later files are locked for longer
             for name in names:
-                await self._access.call(self._archive.destination.delete, f"{history.name}/{name}")
+                path = f"{history.name}/{name}"
+                await self._access.call(self._archive.destination.delete, path)
+                report("removed a backup file", path=path, reason=reason)
 
     # -- Merging files
 
@@ -140,4 +146,4 @@ class ArchiveCleaner:
             raise
         merged = File(LOG, files[0].start, files[-1].end)
         await call(self._archive.destination.put, history.path(merged), b"".join(parts))
-        await self._remove(history, [file.name for file in files])
+        await self._remove(history, [file.name for file in files], REPLACED)

@@ -13,7 +13,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
-from trioetcd.actors.backup.layout import UNFINISHED
+from trioetcd.actors.backup.layout import unfinished_name
 from trioetcd.actors.wal.disk import RealDisk, write_file
 from trioetcd.wire.support.sandbox import sandbox_hint
 
@@ -164,7 +164,7 @@ class _FileUpload:
 
 def _temporary(path: str) -> str:
     """A name of its own for each attempt, since an earlier one may still be writing."""
-    return f"{path}.{os.urandom(4).hex()}{UNFINISHED}"
+    return unfinished_name(path, os.urandom(4))
 
 
 @contextmanager

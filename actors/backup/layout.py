@@ -28,6 +28,7 @@ UNFINISHED = ".part"  # ends the temporary name of a file, which begins with its
 _POSITION = r"(\d{12,20})-t(\d{1,20})-r(\d{1,20})-(\d{1,11})-([0-9a-f]{12})"
 _FILE = re.compile(rf"(?:{_POSITION}_)?{_POSITION}\.(log|gap|db)", re.ASCII)
 _COVERAGE = re.compile(rf"{_POSITION}_(\d{{1,20}})-(\d{{1,11}})\.cov", re.ASCII)
+_UNFINISHED = re.compile(rf"(.+)\.[0-9a-f]{{8}}{re.escape(UNFINISHED)}")
 _HISTORY = re.compile(rf"v{LAYOUT}-([0-9a-f]{{1,16}})-([0-9a-f]{{8}})-(?:plain|key([0-9a-f]{{8}}))")
 WRITE_CHECK = "write-check-"  # and a member's id
 RESTORED_FROM = "restored-from-"  # and a cluster's id
@@ -124,10 +125,15 @@ def parse_coverage(name: str) -> CoverageFile | None:
     return file if file and file.name == name else None
 
 
+def unfinished_name(name: str, random: bytes) -> str:
+    """The temporary name of a file, made from four random bytes."""
+    return f"{name}.{random.hex()}{UNFINISHED}"
+
+
 def parse_unfinished(name: str) -> File | CoverageFile | None:
-    """Return the file that was being written under a temporary name, `NAME.RANDOM.part`."""
-    final = name.rsplit(".", 2)[0]
-    return parse_file(final) or parse_coverage(final) if name.endswith(UNFINISHED) else None
+    """Return the file that was being written under an `unfinished_name`; None for other names."""
+    found = _UNFINISHED.fullmatch(name)
+    return parse_file(found[1]) or parse_coverage(found[1]) if found else None
 
 
 def _position(fields: tuple[str, ...]) -> Position:

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 import trio
@@ -281,6 +281,27 @@ def test_a_deposed_leader_begins_nothing_from_its_old_listing(world, monkeypatch
     world.run(1, play)
     assert len(world.archive.chains()) == 1
     world.check()
+
+
+@pytest.mark.slow
+def test_retention_logs_each_file_that_it_removes_and_leaves_similar_names(world):
+    async def play(world):
+        log = world.cluster.members[0].node.parts.backup.access.log = Mock()
+        folder = world.directory / world.chain.history.name
+        [first] = folder.glob("*.db")
+        similar = [Path(f"{first}{end}") for end in (".bak", ".bak.part", ".part")]
+        for path in similar:
+            path.touch()
+        seen = set()
+        for _ in range(15):
+            await world.write(1, pause=0.6)
+            seen |= set(folder.iterdir())
+        lines = log.info.call_args_list + log.debug.call_args_list
+        logged = {world.directory / one.kwargs["path"] for one in lines if "path" in one.kwargs}
+        assert {first} <= seen - set(folder.iterdir()) <= logged
+        assert all(path.exists() for path in similar)
+
+    world.run(8, play, members=1, backup_retention=8.0)
 
 
 @pytest.mark.slow

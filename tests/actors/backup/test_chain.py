@@ -114,7 +114,8 @@ def test_the_last_coverage_file_of_each_leader_stays_until_its_position_expires(
 
 def test_only_temporary_files_of_earlier_leaders_are_abandoned():
     old, own = (f"{snapshot_at(at(5, term)).name}.01020304.part" for term in (1, 2))
-    assert retention.abandoned(chain_of(names=[old, own, "mine.part"]), 2) == [old]
+    others = [old.replace("01020304", word) for word in ("bak", "2027", "01020304.old")]
+    assert retention.abandoned(chain_of(names=[old, own, "mine.part", *others]), 2) == [old]
 
 
 def test_merges_span_no_snapshot_and_leave_the_files_whose_times_show_a_wrong_clock():
