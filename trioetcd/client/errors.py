@@ -47,8 +47,6 @@ if TYPE_CHECKING:
     from datetime import timedelta
 
 log = guarded_logger("trioetcd.client")  # for errors that have no caller to be raised to
-guarded_logger("hpack.hpack")  # these two log each new header at the level DEBUG
-guarded_logger("hpack.table")
 
 
 class NotApplied(Refused, NoAnswer):

@@ -326,6 +326,8 @@ class H2Client(H2Endpoint):
     def __init__(self, stream_window: int, connection_window: int, decode: Decode) -> None:
         settings = {SettingCodes.ENABLE_PUSH: 0, SettingCodes.INITIAL_WINDOW_SIZE: stream_window}
         super().__init__(settings, connection_window, decode, client_side=True)
+        # h2 would resize its own encoder, which logs that.
+        self.encoder = SimpleNamespace()  # type: ignore[assignment]
 
     def send_block(self, stream_id: int, block: bytes) -> H2Stream:
         """Like `send_headers` for a new stream, with fields that the owner has encoded."""

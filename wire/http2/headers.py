@@ -7,8 +7,9 @@ table does not change, the same bytes mean the same headers, and `HeaderDecoder`
 The server's encoder never changes the peer's table, so responses can be built from constants and
 sent in any order.  The client's encoder uses the table, so that its blocks are short and repeat.
 
-The decoding loop is our own, because the hpack library takes about five times as long for the
-headers of Go's clients (nine fields, of which the timeout is new with every call).
+The hpack library is not used, because it logs every field and block at the level DEBUG, including
+the tokens of users.  It also takes about five times as long to decode the headers of Go's clients
+(nine fields, of which the timeout is new with every call).
 Source: RFC 7541.
 """
 
@@ -17,18 +18,16 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable
 from typing import Any, Generic, TypeVar
 
-from hpack import Encoder, HPACKError
-
 from trioetcd.wire.http2.frames import Code, ConnectionFault
 from trioetcd.wire.http2.hpack_tables import (
     FIELD_BYTES,
-    SHORT_BYTES,
     STATIC,
+    Field,
     FieldTable,
-    encode_length,
-    expand,
-    expand_short,
+    encode_integer,
+    encode_string,
 )
+from trioetcd.wire.http2.huffman import SHORT_BYTES, BadCode, expand, expand_short
 
 Headers = tuple[tuple[bytes, bytes], ...]
 
@@ -80,7 +79,7 @@ class BlockDecoder:
         """
         try:
             return self._decode(block)
-        except (IndexError, HPACKError) as error:
+        except (IndexError, BadCode) as error:
             raise BadBlock(str(error)) from error
 
     def _decode(self, block: bytes) -> Headers:
@@ -304,10 +303,8 @@ def encode(headers: Iterable[tuple[bytes, bytes]]) -> bytes:
             block += _STATUS_200
             continue
         block.append(0)
-        block += encode_length(len(name))
-        block += name
-        block += encode_length(len(value))
-        block += value
+        block += encode_string(name)
+        block += encode_string(value)
     return bytes(block)
 
 
@@ -329,7 +326,7 @@ class RequestEncoder:
 
     def __init__(self, fields_of: Callable[[Any], Headers]) -> None:
         self._fields_of = fields_of
-        self._encoder = Encoder()
+        self._table = FieldTable(TABLE_BYTES)  # a copy of the server's
         self._known: dict[Request, bytes] = {}
         self._size = self._least_size = TABLE_BYTES  # of the table, since the last block
 
@@ -340,22 +337,35 @@ class RequestEncoder:
             self._size, self._least_size = size, min(self._least_size, size)
             self._known.clear()
 
-    def _apply_sizes(self) -> None:
-        """The next block announces only the smallest size and the last, RFC 7541 §4.2."""
-        for size in self._least_size, self._size:
-            if size != self._encoder.header_table_size:  # else hpack forgets an update that is due
-                self._encoder.header_table_size = size
-        self._least_size = self._size
-
     def encode(self, request: Request) -> bytes:
         block = self._known.get(request)
         if block is None:
-            fields = self._fields_of(request)
-            self._apply_sizes()
-            block = self._encoder.encode(fields, huffman=False)  # which is slow on both sides
-            is_known = len(block) == len(fields)
-            if not is_known or len(self._known) >= MAX_CACHED_BLOCKS:
+            fields, changes = self._fields_of(request), self._table.changes
+            block = self._size_updates() + b"".join(map(self._encode_field, fields))
+            is_repeatable = self._table.changes == changes
+            if not is_repeatable or len(self._known) >= MAX_CACHED_BLOCKS:
                 self._known.clear()
-            if is_known:
+            if is_repeatable:
                 self._known[request] = block
         return block
+
+    def _size_updates(self) -> bytes:
+        """A block announces only the smallest size and the last, RFC 7541 §4.2."""
+        updates = b""
+        for size in self._least_size, self._size:
+            if size != self._table.max_bytes:
+                self._table.resize(size)
+                updates += encode_integer(size, 0x1F, 0x20)
+        self._least_size = self._size
+        return updates
+
+    def _encode_field(self, field: Field) -> bytes:
+        """Refer to the field in the table, or else add it, RFC 7541 §6.1 and §6.2.1."""
+        known = self._table.fields
+        if field in known:
+            return encode_integer(known.index(field) + 1, 0x7F, 0x80)
+        name, value = field
+        index = next((at for at, (other, _) in enumerate(known, 1) if other == name), 0)
+        self._table.add(field)
+        new_name = b"" if index else encode_string(name)
+        return encode_integer(index, 0x3F, 0x40) + new_name + encode_string(value)

@@ -797,3 +797,17 @@ def receive_any_bytes(rng: random.Random) -> None:
     made.lose("over")
     for stream in streams:
         assert stream.stream_id not in made.streams
+
+
+def test_no_field_is_logged(caplog):
+    """Nor is anything else: h2 and hpack log the blocks that they are given, with their tokens."""
+    caplog.set_level(1)
+    client = Server().client
+    caplog.clear()  # of the test's own use of h2
+    client.receive(settings_frame((h2.settings.SettingCodes.HEADER_TABLE_SIZE, 100)))
+    stream = opened(client)
+    assert caplog.records == []
+    with_huffman = hpack.Encoder().encode([(b":status", b"200"), (b"token", b"{rare}" * 20)])
+    caplog.clear()
+    client.receive(raw(HEADERS, END_HEADERS, 1, with_huffman))
+    assert (stream.heads[0][1][1], caplog.records) == (b"{rare}" * 20, [])

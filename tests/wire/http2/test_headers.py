@@ -17,10 +17,12 @@ from trioetcd.wire.http2.headers import (
     BadBlock,
     BlockDecoder,
     HeaderDecoder,
+    RequestEncoder,
     StatelessEncoder,
     TooManyHeaders,
     encode,
 )
+from trioetcd.wire.http2.hpack_tables import STATIC
 from trioetcd.wire.net.network import Peer
 
 LIST_BYTES = 2000
@@ -215,3 +217,15 @@ def test_fields_far_back_in_the_table_are_found() -> None:
     for number in range(300):
         fields = ((b"te", b"trailers"), (b"x", b"%d" % number), (b"user-agent", b"grpc-go"))
         assert decoder.decode(encoder.encode(fields)) == fields
+
+
+def test_the_static_table_is_hpacks() -> None:
+    assert tuple(hpack.Decoder().decode(bytes(range(0x81, 0xBE)), raw=True)) == STATIC
+
+
+def test_requests_are_encoded_as_hpack_would() -> None:
+    rng, ours, theirs = random.Random(0), RequestEncoder(tuple), hpack.Encoder()
+    requests = [tuple(fields_of(rng)) for _ in range(30)] + [((b"token", bytes(5000)),)]
+    for _ in range(200):
+        fields = rng.choice(requests[: rng.choice((2, 31))])
+        assert ours.encode(fields) == theirs.encode(fields, huffman=False)
