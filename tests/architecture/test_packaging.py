@@ -15,7 +15,7 @@ from tests.architecture.dependencies import LIMITS, NEEDS, PROJECT, locked_versi
 from tests.architecture.source import ROOT, statements, tree_of
 
 MAX_DEPENDENCIES = 20
-UNBOUNDED = {"trio", "hpack", "protobuf", "pyOpenSSL"}  # they would hold other packages back
+UNBOUNDED = {"trio", "protobuf", "pyOpenSSL"}  # they would hold other packages back
 OURS = {"trioetcd", "actors", "wire"}
 OF_PYPY = {"pypyjit"}  # in PyPy's standard library
 EXTRAS = PROJECT["optional-dependencies"]

@@ -20,6 +20,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "wire/port/listener.py": "the network seam: connections that wait to be accepted",
         "trioetcd/embedding/socket_pairs.py": "the network seam between two threads",
         "wire/net/dns.py": "the network seam: a host's address",
+        "wire/net/resolver.py": "the network seam: the system's resolver",
         "trioetcd/cli/serve/process.py": "sd_notify is a datagram",
         "trioetcd/cli/standard_streams.py": "waits until standard output takes more",
     },
@@ -52,7 +53,7 @@ ALLOWED: dict[str, dict[str, str]] = {
     },
     "threads": {
         "actors/kernel/executor.py": "the one door to threads",
-        "wire/net/network.py": "a reverse lookup, which Trio runs on a thread too",
+        "wire/net/resolver.py": "name lookups, which Trio runs on a thread too",
         "wire/tls/pyopenssl_adapter.py": "a buffer for each thread, and none made",
         "trioetcd/server/api/pages/startup_probe.py": "responds while the event loop is blocked",
         "trioetcd/embedding/threaded_node.py": "waits for the end of the member's thread",

@@ -14,6 +14,8 @@ from typing import Any, Protocol
 import trio
 
 from trioetcd.wire.net.network import LOOKUP_SECONDS
+from trioetcd.wire.net.resolver import getaddrinfo
+from trioetcd.wire.support.fork_guard import delaying_forks
 
 SRV_SECONDS = 10.0  # for one query, with all servers and retries
 
@@ -50,7 +52,8 @@ class NameService(Protocol):
 def resolve_blocking(host: str) -> str:
     """Like `NameService.address`, for code outside Trio.  Returns `host` if it has no address."""
     try:
-        return _preferred(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM))
+        with delaying_forks():
+            return _preferred(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM))
     except (OSError, UnicodeError):
         return host
 
@@ -68,8 +71,9 @@ class SystemNameService:
         self._port = port
 
     async def services(self, name: str) -> list[ServiceTarget]:
-        import dns.asyncresolver  # slow to import, and rarely needed
-        from dns.rdtypes.IN.SRV import SRV
+        with delaying_forks():
+            import dns.asyncresolver  # slow to import, and rarely needed
+            from dns.rdtypes.IN.SRV import SRV
 
         try:
             resolver = dns.asyncresolver.Resolver(configure=not self._servers)
@@ -100,7 +104,7 @@ class SystemNameService:
     async def address(self, host: str) -> str:
         try:
             with trio.fail_after(LOOKUP_SECONDS):
-                found = await trio.socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+                found = await getaddrinfo(host)
         except trio.TooSlowError as error:
             raise NameNotFound(None, f"lookup {host}: i/o timeout") from error
         except OSError as error:

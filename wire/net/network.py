@@ -23,6 +23,7 @@ from urllib.parse import urlsplit
 import trio
 
 from trioetcd.wire.errors import BadURL
+from trioetcd.wire.net import resolver
 from trioetcd.wire.net.lookups import shared_in_run
 from trioetcd.wire.support import portability
 from trioetcd.wire.support.sandbox import sandbox_hint
@@ -266,7 +267,7 @@ async def _resolve(address: Address) -> tuple[socket.AddressFamily, str]:
     """
     if address.host in WILDCARDS:
         return (socket.AF_INET6, "::") if _has_ipv6() else (socket.AF_INET, "0.0.0.0")
-    found = await trio.socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
+    found = await resolver.getaddrinfo(address.host, address.port)
     family, _, _, _, sockaddr = min(found, key=lambda one: one[0] != socket.AF_INET)
     return socket.AddressFamily(family), str(sockaddr[0])
 
@@ -369,7 +370,7 @@ def reason(error: BaseException) -> str:
 @shared_in_run
 async def _addresses_of(name: str) -> Sequence[str]:
     """Return a host's IP addresses, the preferred one first.  Raises OSError or UnicodeError."""
-    found = await trio.socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+    found = await resolver.getaddrinfo(name)
     if not found:
         raise socket.gaierror(socket.EAI_NONAME, "no address")
     # A link-local IPv6 address needs the number of its interface.
@@ -380,11 +381,7 @@ async def _addresses_of(name: str) -> Sequence[str]:
 async def reverse_lookup(address: str) -> str:
     """Return the name of an IP address; empty if DNS has none."""
     with suppress(OSError):
-        # Not `getnameinfo`: CPython 3.11 holds the GIL in it, so slow DNS would stop all threads.
-        name, _, _ = await trio.to_thread.run_sync(
-            socket.gethostbyaddr, address, abandon_on_cancel=True
-        )
-        return name.removesuffix(".")
+        return (await resolver.name_of(address)).removesuffix(".")
     return ""
 
 

@@ -57,9 +57,9 @@ elif kind == "asyncio":
     start(asyncio.run, main(trioetcd.aio.open_client, asyncio.sleep))
 elif kind == "blocking":
     client.queue("jobs", retry_delay=0).run_worker(lambda job: 1 / 0)
-elif kind == "debug":
+elif kind == "member":
     logging.root.setLevel("DEBUG")
-    start(client.get, "key")
+    start(trioetcd.blocking.open_node)
 else:
     warnings.showwarning = lambda *arguments: print(arguments, file=stream)
     start(client.lock("jobs").acquire)
@@ -115,7 +115,7 @@ def statuses(program: str, *arguments: str) -> list[str]:
     return output_of("-c", f"{PRELUDE}{program}os._exit(0)", *arguments).splitlines()
 
 
-@pytest.mark.parametrize("kind", [*CLIENTS, "debug", "warning"])
+@pytest.mark.parametrize("kind", [*CLIENTS, "member", "warning"])
 def test_a_child_can_log_to_the_file_that_the_client_was_writing(server, kind):
     server.client.queue("jobs").put("item")
     assert statuses(SLOW_FILE, server.url, kind) == ["0"]
@@ -153,3 +153,152 @@ except SystemExit:
 
 def test_a_signal_during_the_wait_raises_in_the_parent_alone():
     assert statuses(SIGNALLED) == ["exit 0 None"]
+
+
+# Like loguru, when it is imported after the client: its fork handler runs before ours.
+LATER_FORK_HANDLER = """
+def take_lock():
+    lock.acquire()
+    is_locked.set()
+
+def with_statement(*_):
+    is_busy.set()
+    is_locked.wait()
+    with lock:
+        pass
+
+def method(*_):
+    is_busy.set()
+    is_locked.wait()
+    lock.acquire()
+    lock.release()
+
+def behind_the_program():
+    logging.root.addHandler(log.handlers.pop())
+    start(logging.error, "the program's line holds the handler's lock")
+    is_busy.wait()
+    start(log.error, "line")
+    while not fork_guard._logging_threads:
+        time.sleep(0.01)
+
+def warn():
+    with fork_guard.delaying_forks():
+        warnings.warn("line")
+
+lock, is_locked, fork_guard.WAIT_SECONDS = threading.Lock(), threading.Event(), 600
+os.register_at_fork(before=take_lock, after_in_parent=lock.release, after_in_child=lock.release)
+handle_with(method if sys.argv[1] == "method" else with_statement)
+warnings.showwarning = with_statement
+{"behind": behind_the_program, "warning": lambda: start(warn)}.get(
+    sys.argv[1], lambda: start(log.error, "line")
+)()
+is_busy.wait()
+fork()
+"""
+
+
+@pytest.mark.parametrize("case", ["with", "method", "behind", "warning"])
+def test_a_fork_does_not_wait_for_a_line_that_waits_for_the_fork(case):
+    assert statuses(LATER_FORK_HANDLER, case) == ["0"]
+
+
+OWN_LOCK = """
+def emit(_):
+    with lock: is_busy.set(); PAUSE
+
+lock, fork_guard.WAIT_SECONDS = threading.Lock(), 30
+handle_with(emit)
+start(log.error, "slow")
+is_busy.wait()
+fork(lock.acquire)
+"""
+
+
+@pytest.mark.parametrize("wait", ["time.sleep(0.3)", "threading.Event().wait(0.3)"])
+def test_a_child_does_not_inherit_the_lock_of_a_slow_handler(wait):
+    assert statuses(OWN_LOCK.replace("PAUSE", wait)) == ["0"]
+
+
+LINE_DURING_FORK = """
+def wait_for_sections():
+    original()
+    start(log.error, "late")
+    print(is_busy.wait(0.2), flush=True)
+
+original, fork_guard._wait_for_sections = fork_guard._wait_for_sections, wait_for_sections
+fork_guard.WAIT_SECONDS = 600
+handle_with(lambda _: is_busy.set())
+fork()
+is_busy.wait()
+"""
+
+
+def test_a_new_line_waits_for_the_fork():
+    assert statuses(LINE_DURING_FORK) == ["False", "0"]
+
+
+NOT_OURS = """
+import gc
+def log_and_idle():
+    log.error("finished")
+    has_logged.set()
+    time.sleep(600)
+
+kept, has_logged, fork_guard.WAIT_SECONDS = [], threading.Event(), 600
+handle_with(kept.append)
+start(log_and_idle)
+has_logged.wait()
+logging.getLogger("program").addHandler(handler := logging.Handler())
+handler.emit = lambda _: (is_busy.set(), time.sleep(600))
+start(logging.getLogger("program").error, "stuck")
+is_busy.wait()
+fork(lambda: print(gc.isenabled(), flush=True))
+print(gc.isenabled(), flush=True)
+"""
+
+
+def test_a_fork_waits_neither_for_a_finished_line_nor_for_the_programs_threads():
+    assert statuses(NOT_OURS) == ["True", "0", "True"]
+
+
+SLOW_LOOKUP = """
+import socket
+
+def getaddrinfo(host, port, family=0, type=0, proto=0, flags=0):
+    if not flags & socket.AI_NUMERICHOST:
+        with resolver_lock:  # as in the C library
+            linger()
+    return original(host, port, family, type, proto, flags)
+
+original, socket.getaddrinfo = socket.getaddrinfo, getaddrinfo
+resolver_lock, fork_guard.WAIT_SECONDS = threading.Lock(), 600
+url, kind = sys.argv[1].replace("127.0.0.1", "localhost"), sys.argv[2]
+client = trioetcd.blocking.open_client(url)
+
+async def main(open_client):
+    async with open_client(url) as client:
+        await client.get("key")
+
+async def fork_in_event_loop():
+    task = asyncio.create_task(main(trioetcd.aio.open_client))
+    await asyncio.to_thread(is_busy.wait)
+    fork(resolver_lock.acquire)
+    await task
+
+if kind == "event loop":
+    asyncio.run(fork_in_event_loop())
+    os._exit(0)
+elif kind == "trio":
+    start(trio.run, main, trioetcd.open_client)
+elif kind == "asyncio":
+    start(asyncio.run, main(trioetcd.aio.open_client))
+else:
+    start(client.get, "key")
+is_busy.wait()
+fork(lambda: client.get("key"))
+"""
+
+
+@pytest.mark.parametrize("kind", [*CLIENTS, "event loop"])
+def test_a_child_can_look_up_the_name_that_the_client_was_looking_up(server, kind):
+    assert statuses(SLOW_LOOKUP, server.url, kind) == ["0"]

@@ -90,3 +90,14 @@ async def test_every_address_of_a_name_is_tried():
         assert stream.socket.getpeername()[0] == "127.0.0.1"
     with pytest.raises(NetworkError, match="connection refused"):
         await RealNetwork().connect(address)
+
+
+async def test_the_system_gets_international_names_in_idna_2008(monkeypatch):
+    def getaddrinfo(host, *_):
+        assert host == b"xn--strae-oqa.test"
+        return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", 0))]
+
+    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
+    assert await RealNetwork().look_up(Address("Straße.test")) == ["127.0.0.1"]
+    with pytest.raises(LookupFailed, match="no such host"):
+        await RealNetwork().look_up(Address("ß..test"))
