@@ -7,6 +7,7 @@ import sys
 import pytest
 import trio
 
+from tests.client.lifecycle.process import output_of
 from trioetcd import TLSSettings, open_node
 
 pytestmark = pytest.mark.realtime
@@ -68,3 +69,24 @@ async def test_greenlets_share_a_client(start, tmp_path):
             done = await trio.run_process(command, capture_stderr=True, check=False)
         assert (done.returncode, done.stderr.decode()) == (0, "")
         assert await client.leases() == []
+
+
+# A hub that wakes up after the interpreter has been finalized crashes the process.
+SLOW_HUB = """
+import gevent.hub, os, sys, trioetcd
+
+def destroy(hub):
+    is_closing.append(True)
+    gevent.sleep(0.3)
+    original(hub)
+    os.write(1, b"closed")
+
+is_closing, original, gevent.hub.Hub.destroy = [], gevent.hub.Hub.destroy, destroy
+trioetcd.blocking.open_client(sys.argv[1]).put("a", "1")
+while not is_closing:
+    gevent.sleep(0.001)
+"""
+
+
+def test_the_exit_waits_for_the_thread_of_a_dropped_client(etcd):
+    assert output_of("-W", "ignore", "-c", PATCH + SLOW_HUB, etcd.url) == "closed"

@@ -162,6 +162,11 @@ class Loop(Generic[T]):
         if self._failure is not None:
             raise self._failure
 
+    def join_if_ended(self) -> None:
+        """Wait for the last instructions of a loop that has stopped by itself."""
+        if self not in _running and not self.is_foreign:
+            self._thread.join(JOIN_SECONDS)
+
     # -- On its thread
 
     def add_work(self, work: Work) -> None:
@@ -176,6 +181,7 @@ class Loop(Generic[T]):
     def _run(self) -> None:
         self._thread_id = gevent_support.native("get_ident")()
         _running.add(self)
+        _started.add(weakref.ref(self, _started.discard))
         try:
             trio.run(self._hold, clock=SteadyClock())
         except BaseException as error:
@@ -273,6 +279,7 @@ class Portal:
 
 
 _running = set[Loop[Any]]()
+_started = set[weakref.ref[Loop[Any]]]()  # a loop's thread outlasts its place in `_running`
 
 
 @atexit.register
@@ -294,6 +301,10 @@ def _stop_all() -> None:
         for loop in sorted(_running, key=lambda loop: loop.has_member):
             with suppress(Exception):
                 loop.stop()
+        # A thread that is still closing its gevent hub would crash the finalized interpreter.
+        for reference in tuple(_started):
+            if (started := reference()) is not None:
+                started.join_if_ended()
 
 
 register_last(_stop_all)
