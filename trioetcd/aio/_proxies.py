@@ -235,12 +235,19 @@ def _method(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _streaming(method: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
-    """Read the values of `put_many` at once, because other tasks run before Trio gets the call."""
+    """Read the values of `put_many` in the caller's task, and let Trio write what has been read.
+
+    Other tasks run before Trio gets a call, and Trio's task has only a copy of the context.
+    """
 
     @wraps(method)
     async def stream(proxy: Proxy, values: Iterable[Any], *arguments: Any, **named: Any) -> Any:
         with open_values(values) as opened:
-            return await method(proxy, opened, *arguments, **named)
+            count = await method(proxy, opened, *arguments, **named)
+            while opened.has_more:
+                opened.read_part()
+                count = await method(proxy, opened, *arguments, **named)
+            return count
 
     return stream
 

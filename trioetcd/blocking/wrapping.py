@@ -82,7 +82,11 @@ def method(function: Callable[..., Any]) -> Callable[..., Any]:
 
     def stream(proxy: Proxy, values: Iterable[Any], *arguments: Any, **named: Any) -> Any:
         with open_values(values) as opened:
-            return call(proxy, opened, *arguments, **named)
+            count = call(proxy, opened, *arguments, **named)
+            while opened.has_more:
+                opened.read_part()
+                count = call(proxy, opened, *arguments, **named)
+            return count
 
     waiting = stream if arguments_of(function) is Arguments.STREAMED else call
     made = update_wrapper(read if function.__qualname__ in READS else waiting, function)

@@ -6,18 +6,20 @@ suspended.  So it is read ahead before the call first waits, in the caller's own
 But reading takes memory, keeps the workers waiting, and blocks the event loop that renews the
 caller's leases.  It is therefore bounded by size and time, and the rest is read between the writes.
 A fast generator gets more time, since it is the kind that reads a collection in memory.
+
+All reads happen in the caller's own context, because a generator may set a context variable during
+one read and reset it during another.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sized
+from collections.abc import Callable, Iterable, Iterator, Mapping, MappingView, Sequence, Set
 from contextlib import contextmanager
 from dataclasses import dataclass
 
 import trio
 
-from trioetcd.client.transport.callers import on_callers_thread
 from trioetcd.client.values import Value, value_bytes
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.portability import steady_seconds
@@ -55,22 +57,30 @@ class ValueStream:
         self.progress = progress
         self.count = 0  # of the values that have been read
         self.has_more = True  # to read
+        self.is_bridged = False  # a bridge calls `read_part` and Trio's `put_many` in turns
         self._unread = iter(values)
         self._ready = deque[bytes]()
         self._read_seconds = 0.0  # of the last read
-        self._read((lambda *_: False) if isinstance(values, Sized) else _has_read_ahead)
+        # Having a length is not enough: a progress bar has one, and may wrap a slow generator.
+        is_in_memory = isinstance(values, Sequence | Set | MappingView)
+        self._read((lambda *_: False) if is_in_memory else _has_read_ahead)
 
     async def next_part(self) -> list[bytes]:
-        """The next values to write.  The list is empty at the end."""
+        """The next values to write.  The list is empty at the end, or if a bridge has to read."""
         if self.has_more and not self._ready:
             if self._read_seconds >= PART_SECONDS:
                 await trio.sleep(self._read_seconds * PAUSE_SHARE)
-            try:
-                await on_callers_thread(self._read, _has_read_part)
-            except Exception as error:
-                error.add_note(f"`put_many` had already added the first {self.count} items")
-                raise
+            if not self.is_bridged:
+                self.read_part()
         return [self._ready.popleft() for _ in range(min(len(self._ready), PART_VALUES))]
+
+    def read_part(self) -> None:
+        """Read further values, after all earlier ones have been written."""
+        try:
+            self._read(_has_read_part)
+        except Exception as error:
+            error.add_note(f"`put_many` had already added the first {self.count} items")
+            raise
 
     def _read(self, is_enough: Callable[[int, int, float], bool]) -> None:
         size, began = 0, steady_seconds()
@@ -99,9 +109,11 @@ def open_values(values: Iterable[Value] | ValueStream) -> Iterator[ValueStream]:
     """Read ahead, and give each error of the block the attributes `added` and `in_doubt`.
 
     The asyncio and blocking clients enter this on their side of the bridge, which has errors of its
-    own, such as `LeaseLost`.  They pass the stream to the Trio client in place of the iterable.
+    own, such as `LeaseLost`.  They pass the stream to the Trio client in place of the iterable,
+    and do so again after each further part that they have read.
     """
     if isinstance(values, ValueStream):
+        values.is_bridged = True
         yield values
         return
     progress = Progress()

@@ -1,4 +1,4 @@
-"""Runs the program's own code, such as a generator or a callback, on the thread that has called.
+"""Runs the program's own code, such as a callback, on the thread that has called.
 
 For the blocking client that is not Trio's thread.  The code may depend on its thread, as a Django
 QuerySet does on its transaction, and it may be slow, which on Trio's thread would delay renewals.

@@ -7,6 +7,7 @@ import pickle
 import time
 from collections import deque
 from contextlib import suppress
+from contextvars import ContextVar
 from itertools import count
 
 import pytest
@@ -240,3 +241,66 @@ async def test_other_tasks_get_time_only_between_slow_reads(seconds, monkeypatch
         while await stream.next_part():
             pass
     assert times == pytest.approx([0, seconds / 20, seconds / 10])
+
+
+@pytest.mark.usefixtures("_streamed")
+@pytest.mark.parametrize("library", ["trio", "asyncio", "blocking"])
+@pytest.mark.parametrize("is_begun", [False, True])
+def test_a_generator_is_read_in_the_callers_context(etcd, library, is_begun):
+    tenant = ContextVar("tenant", default="nobody")
+
+    def values():
+        token = tenant.set("north")
+        for number in range(10):
+            assert tenant.get() == "north"
+            yield number
+        tenant.reset(token)
+
+    def generator():
+        made = values()
+        if is_begun:
+            next(made)
+        return made
+
+    async def put(client):
+        return await client.queue("jobs").put_many(generator()), tenant.get()
+
+    async def in_asyncio():
+        async with aio.open_client(etcd.url) as client:
+            return await put(client)
+
+    if library == "blocking":
+        result = etcd.client.queue("jobs").put_many(generator()), tenant.get()
+    else:
+        result = etcd.run(put) if library == "trio" else asyncio.run(in_asyncio())
+    assert result == (10 - is_begun, "nobody")
+    assert etcd.run(stored) == list(range(is_begun, 10))
+
+
+class ProgressBar:
+    """Like tqdm, it has a length, whatever it wraps."""
+
+    def __iter__(self):
+        return iter(range(20))
+
+    def __len__(self):
+        return 20
+
+
+NUMBERS = dict(enumerate(range(20)))
+
+
+@pytest.mark.parametrize(
+    ("values", "read_ahead"),
+    [
+        *((kind(NUMBERS), 20) for kind in (list, tuple, deque, set, frozenset)),
+        (range(20), 20),
+        (NUMBERS.keys(), 20),
+        (NUMBERS.values(), 20),
+        (ProgressBar(), 8),
+    ],
+)
+def test_only_sequences_sets_and_views_are_read_whole(monkeypatch, values, read_ahead):
+    take_time(monkeypatch, 1 / 8)
+    with value_stream.open_values(values) as stream:
+        assert stream.count == read_ahead

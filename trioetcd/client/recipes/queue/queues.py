@@ -319,10 +319,11 @@ class Queue(_Queue):
         This is much faster than single puts.  The items are written in batches, so workers can
         begin before the call returns, and other producers' items can come between them.
 
-        The values are read and checked before the call first waits, so other tasks cannot change
-        them.  A generator is read ahead for at most 64 MiB and one second, or three seconds if it
-        yields 10,000 values a second.  The rest is read between the writes, so its collection must
-        stay unchanged, and its failure leaves the earlier items in the queue.
+        A sequence, a set or a dict's view is read and checked before the call first waits, so other
+        tasks cannot change it.  Any other iterable, such as a generator, is read ahead for at most
+        64 MiB and one second, or three seconds if it yields 10,000 values a second.  The rest is
+        read between the writes, so its collection must stay unchanged, and its failure leaves the
+        earlier items in the queue.
 
         Raises:
             EtcdError: as in `put`, with two more attributes.  The first `error.added` values were
