@@ -23,9 +23,11 @@ from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import shown
 from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.recipes.blocks import RequiredBlock
+from trioetcd.client.recipes.cache import Cache, open_cache
 from trioetcd.client.recipes.line import READER, WRITER, semaphore_role
 from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks, Terms
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob, start_scheduled_job
+from trioetcd.client.recipes.settings import Settings, open_settings
 from trioetcd.client.recipes.stm import MAX_ATTEMPTS, STM, Isolation, RetryOrder, run_stm
 from trioetcd.client.transport.channels import ServerChannel
 from trioetcd.client.transport.credentials import Credentials, GivenToken
@@ -52,13 +54,11 @@ if TYPE_CHECKING:  # loaded on first use
     from trioetcd.client.cluster import Cluster
     from trioetcd.client.maintenance import Maintenance
     from trioetcd.client.recipes.barrier import Barrier, DoubleBarrier
-    from trioetcd.client.recipes.cache import Cache
     from trioetcd.client.recipes.presence import Presence
     from trioetcd.client.recipes.queue.protocol.memory import QueueMemories
     from trioetcd.client.recipes.queue.queues import PriorityQueue, Queue
     from trioetcd.client.recipes.schedule.control import ScheduleControl, ScheduleStatus
     from trioetcd.client.recipes.schedule.runs import Run, Schedule
-    from trioetcd.client.recipes.settings import Settings
 
 PRESENCE_TTL = 10  # seconds
 KEEP_ALIVE = ClientKeepAlive(interval=6.0, timeout=5.0)  # etcd requires at least 5 s between pings
@@ -548,9 +548,6 @@ class Client(BaseClient):
         Raises:
             EtcdError: the copy can no longer be kept up to date.  The block was cancelled.
         """
-        with delaying_forks():
-            from trioetcd.client.recipes.cache import open_cache
-
         return open_cache(self, prefix)
 
     def settings(
@@ -582,9 +579,6 @@ class Client(BaseClient):
                 `fallback`.
             EtcdError: the settings can no longer be kept up to date.  The block was cancelled.
         """
-        with delaying_forks():
-            from trioetcd.client.recipes.settings import open_settings
-
         return open_settings(self, prefix, kind, wait=wait, fallback=fallback)
 
     @takes(Arguments.CALLBACK)

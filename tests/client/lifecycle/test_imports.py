@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from tests.architecture.source import ROOT
-from tests.client.lifecycle.process import output_of
+from tests.client.lifecycle.process import CLIENTS, output_of
 from tests.prerequisites import require_module
 from trioetcd.process.trio_internals import NEWEST_TESTED
 
@@ -73,7 +73,6 @@ Config = dataclasses.make_dataclass("Config", fields.items())
 client = trioetcd.blocking.open_client(sys.argv[1])
 for name, value in zip(fields, ["2030-01-02", "2030-01-02T03:04:05Z", "1.50"]):
     client.put(f"config/{name}", value)
-assert "trioetcd.client.recipes.settings_parser" not in sys.modules
 
 def show():
     with client.settings("config/", Config) as config:
@@ -87,10 +86,61 @@ show()
 
 @pytest.mark.slow
 @pytest.mark.parametrize("tool", ["pyfakefs", "freezegun"])
-def test_the_parser_of_settings_is_put_off_and_can_be_imported_under_a_test_tool(server, tool):
+def test_the_first_settings_can_be_read_under_a_test_tool(server, tool):
     require_module("pyfakefs")
     lines = output_of("-c", FIRST_SETTINGS, server.url, tool).splitlines()
     assert lines == 2 * ["2030-01-02 2030-01-02 03:04:05+00:00 1.50"]
+
+
+# After `chroot`, every import fails as it does here.
+WITHOUT_FILES = """
+import asyncio, dataclasses, datetime, decimal, sys, trio, trioetcd
+url, kind = sys.argv[1:]
+fields = dict(moment=datetime.datetime, pause=datetime.timedelta, price=decimal.Decimal)
+Config = dataclasses.make_dataclass("Config", fields.items())
+
+async def main(open_client):
+    sys.meta_path.clear()
+    async with open_client(url) as client, client.cache("config/"):
+        async with client.settings("config/", Config) as config:
+            print(config.current.price)
+
+if kind == "trio":
+    trio.run(main, trioetcd.open_client)
+elif kind == "asyncio":
+    asyncio.run(main(trioetcd.aio.open_client))
+else:
+    client = trioetcd.blocking.open_client(url)
+    sys.meta_path.clear()
+    with client, client.cache("config/"), client.settings("config/", Config) as config:
+        print(config.current.price)
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("client", CLIENTS)
+def test_the_first_settings_and_cache_import_nothing(server, client):
+    values = {"moment": "2030-01-02T03:04:05Z", "pause": "1m".encode("utf-16"), "price": "1.50"}
+    for name, value in values.items():
+        server.client.put(f"config/{name}", value)
+    assert output_of("-c", WITHOUT_FILES, server.url, client) == "1.50\n"
+
+
+NAMES_THE_CLASSES = """
+import dataclasses, sys, trioetcd
+from trioetcd.client import Barrier, Presence, Queue, Schedule
+client = trioetcd.blocking.open_client(sys.argv[1])
+sys.meta_path.clear()
+with client, client.lock("lock"), client.presence("here"), client.barrier("barrier").held():
+    client.queue("jobs").put("item")
+    with client.queue("jobs").take(), next(iter(client.schedule("job", every=0.01))):
+        print("done")
+"""
+
+
+@pytest.mark.slow
+def test_other_recipes_import_nothing_once_their_classes_are_imported(server):
+    assert output_of("-c", NAMES_THE_CLASSES, server.url) == "done\n"
 
 
 # Trio's own modules keep their references, so this hides the private modules only from trioetcd.

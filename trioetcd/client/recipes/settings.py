@@ -31,9 +31,9 @@ from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import InvalidSettings, log, shown
 from trioetcd.client.recipes.cache import Cache, open_cache
 from trioetcd.client.recipes.clock import duration_seconds
+from trioetcd.client.recipes.settings_parser import parse_settings, require_model
 from trioetcd.client.values import Data, to_bytes
 from trioetcd.wire.errors import PermissionDenied
-from trioetcd.wire.support.fork_guard import delaying_forks
 
 T = TypeVar("T")
 
@@ -102,9 +102,6 @@ class Settings(Generic[T]):
         return _Reader(self)
 
     def _parse(self) -> T:
-        with delaying_forks():
-            from trioetcd.client.recipes.settings_parser import parse_settings
-
         prefix = self._cache.prefix
         values = {shown(key[len(prefix) :]): kv.value for key, kv in self._cache.items()}
         warnings: list[str] = []
@@ -165,9 +162,6 @@ async def open_settings(
     settings again with the old object as `parent`.  It begins with the parent's keys and last valid
     settings, and so it can start even while the keys are invalid.
     """
-    with delaying_forks():  # the blocking client imports this module at its startup
-        from trioetcd.client.recipes.settings_parser import require_model
-
     require_model(kind)
     if fallback is not None and not isinstance(fallback, kind):
         raise TypeError(f"`fallback` must be an instance of {kind.__name__}")

@@ -10,6 +10,10 @@ from typing import Any
 
 _ABSENT = object()  # the value of an entry that only has keys below it, or nothing
 
+# Python would import these codecs at their first use, which fails after `chroot`.
+codecs.lookup("utf-8-sig")
+codecs.lookup("utf-16")
+
 
 class Unreadable(Exception):
     """A value does not fit its type.  The message omits the value, which may be a secret."""
