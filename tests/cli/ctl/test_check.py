@@ -11,7 +11,8 @@ import trio
 
 from tests.cli.ctl.terminal import open_terminal
 from trioetcd.cli.ctl.commands import check
-from trioetcd.cli.ctl.commands.check import LoadGenerator, Open, Write, scattered_number
+from trioetcd.cli.ctl.commands.check import scattered_number
+from trioetcd.cli.ctl.load_generator import MAX_CONNECTING_WRITERS, LoadGenerator, Open, Write
 from trioetcd.wire.errors import EtcdError, NoSpace
 
 PASSED = re.compile(
@@ -144,6 +145,52 @@ async def test_writers_that_are_too_slow_lower_the_rate_and_nothing_piles_up(aut
     assert 49 <= report.rate <= 51
     assert report.slowest == pytest.approx(0.1)
     assert report.deviation == pytest.approx(0.0)
+
+
+class DistantWriters:
+    """Each needs a second to connect."""
+
+    def __init__(self) -> None:
+        self.connecting = self.most_connecting = self.open = 0
+
+    @asynccontextmanager
+    async def connect(self) -> AsyncIterator[Write]:
+        self.connecting += 1
+        self.most_connecting = max(self.most_connecting, self.connecting)
+        await trio.sleep(1)
+        self.connecting -= 1
+        self.open += 1
+        try:
+            yield self._write
+        finally:
+            self.open -= 1
+
+    async def _write(self, number: int) -> None:
+        await trio.sleep(0.1)
+
+
+async def test_the_time_for_connecting_is_short_and_not_measured(autojump_clock):
+    writers, seen = DistantWriters(), []
+
+    @asynccontextmanager
+    async def observer() -> AsyncIterator[None]:
+        seen.append((trio.current_time(), writers.open))
+        yield
+        seen.append((round(trio.current_time()), writers.open))
+
+    report = await LoadGenerator(writers.connect, 80, observer).run_for(3, rate=20)
+    assert report.rate == pytest.approx(20, abs=1)
+    assert seen == [(5, 80), (8, 80)]
+    assert (writers.most_connecting, writers.open) == (MAX_CONNECTING_WRITERS, 0)
+
+
+async def test_a_load_can_be_stopped_while_it_connects(autojump_clock):
+    load = LoadGenerator(DistantWriters().connect, 80)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(load.run_for, 60, 10)
+        await trio.sleep(1.5)
+        load.stop()
+    assert (trio.current_time(), load.report.seconds) == (1.5, [])
 
 
 async def test_errors_are_counted_by_their_words(autojump_clock):

@@ -1,23 +1,22 @@
 """check perf, check datascale: test whether a cluster can carry a load.
 
-Source: etcd etcdctl/ctlv3/command/{check,util}.go, pkg/report/report.go.
+Source: etcd etcdctl/ctlv3/command/{check,util}.go.
 """
 
 from __future__ import annotations
 
-import math
 import signal
-from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from dataclasses import dataclass, field
-from itertools import count
+from dataclasses import dataclass
+from functools import partial
 
 import trio
 
 from trioetcd.cli.console import ProgressBar
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
+from trioetcd.cli.ctl.load_generator import LoadGenerator, Open, Report, Write
 from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.ctl.prometheus import parse
 from trioetcd.cli.ctl.session import TIMED_OUT, Session, error_text
@@ -28,8 +27,6 @@ from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import encode
 from trioetcd.wire.support.tasks import background_tasks
 
-Write = Callable[[int], Awaitable[object]]  # a function that gets the number of the write
-Open = Callable[[], AbstractAsyncContextManager[Write]]  # connects a writer
 # 2^64 divided by the golden ratio; odd, so that products do not collide.
 _SPREAD = 0x9E3779B97F4A7C15
 
@@ -37,110 +34,6 @@ _SPREAD = 0x9E3779B97F4A7C15
 def scattered_number(number: int) -> int:
     """63 bits that look random and differ for each number, so that keys are not in order."""
     return (number * _SPREAD & (1 << 64) - 1) >> 1
-
-
-@dataclass
-class Report:
-    seconds: list[float] = field(default_factory=list)  # duration of each write that was answered
-    errors: Counter[str] = field(default_factory=Counter)
-    total: float = 0.0  # seconds from the first write to the last answer
-
-    @property
-    def rate(self) -> float:
-        """Writes per second."""
-        return len(self.seconds) / self.total if self.total else 0.0
-
-    @property
-    def slowest(self) -> float:
-        return max(self.seconds, default=0.0)
-
-    @property
-    def deviation(self) -> float:
-        """Standard deviation of the durations, in seconds."""
-        if not self.seconds:
-            return 0.0
-        mean = math.fsum(self.seconds) / len(self.seconds)
-        return math.sqrt(math.fsum((one - mean) ** 2 for one in self.seconds) / len(self.seconds))
-
-
-class LoadGenerator:
-    """A number of writers; each has one write under way at a time.
-
-    Each writer is opened in its own task, because Trio's work at a checkpoint grows with the number
-    of cancel scopes around it.
-    """
-
-    def __init__(self, open_writer: Open, writers: int) -> None:
-        self.report = Report()
-        self._open_writer = open_writer
-        self._writers = writers
-        self._send, self._receive = trio.open_memory_channel[int](writers)
-        self._sending = trio.CancelScope()
-
-    async def run_for(self, seconds: float, rate: int) -> Report:
-        """Write at a rate per second; writes that the writers are too slow for are left out."""
-        deadline = trio.current_time() + seconds
-
-        async def send() -> None:
-            due_at = trio.current_time()
-            for number in count():
-                await trio.sleep_until(due_at)
-                if trio.current_time() >= deadline:
-                    return
-                due_at += 1 / rate
-                try:
-                    self._send.send_nowait(number)
-                except trio.WouldBlock:
-                    await self._send.send(number)
-                    due_at = max(due_at, trio.current_time())
-
-        return await self._run(send)
-
-    def stop(self) -> None:
-        """Begin no more writes; those under way are finished."""
-        self._sending.cancel()
-
-    async def run_all(self, writes: int) -> Report:
-        """Make a number of writes, as fast as they are answered."""
-
-        async def send() -> None:
-            for number in range(writes):
-                await self._send.send(number)
-
-        return await self._run(send)
-
-    async def _run(self, send: Callable[[], Awaitable[None]]) -> Report:
-        failure: Exception | None = None
-        began = 0.0
-        async with trio.open_nursery() as nursery:
-            try:
-                for _ in range(self._writers):
-                    await nursery.start(self._write_each)
-                began = trio.current_time()
-                async with self._send:
-                    with self._sending:
-                        await send()
-            except Exception as error:
-                failure = error
-                nursery.cancel_scope.cancel()
-        if failure is not None:
-            raise failure
-        self.report.total = trio.current_time() - began
-        return self.report
-
-    async def _write_each(
-        self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
-    ) -> None:
-        async with self._open_writer() as write:
-            task_status.started()
-            async for number in self._receive:
-                began = trio.current_time()
-                try:
-                    await write(number)
-                except EtcdError as error:
-                    self.report.errors[error_text(error)] += 1
-                else:
-                    self.report.seconds.append(trio.current_time() - began)
 
 
 # The commands
@@ -193,13 +86,14 @@ async def perf(invocation: Invocation) -> None:
     invocation.no_arguments("check perf command accepts no arguments")
     model = model_of(invocation, PERFORMANCE)
     await _must_be_empty(invocation, "'")
-    load = LoadGenerator(_writer(invocation, KEY_BYTES, VALUE_BYTES), model.clients)
-    await _under_load(invocation.session, load, model)
+    writer = _writer(invocation, KEY_BYTES, VALUE_BYTES)
+    load = LoadGenerator(writer, model.clients, partial(_showing_seconds, invocation.session))
+    await _under_load(load, model)
     await _clean_up(invocation)
     _show_verdict(invocation, load.report, model)
 
 
-async def _under_load(session: Session, load: LoadGenerator, model: Model) -> None:
+async def _under_load(load: LoadGenerator, model: Model) -> None:
     """Write until the time is up; after an interrupt, the writes so far count."""
     with trio.open_signal_receiver(signal.SIGINT) as signals:
 
@@ -207,14 +101,18 @@ async def _under_load(session: Session, load: LoadGenerator, model: Model) -> No
             async for _ in signals:
                 load.stop()
 
-        async def tick() -> None:
-            with ProgressBar(session.console, CHECK_SECONDS) as bar:
-                for _ in range(CHECK_SECONDS):
-                    await trio.sleep(1)
-                    bar.advance()
-
-        async with background_tasks(stop_when_interrupted, tick):
+        async with background_tasks(stop_when_interrupted):
             await load.run_for(CHECK_SECONDS, model.writes)
+
+
+def _showing_seconds(session: Session) -> AbstractAsyncContextManager[object]:
+    async def tick() -> None:
+        with ProgressBar(session.console, CHECK_SECONDS) as bar:
+            for _ in range(CHECK_SECONDS):
+                await trio.sleep(1)
+                bar.advance()
+
+    return background_tasks(tick)
 
 
 def _show_verdict(invocation: Invocation, report: Report, model: Model) -> None:
@@ -258,21 +156,29 @@ async def data_scale(invocation: Invocation) -> None:
     invocation.no_arguments("check datascale command accepts no arguments")
     model = model_of(invocation, SCALE)
     await _must_be_empty(invocation, "")
-    before = await _resident(invocation, "before")
-    size = SCALE_KEY_BYTES + SCALE_VALUE_BYTES
-    invocation.session.console.print(
-        f"Start data scale check for work load [{model.writes} key-value pairs, "
-        f"{size} bytes per key-value, {model.clients} concurrent clients].\n"
-    )
-    with ProgressBar(invocation.session.console, model.writes) as bar:
-        writer = _writer(invocation, SCALE_KEY_BYTES, SCALE_VALUE_BYTES, bar.advance)
-        report = await LoadGenerator(writer, model.clients).run_all(model.writes)
-    after = await _resident(invocation, "after")
+    console, size = invocation.session.console, SCALE_KEY_BYTES + SCALE_VALUE_BYTES
+    bar, resident = ProgressBar(console, model.writes), list[float]()
+
+    @asynccontextmanager
+    async def measuring() -> AsyncIterator[None]:
+        """The member's memory for the connections is not part of the result, as in etcd."""
+        resident.append(await _resident(invocation, "before"))
+        console.print(
+            f"Start data scale check for work load [{model.writes} key-value pairs, "
+            f"{size} bytes per key-value, {model.clients} concurrent clients].\n"
+        )
+        with bar:
+            yield
+        resident.append(await _resident(invocation, "after"))
+
+    writer = _writer(invocation, SCALE_KEY_BYTES, SCALE_VALUE_BYTES, bar.advance)
+    report = await LoadGenerator(writer, model.clients, measuring).run_all(model.writes)
     await _clean_up(invocation)
     if _show_errors(invocation, report):
         raise CommandFailed("", Exit.ERROR)
+    before, after = resident
     used = (after - before) / (1 << 20)
-    invocation.session.console.print(f"PASS: Approximate system memory used : {used:.2f} MB.\n")
+    console.print(f"PASS: Approximate system memory used : {used:.2f} MB.\n")
 
 
 async def _resident(invocation: Invocation, when: str) -> float:
