@@ -4,7 +4,7 @@
 #   provide_venv         makes sure that .venv has a suitable Python and pip
 #   begin_installation   does the same, and records that an installation has begun
 #   end_installation     records that the installation is complete
-#   was_interrupted      whether an installation has begun and not ended
+#   needs_repair         whether an installation was interrupted, or .venv does not work
 #
 # pip and uv can take a half-installed package for a whole one. So begin_installation sets
 # $reinstall if the previous installation was interrupted.
@@ -12,9 +12,13 @@
 UNFINISHED=.venv/.unfinished
 
 provide_venv() {
-    if is_half_created || ! is_new_enough .venv/bin/python || ! provide_pip; then
+    if is_half_created || ! is_suitable .venv/bin/python || ! provide_pip || has_moved; then
         create_venv
     fi
+}
+
+needs_repair() {
+    was_interrupted || ! is_suitable .venv/bin/python || has_moved
 }
 
 was_interrupted() {
@@ -42,9 +46,20 @@ is_new_enough() {
     "$1" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null
 }
 
+# `venv` keeps the program of an existing environment, and gives it the library of another Python.
+# The compiled modules of that library then fail to load, as they do after an update of Python.
+is_suitable() {
+    is_new_enough "$1" && "$1" -c 'import hashlib, socket, ssl, zlib' 2>/dev/null
+}
+
+# The commands of an environment name its Python by an absolute path.
+has_moved() {
+    [ -e .venv/bin/pip ] && ! .venv/bin/pip --version >/dev/null 2>&1
+}
+
 # Debian has ensurepip in a separate package, without which venv fails halfway.
 can_create_venv() {
-    is_new_enough "$1" && "$1" -c 'import ensurepip, venv' 2>/dev/null
+    is_suitable "$1" && "$1" -c 'import ensurepip, venv' 2>/dev/null
 }
 
 find_uv() {
@@ -63,16 +78,10 @@ provide_pip() {
 }
 
 find_python() {
-    local python candidates version='import sys; print(sys.version_info[:2])'
+    local python candidates
     candidates=(python3 /usr/bin/python3 python3.{15..11} python
         "${PYENV_ROOT:-${HOME:-}/.pyenv}"/versions/3.*/bin/python)
-    if [ -n "${PYTHON:-}" ]; then
-        candidates=("$PYTHON")
-    elif [ "$(python3 -c "$version" 2>&1)" = "$(/usr/bin/python3 -c "$version" 2>/dev/null)" ]; then
-        # A Python that pyenv has compiled is not optimized. The system's Python of the same
-        # version usually is, and runs considerably faster.
-        candidates=(/usr/bin/python3 "${candidates[@]}")
-    fi
+    [ -z "${PYTHON:-}" ] || candidates=("$PYTHON")
     for python in "${candidates[@]}"; do
         can_create_venv "$python" && echo "$python" && return
     done

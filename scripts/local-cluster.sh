@@ -24,7 +24,7 @@ pypy*)
     ;;
 *)
     # The command also fails if an update of the clone has brought a new dependency.
-    if was_interrupted || ! $VENV/bin/trioetcd serve --version >/dev/null 2>&1; then
+    if needs_repair || ! $VENV/bin/trioetcd serve --version >/dev/null 2>&1; then
         begin_installation
         echo "installing trioetcd in $VENV ..."
         # With the tests' versions, test.sh replaces no package under the running cluster.

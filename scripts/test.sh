@@ -15,7 +15,7 @@ unset PYTHONDONTWRITEBYTECODE
 
 LOCK=scripts/requirements.txt # exact versions; ./scripts/lock.sh renews them
 
-if was_interrupted || ! .venv/bin/uv pip install -q --python .venv --offline --check -r $LOCK 2>/dev/null; then
+if needs_repair || ! .venv/bin/uv pip install -q --python .venv --offline --check -r $LOCK 2>/dev/null; then
     begin_installation
     echo "== Installing the tests' packages into .venv"
     .venv/bin/python -m pip install -q --disable-pip-version-check ${reinstall:+--ignore-installed} "$(grep '^uv==' $LOCK)"

@@ -51,6 +51,7 @@ class Machine:
 
 TOO_OLD = "sys.version_info = (3, 10)"
 NO_VENV = "sys.modules['ensurepip'] = None"
+NO_SSL = "sys.modules['_ssl'] = None"
 
 
 @pytest.fixture
@@ -58,7 +59,7 @@ def machine(tmp_path: Path) -> Machine:
     return Machine(tmp_path)
 
 
-@pytest.mark.parametrize("defect", [TOO_OLD, NO_VENV])
+@pytest.mark.parametrize("defect", [TOO_OLD, NO_VENV, NO_SSL])
 def test_another_python_replaces_an_unsuitable_python3(machine: Machine, defect: str):
     machine.add_python("python3", defect)
     machine.add_python("python3.12")
@@ -68,9 +69,29 @@ def test_another_python_replaces_an_unsuitable_python3(machine: Machine, defect:
 def test_a_suitable_python3_is_preferred_unless_another_is_chosen(machine: Machine):
     machine.add_python("python3")
     machine.add_python("python3.15")
-    assert machine.run("find_python").endswith("/python3\n")
+    assert machine.run("find_python") == "python3\n"
     assert machine.run("PYTHON=python3.15 find_python") == "python3.15\n"
     assert "PYTHON=typo is not" in machine.run("PYTHON=typo provide_venv", status=1)
+
+
+def test_the_python3_in_the_path_is_preferred_to_the_systems(machine: Machine, tmp_path: Path):
+    machine.add_python("python3")
+    shutil.copytree(machine.bin, chosen := tmp_path / "pyenv", symlinks=True)
+    assert machine.run(f'PATH={chosen}:$PATH; command -v "$(find_python)"') == f"{chosen}/python3\n"
+
+
+@pytest.mark.parametrize("fault", ["none", "two Pythons", "moved"])
+def test_only_a_broken_environment_is_created_again(machine: Machine, fault: str):
+    machine.add_python("python3")
+    machine.run("provide_venv")
+    if fault == "two Pythons":
+        [packages] = machine.clone.glob(".venv/lib/*/site-packages")
+        (packages / "other_library.pth").write_text("import sys; sys.modules['_ssl'] = None")
+    elif fault == "moved":
+        machine.clone = machine.clone.rename(machine.clone.with_name("elsewhere"))
+    machine.run("needs_repair", status=int(fault == "none"))
+    assert ("Creating .venv" in machine.run(WITH_PIP)) == (fault != "none")
+    machine.run("needs_repair", status=1)
 
 
 def test_uv_is_used_if_no_python_is_suitable(machine: Machine):
