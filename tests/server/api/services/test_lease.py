@@ -25,7 +25,6 @@ from trioetcd.wire.errors import (
     NoLeader,
     NoSpace,
     PermissionDenied,
-    RequestTimeout,
     Stopped,
 )
 from trioetcd.wire.pb import etcdserverpb
@@ -217,14 +216,16 @@ async def test_a_renewal_that_waits_for_the_log_delays_no_other(
 
 
 @pytest.mark.slow
-async def test_a_renewal_survives_an_election_and_times_out_without_a_quorum(autojump_clock):
+async def test_a_renewal_survives_an_election_and_finds_no_leader_without_a_quorum(autojump_clock):
     async with three_members() as cluster:
         leader, follower = await leader_and_follower(cluster, 1)
         await leader.kill()
         assert await renew(follower.caller, 1) == [(1, 60)]
         await next(member for member in cluster.running if member is not follower).kill()
-        with pytest.raises(EtcdError, match=RequestTimeout.text):
+        began = trio.current_time()
+        with pytest.raises(EtcdError, match=NoLeader.text):
             await renew(follower.caller, 1)
+        assert trio.current_time() - began == pytest.approx(7, abs=0.5)  # it waits, as etcd does
 
 
 @pytest.mark.slow

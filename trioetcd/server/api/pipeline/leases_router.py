@@ -44,6 +44,7 @@ from trioetcd.server.peer.protocol import LEASE_QUERIES, LEASE_RENEW, LEASE_TIME
 from trioetcd.wire.errors import (
     EtcdError,
     LeaseNotFound,
+    NoLeader,
     NotPrimaryLessor,
     Refused,
     RequestTimeout,
@@ -126,7 +127,7 @@ class LeasesRouter:
     def _refuse_late(self, now: float) -> None:
         for query, _ in list(takewhile(lambda item: item[1] <= now, self._deadlines.items())):
             del self._deadlines[query]
-            query.respond(RequestTimeout())
+            query.respond(RequestTimeout() if self._status.leader else NoLeader())
 
     def query(self, lease_id: LeaseID, kind: int, respond: Respond) -> _Open:
         """Make a query for `ask`."""
