@@ -157,7 +157,7 @@ def _begin_request(head: bytes) -> tuple[h11.Connection, h11.Request]:
 
 def _parse_head(data: bytes) -> Head:
     _check_request_line(data)
-    if data.count(b"\n") > HEADER_LINES:
+    if len(data) > HEADER_BYTES or data.count(b"\n") > HEADER_LINES:
         raise BadRequest(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE)
     connection, request = _begin_request(data)
     headers = tuple([(name.lower(), value) for name, value in request.headers.raw_items()])

@@ -9,7 +9,7 @@ import trio.testing
 from tests.wire.http1.served import HEALTH, served
 from tests.wire.ports import read_all
 from trioetcd.wire.http import BodySender, HTTPRequest, HTTPResponse
-from trioetcd.wire.http1.requests import HEADER_BYTES
+from trioetcd.wire.http1.requests import HEADER_BYTES, BadRequest, RequestReader
 from trioetcd.wire.http1.responses import FINISH_SECONDS, STOP_SECONDS
 from trioetcd.wire.http1.server import (
     BODY_BYTES,
@@ -59,6 +59,26 @@ async def test_an_invalid_request_gets_an_error_and_closes_the_connection(
         assert server.body_of(answer) == status
         assert server.requests == []
         assert server.log.lines == []
+
+
+@pytest.mark.parametrize("piece", [1000, HEADER_BYTES - 1, 2 * HEADER_BYTES])
+@pytest.mark.parametrize("excess", [0, 1, HEADER_BYTES - 10])
+def test_the_limit_of_a_head_does_not_depend_on_how_it_arrives(piece, excess):
+    head = b"GET / HTTP/1.1\r\nHost: h\r\nX: ".ljust(HEADER_BYTES + excess - 4, b"x") + b"\r\n\r\n"
+    reader = RequestReader(BODY_BYTES)
+
+    def read():
+        for at in range(0, len(head), piece):
+            reader.buffer += head[at : at + piece]
+            found = reader.read_head()
+        return found
+
+    if excess:
+        with pytest.raises(BadRequest) as refused:
+            read()
+        assert refused.value.status == 431
+    else:
+        assert read().method == "GET"
 
 
 @pytest.mark.slow
