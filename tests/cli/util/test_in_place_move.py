@@ -259,7 +259,8 @@ def linked(source: str, target: str) -> None:
 def test_keys_of_the_v2_api_are_refused_until_they_are_gone(run, member, flags):
     server = member("etcd-3.4.23", "--enable-v2", *flags)
     etcdctl_2(server, "set", "old", "x")
-    server.etcdctl("put", "a", "1")
+    for value in "01":  # only after two more entries is the key sure to be in a snapshot
+        server.etcdctl("put", "a", value)
     server.stop()
     done = run("migrate", "--in-place", server.data_dir)
     assert done.status == 1
