@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
 from math import ceil, inf
 from operator import attrgetter
@@ -280,26 +280,40 @@ class Leases:
             NoAnswer: no server responded to the request for the lease.
         """
         lease = await self._granted(lease_seconds(ttl))
+        try:
+            with self._kept_alive(lease):
+                yield lease
+        finally:
+            await self._release(lease)
+
+    @contextmanager
+    def _kept_alive(self, lease: Lease) -> Iterator[None]:
+        """Renew a new lease during the block, and raise LeaseLost.  `_release` has to follow."""
         stop = trio.CancelScope()
         lease._check_at = trio.current_time()  # the block may stop the loop before `_keep` starts
-        self._nursery.start_soon(self._keep, lease, stop)
         self._lease_ends[lease.id] = trio.Event()
+        self._nursery.start_soon(self._keep, lease, stop)
         try:
             with lease.scope:
-                yield lease
+                yield
             lease._lose_if_late()  # the block may have stopped the loop until its end
             was_lost = lease.scope.cancel_called  # also if the block has ignored the cancellation
         finally:
             lease.lose("its block has ended")
             stop.cancel()
-            with trio.move_on_after(REVOKE_SECONDS, shield=True) as waiting, logging_failures():
+        if was_lost:
+            raise lease.loss()
+
+    async def _release(self, *leases: Lease) -> None:
+        """Revoke leases that are not renewed any more, even if the caller is cancelled."""
+        deadline = trio.current_time() + REVOKE_SECONDS
+        for lease in leases:
+            with trio.move_on_at(deadline, shield=True) as waiting, logging_failures():
                 await self._revoke_ended(lease, REVOKE_TRY_SECONDS)
             if waiting.cancelled_caught:  # after an outage, a new leader restarts the whole TTL
                 with suppress(RuntimeError):  # the client is closed: the lease will expire
                     self._nursery.start_soon(self._revoke_ended, lease, BACKGROUND_TRY_SECONDS)
             self._lease_ends.pop(lease.id).set()
-        if was_lost:
-            raise lease.loss()
 
     async def _revoke_ended(self, lease: Lease, try_seconds: float) -> None:
         if lease._before_revoke is not None:

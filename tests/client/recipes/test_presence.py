@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import asynccontextmanager
+
 import pytest
 import trio
 
@@ -11,6 +13,7 @@ from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.client import key, op
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.tasks import background_tasks
 
 WEB = "services/web/1"
 
@@ -71,6 +74,57 @@ async def test_a_short_outage_does_not_take_the_key_away(autojump_clock):
             await outlet.plug(served)
             await trio.sleep(20)
             assert await direct.get(WEB) == before
+
+
+@asynccontextmanager
+async def outage_that_the_lease_survives(direct, outlet):
+    """As when the cluster itself is down: the client gives its lease up, and the store keeps it."""
+    lease_id = (await direct.get(WEB)).lease_id
+
+    async def renew():
+        while True:
+            await direct.keep_alive_once(lease_id)
+            await trio.sleep(1)
+
+    async with background_tasks(renew):
+        await outlet.unplug()
+        yield
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seconds", [9.5, 12, 60])
+async def test_the_key_moves_to_the_new_lease_without_being_deleted(seconds, autojump_clock):
+    async with cut_off() as (direct, client, served), Outlet() as outlet:
+        await outlet.plug(served)
+        async with client.presence(WEB, "a:1", ttl=10) as presence:
+            for _ in range(2):
+                before = await direct.get(WEB)
+                async with outage_that_the_lease_survives(direct, outlet):
+                    await trio.sleep(seconds)
+                    assert not presence.is_there
+                await outlet.plug(served)
+                await presence.wait_there()
+                await trio.sleep(1)
+                after = await direct.get(WEB)
+                assert after.create_revision == before.create_revision
+                assert await direct.leases() == [after.lease_id] != [before.lease_id]
+        assert (await direct.get(WEB), await direct.leases()) == (None, [])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_server_back", [False, True])
+async def test_leaving_deletes_a_key_that_has_not_moved_yet(is_server_back, autojump_clock):
+    async with cut_off() as (direct, client, served), Outlet() as outlet:
+        await outlet.plug(served)
+        async with client.presence(WEB, "a:1", ttl=100):
+            async with outage_that_the_lease_survives(direct, outlet):
+                await trio.sleep(120)
+            if is_server_back:
+                await outlet.plug(served)
+        if not is_server_back:
+            await outlet.plug(served)
+            await trio.sleep(5)
+        assert (await direct.get(WEB), await direct.leases()) == (None, [])
 
 
 @pytest.mark.slow

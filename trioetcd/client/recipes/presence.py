@@ -7,12 +7,15 @@
 One task compares the key with its intended value, and writes it if they differ.  It reads the key
 after each lost connection, since the server may have been restored from a backup.  Its revisions
 then start earlier, and a watch alone would wait for the revisions that it knows.
+
+The client gives a lease up when it cannot renew it, but a cluster that was down still has that
+lease, and the key.  So the key first moves to a new lease, and only then is the old one revoked.
 """
 
 from __future__ import annotations
 
 import warnings
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Container
 from contextlib import asynccontextmanager
 from math import inf
 
@@ -20,7 +23,7 @@ import trio
 
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import LeaseLost, shown
-from trioetcd.client.lease import KEEP_ALIVES, Lease
+from trioetcd.client.lease import KEEP_ALIVES, Lease, lease_seconds
 from trioetcd.client.recipes.leased_keys import reporting_loss
 from trioetcd.client.recipes.settle import call_deadline, settle
 from trioetcd.client.transport.calls import retry_forever
@@ -46,8 +49,9 @@ class Presence:
         self._client = client
         self._seen: KeyValue | None = None  # the key as it was last read
         self._revision = 0  # the store's revision at that time
-        self._leases: set[int] = set()  # all leases of this presence, also lost ones
+        self._leases: set[int] = set()  # all that a write has named, also lost ones
         self._lease: Lease | None = None  # the latest lease
+        self._unreleased: list[Lease] = []  # those that have not been revoked, the newest first
         self._has_begun = False
         self._is_closed = False
         self._wakeup = trio.CancelScope()  # cancelled to wake the task that keeps the key
@@ -98,22 +102,35 @@ class Presence:
         Raises:
             EtcdError: the key could not be put for the first time, or the client was closed.
         """
+        try:
+            await self._keep_through_errors()
+        finally:
+            await self._release_except(())
+
+    async def _keep_through_errors(self) -> None:
         endpoints, pause = self._client._endpoints, 0.0
         while True:
             try:
                 # Wait for a server by a read: a lease may be granted after its request was dropped.
                 if self._has_begun:
                     await retry_forever(endpoints, lambda: self._client.get(self.key))
-                async with self._client.lease(self.ttl) as lease:
-                    with reporting_loss(lease, self.key):
-                        await self._keep(lease)
+                lease = await self._client._granted(lease_seconds(self.ttl))
+                self._unreleased.insert(0, lease)
+                with self._client._kept_alive(lease), reporting_loss(lease, self.key):
+                    await self._keep(lease)
             except ChannelClosed:
                 raise
             except EtcdError as error:
                 if not self._has_begun:
                     raise
                 pause = self._pause_after(error)
+            await self._release_except(self._leases)
             await trio.sleep(pause)
+
+    async def _release_except(self, kept: Container[int]) -> None:
+        released = [lease for lease in self._unreleased if lease.id not in kept]
+        self._unreleased = [lease for lease in self._unreleased if lease.id in kept]
+        await self._client._release(*released)
 
     def _pause_after(self, error: EtcdError) -> float:
         """Seconds to wait after an error; warns of lasting ones, like a revoked permission."""
@@ -134,7 +151,6 @@ class Presence:
     async def _keep(self, lease: Lease) -> None:
         """Keep the key at its intended value until the lease is lost."""
         lease.key = self.key
-        self._leases.add(lease.id)
         self._lease = lease
         wanted = WatchRange(self.key, relist=True)
         async with _ListingWatch(self._client._endpoints, wanted, is_patient=True) as batches:
@@ -144,6 +160,9 @@ class Presence:
                     raise ChannelClosed(maybe_sent=False)
                 if self._may_write() and not self.is_there:
                     await self._write(lease)
+                    continue
+                if len(self._unreleased) > 1:  # the key has moved, or is another program's
+                    await self._release_except({lease.id})
                     continue
                 if self.is_there:
                     self._has_begun, self.error = True, None
@@ -165,6 +184,7 @@ class Presence:
         If the write is refused, for example because the store is full, key and lease stay.
         """
         value, seen = self.value, self._seen
+        self._leases.add(lease.id)
         try:
             done, _ = await settle(
                 self._client,
