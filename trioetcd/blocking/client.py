@@ -171,15 +171,19 @@ class Opened(Proxy):
 
         return Lock(block, wait, role)
 
-    def cache(self, prefix: Data) -> AbstractContextManager[Cache]:
+    def cache(self, prefix: Data, *, wait: float | timedelta = 0) -> AbstractContextManager[Cache]:
         """`with`: a copy of all keys with this prefix.  See `trioetcd.Client.cache`.
 
         In a forked child its first use waits up to a second for the current keys.  Until they
         arrive it has its parent's, and a growing `staleness`.
         """
-        return CopyBlock(
-            lambda old: Block(blocking, self._portal, open_cache(self._target, prefix, old))
-        )
+
+        def block(parent: Cache | None) -> Block:
+            return Block(
+                blocking, self._portal, open_cache(self._target, prefix, parent, wait=wait)
+            )
+
+        return CopyBlock(block)
 
     def settings(
         self, prefix: Data, kind: type[T], *, wait: float | timedelta = 0, fallback: T | None = None

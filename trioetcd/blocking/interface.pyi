@@ -214,7 +214,7 @@ class Client:
             client.put("schema", 7)
         client.barrier("migration").wait()  # in other programs
         """
-    def cache(self, prefix: Data) -> AbstractContextManager[Cache]:
+    def cache(self, prefix: Data, *, wait: float | timedelta = 0) -> AbstractContextManager[Cache]:
         """`with`: a copy of all keys with this prefix.  See `trioetcd.Client.cache`.
 
         In a forked child its first use waits up to a second for the current keys.  Until they
@@ -374,7 +374,12 @@ class Client:
             Compacted: the revision was compacted during the iteration.
         """
     def presence(
-        self, name: Data, value: Value = b"", *, ttl: float | timedelta = 10
+        self,
+        name: Data,
+        value: Value = b"",
+        *,
+        ttl: float | timedelta = 10,
+        wait: float | timedelta = 0,
     ) -> AbstractContextManager[Presence]:
         """Keep a key in the store for the duration of the `with` block.
 
@@ -388,6 +393,8 @@ class Client:
 
         If another program overwrites the key, the presence leaves it alone until it is deleted.
         Each presence has a lease of its own.
+
+        `wait` is the number of seconds to wait for the cluster at the start, as for `settings`.
 
         Raises:
             NoAnswer: no server responded when the block was entered, or the client was closed.
@@ -634,7 +641,14 @@ class Client:
             Conflict: all `attempts` conflicted with other writers.
             MaybeApplied: it is not known whether the writes were applied.
         """
-    def terms(self, name: Data, value: Value = b"", *, ttl: float | timedelta = 60) -> Terms:
+    def terms(
+        self,
+        name: Data,
+        value: Value = b"",
+        *,
+        ttl: float | timedelta = 60,
+        wait: float | timedelta = 0,
+    ) -> Terms:
         """Campaign for a leadership again and again, as a long-running program needs to.
 
             for term in client.terms("scheduler", "node-1", ttl=10):
@@ -649,6 +663,10 @@ class Client:
 
         The previous leader may have been cancelled in the middle of its writes, so read the current
         state before you continue its work.
+
+        `wait` is the number of seconds to wait for the cluster at the start, as for `settings`.
+        Give `math.inf` if the program may start during an outage.  Unlike the `wait` of
+        `leadership`, it never limits the wait for other leaders.
 
         Raises:
             NoAnswer: no server responded to the first campaign.

@@ -24,6 +24,7 @@ from trioetcd.client.errors import shown
 from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.cache import Cache, open_cache
+from trioetcd.client.recipes.first_contact import wait_seconds
 from trioetcd.client.recipes.line import READER, WRITER, semaphore_role
 from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks, Terms
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob, start_scheduled_job
@@ -241,7 +242,12 @@ class Client(BaseClient):
         return self._locks.hold(name, value, to_seconds(ttl), wait)
 
     def terms(
-        self, name: Data, value: Value = b"", *, ttl: float | timedelta = DEFAULT_TTL
+        self,
+        name: Data,
+        value: Value = b"",
+        *,
+        ttl: float | timedelta = DEFAULT_TTL,
+        wait: float | timedelta = 0,
     ) -> Terms:
         """Campaign for a leadership again and again, as a long-running program needs to.
 
@@ -258,12 +264,16 @@ class Client(BaseClient):
         The previous leader may have been cancelled in the middle of its writes, so read the current
         state before you continue its work.
 
+        `wait` is the number of seconds to wait for the cluster at the start, as for `settings`.
+        Give `math.inf` if the program may start during an outage.  Unlike the `wait` of
+        `leadership`, it never limits the wait for other leaders.
+
         Raises:
             NoAnswer: no server responded to the first campaign.
             EtcdError: the server rejected a request.
             RuntimeError: the previous item of the loop was not entered with `with`.
         """
-        return Terms(self._endpoints, self._locks, name, value, to_seconds(ttl))
+        return Terms(self._endpoints, self._locks, name, value, to_seconds(ttl), wait_seconds(wait))
 
     def schedule(
         self,
@@ -414,7 +424,12 @@ class Client(BaseClient):
         return self._locks.observe(name)
 
     def presence(
-        self, name: Data, value: Value = b"", *, ttl: float | timedelta = PRESENCE_TTL
+        self,
+        name: Data,
+        value: Value = b"",
+        *,
+        ttl: float | timedelta = PRESENCE_TTL,
+        wait: float | timedelta = 0,
     ) -> AbstractAsyncContextManager[Presence]:
         """Keep a key in the store for the duration of the `async with` block.
 
@@ -429,6 +444,8 @@ class Client(BaseClient):
         If another program overwrites the key, the presence leaves it alone until it is deleted.
         Each presence has a lease of its own.
 
+        `wait` is the number of seconds to wait for the cluster at the start, as for `settings`.
+
         Raises:
             NoAnswer: no server responded when the block was entered, or the client was closed.
             EtcdError: the server rejected the first write.
@@ -436,8 +453,10 @@ class Client(BaseClient):
         with delaying_forks():
             from trioetcd.client.recipes.presence import open_presence
 
-        what = f"the presence {shown(to_bytes(name))!r}"
-        return RequiredBlock(what, lambda: open_presence(self, name, value, to_seconds(ttl)))
+        what, seconds = f"the presence {shown(to_bytes(name))!r}", wait_seconds(wait)
+        return RequiredBlock(
+            what, partial(open_presence, self, name, value, to_seconds(ttl), seconds)
+        )
 
     def barrier(self, name: Data) -> Barrier:
         """Return a barrier, at which programs wait for as long as another program holds it.
@@ -537,7 +556,9 @@ class Client(BaseClient):
 
         return await queue_names(self)
 
-    def cache(self, prefix: Data) -> AbstractAsyncContextManager[Cache]:
+    def cache(
+        self, prefix: Data, *, wait: float | timedelta = 0
+    ) -> AbstractAsyncContextManager[Cache]:
         """Keep a local copy of all keys with a prefix for the duration of the `async with` block.
 
             async with client.cache("config/") as config:
@@ -545,10 +566,13 @@ class Client(BaseClient):
                 async for change in config.changes():
                     print(change.key, change.text)
 
+        `wait` is the number of seconds to wait for the cluster at the start, as for `settings`.
+
         Raises:
+            NoAnswer: no server responded when the block was entered.
             EtcdError: the copy can no longer be kept up to date.  The block was cancelled.
         """
-        return open_cache(self, prefix)
+        return open_cache(self, prefix, wait=wait)
 
     def settings(
         self, prefix: Data, kind: type[T], *, wait: float | timedelta = 0, fallback: T | None = None

@@ -16,6 +16,7 @@ from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
+from datetime import timedelta
 from functools import partial
 from typing import Self, TypeVar, overload
 
@@ -24,6 +25,7 @@ import trio
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import log, shown
 from trioetcd.client.recipes.cache_watch import CacheWatch
+from trioetcd.client.recipes.first_contact import wait_seconds
 from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.transport.tracing import is_background
@@ -304,10 +306,11 @@ class _Reader:
 
 @asynccontextmanager
 async def open_cache(
-    client: BaseClient, prefix: Data, parent: Cache | None = None, *, wait: float = 0
+    client: BaseClient, prefix: Data, parent: Cache | None = None, *, wait: float | timedelta = 0
 ) -> AsyncIterator[Cache]:
     """See `Client.cache`.  A forked child begins with the contents of its `parent`."""
     start, end = prefix_range(prefix)
+    seconds = wait_seconds(wait)
 
     def look(since: int) -> Awaitable[Listing]:
         changed = partial(client.range, start, end, keys_only=True, limit=1, min_mod_revision=since)
@@ -320,7 +323,7 @@ async def open_cache(
     async with aclosing(watch):
         cache._lifetime, cache._staleness = client._endpoints.lifetime, watch.staleness
         if parent is None:
-            await watch.start(wait)
+            await watch.start(seconds)
             cache.take(await anext(watch))
         else:
             cache._items, cache.revision = dict(parent._items), parent.revision

@@ -7,17 +7,16 @@ the stream, so a store that is replaced at any later moment breaks that stream.
 
 from __future__ import annotations
 
-from itertools import count, repeat
-from math import inf
+from itertools import repeat
 from weakref import WeakSet
 
 import trio
 
-from trioetcd.client.errors import log, shown
+from trioetcd.client.errors import shown
+from trioetcd.client.recipes.first_contact import wait_for_cluster
 from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.client.watch import ALL_WATCHES, Watch, Watching, WatchRange
 from trioetcd.process import forks
-from trioetcd.wire.errors import EtcdError, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.pb import etcdserverpb
@@ -51,21 +50,13 @@ class CacheWatch(Watch):
         Raises:
             EtcdError: the watch is not allowed, or no server has responded in time.
         """
-        with trio.move_on_after(wait or inf):
-            for round_ in count():
-                try:
-                    await self.__aenter__()
-                    return
-                except EtcdError as error:
-                    if not wait or not self._endpoints.will_pass(error):
-                        raise
-                    if round_ == 0:
-                        prefix = shown(self._wanted.key)
-                        log.warning("waiting for the cluster, to read %r: %s", prefix, error)
-                await trio.sleep(self._endpoints.retry.pause(round_, self._endpoints.rng))
-        cause = self._connect_error
-        text = f"the cluster has not responded within {wait:g} s" + (f": {cause}" if cause else "")
-        raise Unanswered(Status.UNAVAILABLE, text) from cause
+        if not wait:
+            await self.__aenter__()
+            return
+        purpose = f"read {shown(self._wanted.key)!r}"
+        await wait_for_cluster(
+            self._endpoints, self.__aenter__, wait, purpose, lambda: self._connect_error
+        )
 
     async def _connect(self) -> None:
         was_patient = self._is_patient

@@ -31,6 +31,7 @@ from trioetcd.client.lease import Lease, Leases
 from trioetcd.client.proxy_decorators import held_by_lease
 from trioetcd.client.recipes.blocks import BlockSequence, RequiredBlock
 from trioetcd.client.recipes.contender import Contender
+from trioetcd.client.recipes.first_contact import wait_for_cluster
 from trioetcd.client.recipes.leased_keys import KEY_IS_GONE, until_deleted
 from trioetcd.client.recipes.line import LOCK, Role, role_in_line
 from trioetcd.client.transport.calls import retry_forever
@@ -294,13 +295,20 @@ class Terms:
     """The endless iterator of `Client.terms`.  Entering an item waits until this program leads."""
 
     def __init__(
-        self, endpoints: Endpoints, locks: Locks, name: Data, value: Value, ttl: float
+        self,
+        endpoints: Endpoints,
+        locks: Locks,
+        name: Data,
+        value: Value,
+        ttl: float,
+        wait: float = 0,
     ) -> None:
         self._endpoints = endpoints
         self._locks = locks
         self._name = name
         self._value = value
         self._ttl = ttl
+        self._wait = wait  # seconds for the first contact; 0: as long as any call
         self._has_begun = False  # a server has answered once; later outages are waited out
         self._failures = 0  # consecutive failures
         self._what = f"a leadership term of {shown(to_bytes(name))!r}"
@@ -332,6 +340,11 @@ class Terms:
 
     async def _elected(self, stack: AsyncExitStack) -> Hold:
         """Wait to be elected.  Raises EtcdError if refused, or if no server has ever answered."""
+        if self._wait and not self._has_begun:
+            read = partial(self._locks.leader, self._name)
+            purpose = f"campaign for {shown(to_bytes(self._name))!r}"
+            await wait_for_cluster(self._endpoints, read, self._wait, purpose)
+            self._begin()
         while True:
             if self._failures:
                 pause = self._endpoints.retry.pause(self._failures - 1, self._endpoints.rng)

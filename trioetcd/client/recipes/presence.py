@@ -24,6 +24,7 @@ import trio
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import LeaseLost, shown
 from trioetcd.client.lease import KEEP_ALIVES, Lease, lease_seconds
+from trioetcd.client.recipes.first_contact import wait_for_cluster
 from trioetcd.client.recipes.leased_keys import reporting_loss
 from trioetcd.client.recipes.settle import call_deadline, settle
 from trioetcd.client.transport.calls import retry_forever
@@ -41,7 +42,10 @@ from trioetcd.wire.support.tasks import background_tasks
 class Presence:
     """A key that `Client.presence` keeps in the store, and writes again whenever it disappears."""
 
-    def __init__(self, client: BaseClient, name: Data, value: Value, ttl: float) -> None:
+    def __init__(
+        self, client: BaseClient, name: Data, value: Value, ttl: float, *, is_patient: bool = False
+    ) -> None:
+        """`is_patient`: wait through outages even before the first write."""
         self.key = to_bytes(name)  # The key that is kept in the store.
         self.value = value_bytes(value)  # The value that the key should have.
         self.ttl = ttl  # The seconds after which the key expires if the program crashes.
@@ -52,7 +56,8 @@ class Presence:
         self._leases: set[int] = set()  # all that a write has named, also lost ones
         self._lease: Lease | None = None  # the latest lease
         self._unreleased: list[Lease] = []  # those that have not been revoked, the newest first
-        self._has_begun = False
+        self._has_begun = False  # the key has been written once
+        self._is_patient = is_patient
         self._is_closed = False
         self._wakeup = trio.CancelScope()  # cancelled to wake the task that keeps the key
         self._changed = trio.lowlevel.ParkingLot()  # tasks that wait for `is_there`
@@ -112,7 +117,7 @@ class Presence:
         while True:
             try:
                 # Wait for a server by a read: a lease may be granted after its request was dropped.
-                if self._has_begun:
+                if self.error is not None:
                     await retry_forever(endpoints, lambda: self._client.get(self.key))
                 lease = await self._client._granted(lease_seconds(self.ttl))
                 self._unreleased.insert(0, lease)
@@ -121,7 +126,7 @@ class Presence:
             except ChannelClosed:
                 raise
             except EtcdError as error:
-                if not self._has_begun:
+                if not (self._has_begun or (self._is_patient and self._is_outage(error))):
                     raise
                 pause = self._pause_after(error)
             await self._release_except(self._leases)
@@ -132,12 +137,15 @@ class Presence:
         self._unreleased = [lease for lease in self._unreleased if lease.id in kept]
         await self._client._release(*released)
 
+    @staticmethod
+    def _is_outage(error: EtcdError) -> bool:
+        return isinstance(error, LeaseLost) or classify(error).is_transient
+
     def _pause_after(self, error: EtcdError) -> float:
         """Seconds to wait after an error; warns of lasting ones, like a revoked permission."""
         last, self.error = self.error, error
         endpoints = self._client._endpoints
-        is_outage = isinstance(error, LeaseLost) or classify(error).is_transient
-        if is_outage or endpoints.lifetime.is_closed:
+        if self._is_outage(error) or endpoints.lifetime.is_closed:
             return endpoints.retry.pause(0, endpoints.rng)
         if type(error) is not type(last):
             text = (
@@ -222,10 +230,13 @@ class _ListingWatch(Watch):
 
 @asynccontextmanager
 async def open_presence(
-    client: BaseClient, name: Data, value: Value, ttl: float
+    client: BaseClient, name: Data, value: Value, ttl: float, wait: float = 0
 ) -> AsyncIterator[Presence]:
     """See `Client.presence`."""
-    presence = Presence(client, name, value, ttl)
+    presence = Presence(client, name, value, ttl, is_patient=wait > 0)
+    if wait:
+        purpose = f"register {shown(presence.key)!r}"
+        await wait_for_cluster(client._endpoints, lambda: client.get(name), wait, purpose)
     failure: Exception | None = None
     async with background_tasks() as nursery:
 

@@ -22,7 +22,6 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import timedelta
 from functools import partial
-from math import inf
 from typing import Generic, Self, TypeVar
 
 import trio
@@ -30,7 +29,6 @@ import trio
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import InvalidSettings, log, shown
 from trioetcd.client.recipes.cache import Cache, open_cache
-from trioetcd.client.recipes.clock import duration_seconds
 from trioetcd.client.recipes.settings_parser import parse_settings, require_model
 from trioetcd.client.values import Data, to_bytes
 from trioetcd.wire.errors import PermissionDenied
@@ -165,8 +163,7 @@ async def open_settings(
     require_model(kind)
     if fallback is not None and not isinstance(fallback, kind):
         raise TypeError(f"`fallback` must be an instance of {kind.__name__}")
-    seconds = inf if wait == inf else duration_seconds("wait", wait, 0)
-    cache_of = partial(open_cache, client, wait=seconds)
+    cache_of = partial(open_cache, client, wait=wait)
     old_cache = None if parent is None else parent._cache
     start = to_bytes(prefix) if old_cache is None else old_cache.prefix
     async with AsyncExitStack() as stack:
