@@ -523,6 +523,7 @@ class Client:
         clock: Callable[[], float] | None = None,
         max_lateness: float | timedelta | None = None,
         grace: float | timedelta = 0,
+        time_limit: float | timedelta | None = None,
     ) -> ScheduledJob:
         """Run a function on a `schedule` in the background, until the client closes.
 
@@ -532,8 +533,9 @@ class Client:
             client.run_on_schedule("jobs/nightly", write_report, cron="0 3 * * *")
 
         The call returns at once, even if no server is reachable, and the job waits through any
-        outage.  If the function raises an exception, it is logged to the logger `trioetcd.client`,
-        and the next run takes place as usual.
+        outage.  If the function raises an exception, or takes more than `time_limit` seconds, the
+        failure is logged to the logger `trioetcd.client`, and the next run takes place as usual.
+        Without a limit, a run that outlasts three periods is logged.
 
         If the function has a required argument, it receives the `Run`.  A plain function runs on a
         thread.  The Trio and asyncio clients also accept an async function, which runs in the event
@@ -541,7 +543,7 @@ class Client:
 
         When the client closes, a run in progress has `grace` seconds to finish.  After that it is
         logged by name, and an async function is cancelled.  A plain function cannot be cancelled,
-        so it keeps its claim until it returns or the process exits.
+        so it keeps its claim until it returns or the process exits, also after `time_limit`.
 
         Raises:
             ValueError: the times or the time zone are invalid.

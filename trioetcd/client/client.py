@@ -19,6 +19,7 @@ from urllib.parse import quote
 
 import trio
 
+from trioetcd.client.background.work import time_limit_seconds
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import shown
 from trioetcd.client.proxy_decorators import Arguments, takes
@@ -350,6 +351,7 @@ class Client(BaseClient):
         clock: Callable[[], float] | None = None,
         max_lateness: float | timedelta | None = None,
         grace: float | timedelta = 0,
+        time_limit: float | timedelta | None = None,
     ) -> ScheduledJob:
         """Run a function on a `schedule` in the background, until the client closes.
 
@@ -359,8 +361,9 @@ class Client(BaseClient):
             client.run_on_schedule("jobs/nightly", write_report, cron="0 3 * * *")
 
         The call returns at once, even if no server is reachable, and the job waits through any
-        outage.  If the function raises an exception, it is logged to the logger `trioetcd.client`,
-        and the next run takes place as usual.
+        outage.  If the function raises an exception, or takes more than `time_limit` seconds, the
+        failure is logged to the logger `trioetcd.client`, and the next run takes place as usual.
+        Without a limit, a run that outlasts three periods is logged.
 
         If the function has a required argument, it receives the `Run`.  A plain function runs on a
         thread.  The Trio and asyncio clients also accept an async function, which runs in the event
@@ -368,12 +371,13 @@ class Client(BaseClient):
 
         When the client closes, a run in progress has `grace` seconds to finish.  After that it is
         logged by name, and an async function is cancelled.  A plain function cannot be cancelled,
-        so it keeps its claim until it returns or the process exits.
+        so it keeps its claim until it returns or the process exits, also after `time_limit`.
 
         Raises:
             ValueError: the times or the time zone are invalid.
             TypeError: the function cannot be called as described above.
         """
+        limit = time_limit_seconds(time_limit)
         schedule = self.schedule(
             name,
             every,
@@ -384,7 +388,7 @@ class Client(BaseClient):
             clock=clock,
             max_lateness=max_lateness,
         )
-        return start_scheduled_job(self._jobs, schedule, function, grace)
+        return start_scheduled_job(self._jobs, schedule, function, grace, limit)
 
     async def schedules(self) -> list[ScheduleStatus]:
         """Return the status of each schedule in this client's namespace, ordered by name.

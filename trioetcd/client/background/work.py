@@ -200,6 +200,11 @@ class Work:
             await self._call_ended.park()
 
 
+def time_limit_seconds(time_limit: float | timedelta | None) -> float:
+    """Validate the option `time_limit`; `inf` for None.  Raises ValueError."""
+    return inf if time_limit is None else duration_seconds("time_limit", time_limit, 0.001)
+
+
 async def _report_overrun(name: str, time_limit: float) -> None:
     await trio.sleep(time_limit + UNWIND_SECONDS)
     log.warning(

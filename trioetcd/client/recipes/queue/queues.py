@@ -24,7 +24,7 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, ClassVar
 
-from trioetcd.client.background.work import Work
+from trioetcd.client.background.work import Work, time_limit_seconds
 from trioetcd.client.base import BaseClient
 from trioetcd.client.durations import duration_seconds
 from trioetcd.client.errors import shown
@@ -172,7 +172,7 @@ class _Queue:
         also after `time_limit` or `grace`.
         """
         seconds = lease_seconds(ttl)
-        limit = inf if time_limit is None else duration_seconds("time_limit", time_limit, 0.001)
+        limit = time_limit_seconds(time_limit)
 
         async def main(work: Work) -> None:
             consumer = self._consumer(Kind.WORKER, slots=concurrency)

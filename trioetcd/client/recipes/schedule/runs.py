@@ -14,12 +14,13 @@ from __future__ import annotations
 import os
 import platform
 import warnings
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import (
     AbstractAsyncContextManager,
     AbstractContextManager,
     AsyncExitStack,
     asynccontextmanager,
+    contextmanager,
     nullcontext,
     suppress,
 )
@@ -81,6 +82,8 @@ MAX_SLEEP_SECONDS = 60.0  # then a worker looks again: its clock may have been s
 CLOCK_TOLERANCE_SECONDS = 60.0  # by which the last run may lie in the future without a warning
 FAILURE_SECONDS = 15.0  # for which recording a run's exception may delay that exception
 CANCELLED_SECONDS = 2.0  # for which a last write may delay a cancellation
+LONG_RUN_PERIODS = 3  # that begin during a run before it is logged
+LONG_RUN_SECONDS = 1.0  # for which a run may last without being logged, however short the periods
 
 # Makes a context manager around the wait for a run, through which the caller can end that wait.
 Waiting: TypeAlias = Callable[[], AbstractContextManager[object]]
@@ -139,6 +142,7 @@ class Schedule:
         # A new cron schedule skips the times before this one; an interval begins at once.
         self._not_before = None if cron is None else self._now()
         self._has_begun = False  # a server has answered once; later outages are waited out
+        self._has_time_limit = False  # which reports long runs by itself
         self._has_published_times = False
         self._has_warned_of_records = False
         self._blocks = BlockSequence(f"a run of {self._name!r}", client._nursery)
@@ -166,7 +170,8 @@ class Schedule:
                     self._warn_of_records(claim.why_unrecorded)
                 guard = self._locks.guard(self._keys.running, claim.token, claim.lease)
                 async with _recording_outcome(claim), guard:
-                    with self._endpoints.tracer.job_block("schedule", self._full_name):
+                    span = self._endpoints.tracer.job_block("schedule", self._full_name)
+                    with span, self._reporting_long_run(claim):
                         yield Run(
                             claim.record.due,
                             claim.missed,
@@ -182,6 +187,33 @@ class Schedule:
             log.warning(
                 "a run of %r was interrupted, and will not be retried: %r", self._name, error
             )
+
+    @contextmanager
+    def _reporting_long_run(self, claim: Claim) -> Iterator[None]:
+        """Log a run that outlasts several periods, since no worker can start the next one."""
+
+        async def report() -> None:
+            with ended:
+                await trio.sleep(LONG_RUN_SECONDS)
+                late = started
+                for _ in range(LONG_RUN_PERIODS):
+                    late = self._timetable.following(late)
+                await trio.sleep_until(began + (late - started) / MILLISECONDS)
+                log.warning(
+                    "a run of %r is still going after %.0f s, and no worker can start the next run "
+                    "until it ends.  If the job can hang, give it timeouts or a `time_limit`",
+                    *(self._name, trio.current_time() - began),
+                )
+
+        assert claim.record.started is not None
+        started = round(claim.record.started * MILLISECONDS)
+        began, ended = trio.current_time(), trio.CancelScope()
+        if not self._has_time_limit:
+            self._client._nursery.start_soon(report)
+        try:
+            yield
+        finally:
+            ended.cancel()
 
     async def _next_claim(
         self, stack: AsyncExitStack, waiting: Waiting, *, has_meta: bool

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import AsyncExitStack, contextmanager
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING
 
 import trio
@@ -31,7 +32,11 @@ class _Stopped(Exception):
 
 
 def start_scheduled_job(
-    jobs: BackgroundJobs, schedule: Schedule, function: JobFunction, grace: float | timedelta
+    jobs: BackgroundJobs,
+    schedule: Schedule,
+    function: JobFunction,
+    grace: float | timedelta,
+    time_limit: float,
 ) -> ScheduledJob:
     """Warns if the name has a job already, as after copying a line for another function."""
     key = schedule._endpoints.prefix + schedule._keys.last
@@ -41,18 +46,19 @@ def start_scheduled_job(
             "them: give different jobs different names",
             schedule._name,
         )
-    name, main = f"the scheduled job {schedule._name!r}", partial(_run_all, schedule)
+    name, main = f"the scheduled job {schedule._name!r}", partial(_run_all, schedule, time_limit)
     return ScheduledJob(jobs.start(name, function, main, grace=grace, key=key))
 
 
-async def _run_all(schedule: Schedule, work: Work) -> None:
+async def _run_all(schedule: Schedule, time_limit: float, work: Work) -> None:
     tracer = schedule._endpoints.tracer
+    schedule._has_time_limit = time_limit < inf
     while True:
         try:
             async with AsyncExitStack() as stack:
                 run = await _next_run(schedule, work, stack)
                 with tracer.job_function("schedule", schedule._full_name, work.caller.original):
-                    await work.call(run)
+                    await work.call(run, time_limit=time_limit)
         except (_Stopped, CutOff):
             return
         except Exception:
