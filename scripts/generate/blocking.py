@@ -58,6 +58,7 @@ ELSEWHERE = {  # names that no class tells the module of
     "PathLike": "os",
     **dict.fromkeys(("CallbackWatch", "WatchOptions"), "trioetcd.blocking.callback_watch"),
     "Lock": "trioetcd.blocking.lock",
+    "Startable": "trioetcd.blocking.startable",
     "etcdserverpb": "trioetcd.wire.pb",
     "ChannelOptions": "trioetcd.wire.grpc.client.channel",
     "EtcdError": "trioetcd.errors",

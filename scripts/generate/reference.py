@@ -73,6 +73,7 @@ PARTS = {  # public for the client's other classes alone
     "Client": {"keep_alive_response", "watch_responses"},
     "Cluster": {"answers", "call", "run_member"},
     "SnapshotChunks": {"begin", "stream"},
+    "Startable": {"is_used", "mark_used"},
     "STM": {"beaten_to", "commit"},
     "TLSSettings": {"files", "requires_client_certificate", "shown_to_servers"},
     "Presence": {"close", "run"},

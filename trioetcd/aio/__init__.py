@@ -30,12 +30,13 @@ from typing import TYPE_CHECKING, Any, TypeVarTuple
 
 from trioetcd.aio import _old_names
 from trioetcd.aio._old_names import *  # noqa: F403
-from trioetcd.aio._proxies import Block, P, T, _proxy_of, in_asyncio, run
+from trioetcd.aio._proxies import Block, P, T, ValueBlock, _proxy_of, in_asyncio, run
 from trioetcd.aio._proxies import proxy_of_async_methods as proxy_of_async_methods
 from trioetcd.client import client as trio_client
 from trioetcd.embedding.asyncio_in_trio import run_asyncio
 from trioetcd.embedding.threaded_node import ThreadedNode, open_threaded_node
 from trioetcd.wire.support.tasks import is_in_trio
+from trioetcd.wire.support.unentered import NODE_CLIENT, OPEN_NODE, explained
 
 if TYPE_CHECKING:
     # Type checkers see the same types as for Trio.
@@ -51,6 +52,7 @@ __all__ = ["Client", "Node", "open_client", "open_node", "run_in_trio"]
 __all__ += _old_names.__all__
 
 
+@explained(OPEN_NODE)
 @asynccontextmanager
 async def open_node(
     settings: NodeSettings | None = None,
@@ -102,7 +104,7 @@ class Node:
         self, *, user: str = "", password: str = "", tracing: bool | Tracing = False
     ) -> AbstractAsyncContextManager[Client]:
         """Open an asyncio client that calls this member without a port.  Use `async with`."""
-        return Block(self._member.client(user, password, tracing), is_client=True)
+        return ValueBlock(self._member.client(user, password, tracing), NODE_CLIENT, is_client=True)
 
     async def leave(self) -> None:
         """Remove this member from its cluster permanently.  See `trioetcd.Node.leave`."""
@@ -139,7 +141,7 @@ def _asyncio_opener(
     """Wrap the Trio client's `open_client` for asyncio, keeping its signature and types."""
 
     def opens(*arguments: P.args, **named: P.kwargs) -> Any:
-        return Block(opened(*arguments, **named), is_client=True)
+        return ValueBlock(opened(*arguments, **named), is_client=True)
 
     return update_wrapper(opens, opened)
 

@@ -25,12 +25,14 @@ from trioetcd.client.bridge.guest import Answer, has_trio, in_loop, in_trio
 from trioetcd.client.bridge.held_block import HeldBlock, lease_of
 from trioetcd.client.bridge.proxies import Mapped, has_waiting_methods, proxy_class, target_of
 from trioetcd.client.proxy_decorators import Arguments, arguments_of
+from trioetcd.client.recipes.blocks import Startable
 from trioetcd.client.recipes.lock import asking_task
 from trioetcd.client.recipes.stm import call_async
 from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.value_stream import open_values
 from trioetcd.process.interrupts import Undisturbed
 from trioetcd.wire.support.tasks import is_in_trio
+from trioetcd.wire.support.unentered import AsyncUnentered, UnenteredCollection, Usage, usage_of
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -119,6 +121,32 @@ class Block:
         self._held.update()
 
 
+class ValueBlock(Block, AsyncUnentered):
+    """A block as the program gets it.  Its value is another object, such as a lease."""
+
+    def __init__(
+        self,
+        manager: AbstractAsyncContextManager[Any],
+        usage: Usage | None = None,
+        *,
+        is_client: bool = False,
+    ) -> None:
+        super().__init__(manager, is_client=is_client)
+        self._usage = usage or usage_of(manager)
+
+
+class StartableBlock(ValueBlock, UnenteredCollection):
+    """The asyncio version of `Startable`."""
+
+    def __init__(self, manager: Startable[Any]) -> None:
+        super().__init__(manager)
+        self._startable = manager
+
+    @wraps(Startable.start)
+    async def start(self) -> Any:
+        return await _call(self._startable.start)
+
+
 def _settle(future: asyncio.Future[Any], value: Any) -> None:
     if not future.done():
         future.set_result(value)
@@ -199,7 +227,7 @@ def _proxy_of(kind: type) -> Callable[[Any], Any] | None:
     if is_iterated:
         return proxy_class(kind, Both if is_block else Iteration, _method)
     if is_block:
-        return Block
+        return StartableBlock if kind is Startable else ValueBlock
     if not has_waiting_methods(kind):
         return None
     return proxy_class(kind, Collection if hasattr(kind, "__getitem__") else Proxy, _method)

@@ -63,6 +63,7 @@ if TYPE_CHECKING:
     )
     from trioetcd.blocking.lock import Lock
     from trioetcd.blocking.node import Node, open_node
+    from trioetcd.blocking.startable import Startable
 
 __all__ = [
     "STM",
@@ -89,6 +90,7 @@ __all__ = [
     "ScheduleControl",
     "Settings",
     "SnapshotChunks",
+    "Startable",
     "Terms",
     "Watch",
     "open_client",
@@ -110,7 +112,7 @@ if not TYPE_CHECKING:  # or type checkers would accept any misspelt name
         with delaying_forks():
             from trioetcd.blocking import client
 
-        is_own = name in ("CallbackWatch", "Client", "Lock", "open_client")
+        is_own = name in ("CallbackWatch", "Client", "Lock", "Startable", "open_client")
         found = getattr(client, name) if is_own else client.proxy_named(name)
         globals()[name] = found
         return found

@@ -24,6 +24,7 @@ from trioetcd.client.recipes.lock import asking_task, enclosing_holders
 from trioetcd.process.statements import Statement, tracked_exit
 from trioetcd.wire.support.portability import steady_seconds
 from trioetcd.wire.support.tasks import is_in_trio
+from trioetcd.wire.support.unentered import Unentered, usage_of
 
 
 class Block(limits.Limit):
@@ -180,3 +181,18 @@ class Block(limits.Limit):
         if self._state.phase is Phase.LOST:
             for call in tuple(self._calls):
                 call.cancel()
+
+
+class ValueBlock(Unentered, Block):
+    """A block as the program gets it.  Its value is another object, such as a lease."""
+
+    _keyword = "with"
+
+    def __init__(
+        self,
+        wrap: Callable[[Portal, Any], Any],
+        portal: Portal,
+        manager: AbstractAsyncContextManager[Any],
+    ) -> None:
+        super().__init__(wrap, portal, manager)
+        self._usage = usage_of(manager)

@@ -18,7 +18,6 @@ from __future__ import annotations
 import inspect
 import os
 from collections.abc import Callable
-from contextlib import AbstractContextManager
 from datetime import timedelta
 from functools import partial, wraps
 from math import inf
@@ -34,11 +33,15 @@ from trioetcd.blocking.proxy import Proxy
 from trioetcd.blocking.reads import with_direct_path
 from trioetcd.blocking.reopening import CopyBlock, Reopened
 from trioetcd.blocking.signatures import blocking_signature
+from trioetcd.blocking.startable import Startable, StartableBlock
 from trioetcd.blocking.wrapping import blocking, method, proxy_of
 from trioetcd.client import client as trio_client
 from trioetcd.client.bridge.direct_reads import DIRECT_READS
 from trioetcd.client.bridge.proxies import proxy_class
 from trioetcd.client.bridge.thread import ENDED, Loop, Portal
+from trioetcd.client.foreign_arguments import refuse_foreign_arguments
+from trioetcd.client.recipes import blocks
+from trioetcd.client.recipes.blocks import CACHE, SETTINGS
 from trioetcd.client.recipes.cache import Cache, open_cache
 from trioetcd.client.recipes.line import LOCK, READER, Role, semaphore_role
 from trioetcd.client.recipes.lock import DEFAULT_TTL
@@ -50,6 +53,7 @@ from trioetcd.process import forks
 from trioetcd.process.statements import Statement, tracked_exit
 from trioetcd.wire.http1.proxy import check_proxy, with_proxy
 from trioetcd.wire.net.network import RealNetwork
+from trioetcd.wire.support.unentered import Usage
 
 STATELESS_RECIPES = {"queue", "priority_queue", "barrier", "double_barrier", "schedule_control"}
 T = TypeVar("T")
@@ -171,33 +175,39 @@ class Opened(Proxy):
 
         return Lock(block, wait, role)
 
-    def cache(self, prefix: Data, *, wait: float | timedelta = 0) -> AbstractContextManager[Cache]:
+    def cache(self, prefix: Data, *, wait: float | timedelta = 0) -> Startable[Cache]:
         """`with`: a copy of all keys with this prefix.  See `trioetcd.Client.cache`.
 
         In a forked child its first use waits up to a second for the current keys.  Until they
         arrive it has its parent's, and a growing `staleness`.
         """
 
-        def block(parent: Cache | None) -> Block:
-            return Block(
-                blocking, self._portal, open_cache(self._target, prefix, parent, wait=wait)
-            )
-
-        return CopyBlock(block)
+        return self._copy(
+            prefix, CACHE, lambda client, old: open_cache(client, prefix, old, wait=wait)
+        )
 
     def settings(
         self, prefix: Data, kind: type[T], *, wait: float | timedelta = 0, fallback: T | None = None
-    ) -> AbstractContextManager[Settings[T]]:
+    ) -> Startable[Settings[T]]:
         """`with`: the keys with this prefix as one object.  See `trioetcd.Client.settings`.
 
         In a forked child it behaves like a `cache`; while the keys are invalid it has its parent's.
         """
 
-        def block(parent: Settings[T] | None) -> Block:
-            opened = open_settings(self._target, prefix, kind, parent, wait=wait, fallback=fallback)
-            return Block(blocking, self._portal, opened)
+        opened = partial(open_settings, wait=wait, fallback=fallback)
+        return self._copy(prefix, SETTINGS, lambda client, old: opened(client, prefix, kind, old))
 
-        return CopyBlock(block)
+    def _copy(self, prefix: Data, usage: Usage, opened: Callable[[Any, Any], Any]) -> CopyBlock:
+        """`opened` gets the Trio client, and in a forked child the parent's cache or settings."""
+
+        def block(parent: Any) -> StartableBlock:
+            client, what = self._target, f"the copy of {prefix!r}"
+            manager = blocks.Startable(
+                what, usage, partial(opened, client, parent), client._lasting
+            )
+            return StartableBlock(blocking, self._portal, manager)
+
+        return CopyBlock(usage, block)
 
     def watch_callback(
         self,
@@ -279,6 +289,7 @@ def open_client(*urls: str, allow_plain: bool = False, **options: Any) -> Any:
         BadURL: a URL is malformed, or uses `http` although `tls` is set without `allow_plain`.  It
             is also raised if all URLs need a proxy and `HTTPS_PROXY` is unusable.
     """
+    refuse_foreign_arguments(urls, options)
     user = User(options.get("user", ""), options.get("password", ""))
     has_tls = options.get("tls") is not None
     addresses, _ = addresses_and_user(urls, user, has_tls=has_tls, allow_plain=allow_plain)

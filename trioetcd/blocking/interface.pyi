@@ -8,6 +8,7 @@ from google.protobuf.message import Message
 from os import PathLike
 from trioetcd.blocking.callback_watch import CallbackWatch, WatchOptions
 from trioetcd.blocking.lock import Lock
+from trioetcd.blocking.startable import Startable
 from trioetcd.client.auth import Access, AuthStatus, Permission
 from trioetcd.client.cluster import Member
 from trioetcd.client.errors import InvalidSettings, LeaseLost
@@ -175,6 +176,14 @@ class Cache:
         election timeouts, and a server that has stopped responding within 11 s, also behind a
         reverse proxy.
         """
+    def stop(self) -> None:
+        """End what `Startable.start` has begun, as leaving a block would.
+
+        Any thread may call it.  It returns at once, and the client does the rest in the background.
+
+        Raises:
+            RuntimeError: the object is the value of a `with` block, and ends with that block.
+        """
     def take(self, batch: Batch) -> None:
         """Apply a batch of the watch, unless it is older than what `_poll_revision` has read.
 
@@ -214,7 +223,7 @@ class Client:
             client.put("schema", 7)
         client.barrier("migration").wait()  # in other programs
         """
-    def cache(self, prefix: Data, *, wait: float | timedelta = 0) -> AbstractContextManager[Cache]:
+    def cache(self, prefix: Data, *, wait: float | timedelta = 0) -> Startable[Cache]:
         """`with`: a copy of all keys with this prefix.  See `trioetcd.Client.cache`.
 
         In a forked child its first use waits up to a second for the current keys.  Until they
@@ -380,7 +389,7 @@ class Client:
         *,
         ttl: float | timedelta = 10,
         wait: float | timedelta = 0,
-    ) -> AbstractContextManager[Presence]:
+    ) -> Startable[Presence]:
         """Keep a key in the store for the duration of the `with` block.
 
             with client.presence("services/web/1", "10.0.0.7:8080") as presence:
@@ -394,7 +403,8 @@ class Client:
         If another program overwrites the key, the presence leaves it alone until it is deleted.
         Each presence has a lease of its own.
 
-        `wait` is the number of seconds to wait for the cluster at the start, as for `settings`.
+        `wait` is the number of seconds to wait for the cluster at the start, as for `settings`.  To
+        keep the key until the client closes, use `Startable.start` in place of a block.
 
         Raises:
             NoAnswer: no server responded when the block was entered, or the client was closed.
@@ -616,7 +626,7 @@ class Client:
         """A lock for up to `size` holders at a time.  See `trioetcd.Client.semaphore`."""
     def settings(
         self, prefix: Data, kind: type[T], *, wait: float | timedelta = 0, fallback: T | None = None
-    ) -> AbstractContextManager[Settings[T]]:
+    ) -> Startable[Settings[T]]:
         """`with`: the keys with this prefix as one object.  See `trioetcd.Client.settings`.
 
         In a forked child it behaves like a `cache`; while the keys are invalid it has its parent's.
@@ -1024,6 +1034,14 @@ class Presence:
         Raises:
             EtcdError: the key could not be put for the first time, or the client was closed.
         """
+    def stop(self) -> None:
+        """End what `Startable.start` has begun, as leaving a block would.
+
+        Any thread may call it.  It returns at once, and the client does the rest in the background.
+
+        Raises:
+            RuntimeError: the object is the value of a `with` block, and ends with that block.
+        """
     def update(self, value: Value) -> None:
         """Change the value, and wait until it has been written.
 
@@ -1422,6 +1440,14 @@ class Settings(Generic[T]):
     @property
     def staleness(self) -> float:
         """The seconds since contact with the cluster was lost.  See `Cache.staleness`."""
+    def stop(self) -> None:
+        """End what `Startable.start` has begun, as leaving a block would.
+
+        Any thread may call it.  It returns at once, and the client does the rest in the background.
+
+        Raises:
+            RuntimeError: the object is the value of a `with` block, and ends with that block.
+        """
     def wait_revision(self, revision: int) -> None:
         """Wait until `current` or `error` reflects this revision.
 

@@ -18,17 +18,21 @@ Locks and leases are never reopened, since two processes would then believe that
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from threading import RLock
 from types import TracebackType
 from typing import Any
 
 from trioetcd.blocking.blocks import Block
 from trioetcd.blocking.proxy import Proxy, as_async
+from trioetcd.blocking.startable import Startable, StartableBlock
+from trioetcd.client.background.lasting import Stoppable
 from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.proxies import Mapped
 from trioetcd.client.bridge.thread import Portal
 from trioetcd.process import forks
 from trioetcd.process.statements import Statement, tracked_exit
+from trioetcd.wire.support.unentered import Usage
 
 
 class Reopened(Proxy):
@@ -70,11 +74,12 @@ class Collection(Mapped, LocalCopy):
         return iter(items)
 
 
-class CopyBlock:
+class CopyBlock(Startable[Any]):
     """The context manager of a `LocalCopy`.  Each process that uses the copy enters it once."""
 
-    def __init__(self, block: Callable[[Any], Block]) -> None:
+    def __init__(self, usage: Usage, block: Callable[[Any], StartableBlock]) -> None:
         """`block` makes a new block.  It gets the parent's target in a child, and else None."""
+        self._usage = usage
         self._new_block = block
         self._block: Block
         self._first: LocalCopy  # the proxy that the program has
@@ -112,6 +117,24 @@ class CopyBlock:
                     self._block, block = block, self._block
             block.__exit__(None, None, None)  # the parent's, or that of a thread that was too late
         return self._latest
+
+    def start(self) -> Any:
+        copy: LocalCopy = self._new_block(None).start()
+        copy._reopen = partial(self._start_again, copy)
+        return copy
+
+    def _start_again(self, copy: LocalCopy) -> LocalCopy:
+        """Like `_reopen`, for a copy from `start`.  One that the parent has stopped stays so."""
+        inherited: Stoppable = copy._opened[1]
+        assert inherited._lasting is not None
+        if copy._opened[0].loop.is_foreign and not inherited._lasting.is_stopped:
+            own = self._new_block(inherited).start()
+            with switch_lock:
+                if copy._opened[0].loop.is_foreign:
+                    copy._opened = own._opened
+                    return copy
+            own.stop()
+        return copy
 
 
 # Held while a client or a proxy switches to the objects of this process.

@@ -21,23 +21,25 @@ from collections.abc import Callable, Iterable
 from functools import cache, partial, update_wrapper
 from typing import Any
 
-from trioetcd.blocking.blocks import Block
+from trioetcd.blocking.blocks import ValueBlock
 from trioetcd.blocking.jobs import JobCall, ThreadCaller
 from trioetcd.blocking.proxy import Leased, Proxy, as_async
 from trioetcd.blocking.reopening import Collection, LocalCopy, Reopened
 from trioetcd.blocking.signatures import blocking_doc, blocking_signature
+from trioetcd.blocking.startable import StartableBlock
 from trioetcd.blocking.streams import BlockingStream, Iteration
 from trioetcd.client.background.work import BackgroundJob
 from trioetcd.client.bridge.proxies import has_waiting_methods, proxy_class, target_of
 from trioetcd.client.bridge.thread import Portal
 from trioetcd.client.lease import Lease
 from trioetcd.client.proxy_decorators import Arguments, arguments_of, is_held_by_lease
+from trioetcd.client.recipes.blocks import Startable
 from trioetcd.client.recipes.cache import Cache
 from trioetcd.client.recipes.settings import Settings
 from trioetcd.client.transport.callers import on_callers_thread
 from trioetcd.client.value_stream import open_values
 
-READS = {"Cache.get", "Cache.text"}  # thread-safe: called without the loop
+READS = {"Cache.get", "Cache.text", "Stoppable.stop"}  # thread-safe: called without the loop
 
 
 def blocking(portal: Portal, value: Any) -> Any:
@@ -55,7 +57,7 @@ def proxy_of(kind: type) -> Callable[[Portal, Any], Any] | None:
     if is_iterated:
         return _subclass(kind, BlockingStream if is_block else Iteration)
     if is_block:
-        return partial(Block, blocking)
+        return partial(StartableBlock if kind is Startable else ValueBlock, blocking)
     if kind is Lease or is_held_by_lease(kind):
         return _subclass(kind, Leased)
     if not has_waiting_methods(kind):

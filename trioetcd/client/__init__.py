@@ -34,6 +34,7 @@ from trioetcd.client.errors import (
 )
 from trioetcd.client.kv import Pages
 from trioetcd.client.lease import GrantedLease, Lease, TimeToLive
+from trioetcd.client.recipes.blocks import Startable
 from trioetcd.client.recipes.lock import Hold, Leaders
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob
 from trioetcd.client.recipes.stm import STM, Isolation
@@ -166,6 +167,7 @@ __all__ = [
     "SizeMismatch",
     "SnapshotChunks",
     "SnapshotDamaged",
+    "Startable",
     "TLSSettings",
     "Terms",
     "TimeToLive",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from trioetcd.client.background.lasting import LastingBlocks
 from trioetcd.client.background.work import BackgroundJobs
 from trioetcd.client.kv import KV
 from trioetcd.client.lease import Leases
@@ -25,6 +26,7 @@ class BaseClient(KV, Leases, Calls):
         KV.__init__(self, endpoints)
         Leases.__init__(self, endpoints, nursery)
         self._jobs = BackgroundJobs(nursery, endpoints.lifetime)
+        self._lasting = LastingBlocks(nursery, endpoints.lifetime)
         self._direct: ThreadConnection | None = None  # see bridge/direct_reads.py
 
     def watch(

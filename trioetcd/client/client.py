@@ -22,8 +22,9 @@ import trio
 from trioetcd.client.background.work import time_limit_seconds
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import shown
+from trioetcd.client.foreign_arguments import refusing_foreign_arguments
 from trioetcd.client.proxy_decorators import Arguments, takes
-from trioetcd.client.recipes.blocks import RequiredBlock
+from trioetcd.client.recipes.blocks import CACHE, PRESENCE, SETTINGS, Startable
 from trioetcd.client.recipes.cache import Cache, open_cache
 from trioetcd.client.recipes.first_contact import wait_seconds
 from trioetcd.client.recipes.line import READER, WRITER, semaphore_role
@@ -47,6 +48,7 @@ from trioetcd.wire.net.network import Network, RealNetwork
 from trioetcd.wire.support.fork_guard import delaying_forks
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
+from trioetcd.wire.support.unentered import OPEN_CLIENT, explained
 from trioetcd.wire.tls.factory import ClientTLS, TLSSettings
 
 if TYPE_CHECKING:  # loaded on first use
@@ -136,13 +138,14 @@ class Client(BaseClient):
         view._locks.held, view._lease_pool = self._locks.held, self._lease_pool
         view._shared_stream, view._lease_ends = self._shared_stream, self._lease_ends
         view._jobs, view._queue_memories = self._jobs, self._queue_memories
-        view._direct = self._direct
+        view._lasting, view._direct = self._lasting, self._direct
         return view
 
     async def _close(self) -> None:
         """End everything that needs the connections; `background/work.py` explains the order."""
         try:
             await self._jobs.aclose()
+            await self._lasting.aclose()
             await self._wait_for_lease_blocks()
         finally:
             self._endpoints.lifetime.is_closed = True
@@ -434,7 +437,7 @@ class Client(BaseClient):
         *,
         ttl: float | timedelta = PRESENCE_TTL,
         wait: float | timedelta = 0,
-    ) -> AbstractAsyncContextManager[Presence]:
+    ) -> Startable[Presence]:
         """Keep a key in the store for the duration of the `async with` block.
 
             async with client.presence("services/web/1", "10.0.0.7:8080") as presence:
@@ -448,7 +451,8 @@ class Client(BaseClient):
         If another program overwrites the key, the presence leaves it alone until it is deleted.
         Each presence has a lease of its own.
 
-        `wait` is the number of seconds to wait for the cluster at the start, as for `settings`.
+        `wait` is the number of seconds to wait for the cluster at the start, as for `settings`.  To
+        keep the key until the client closes, use `Startable.start` in place of a block.
 
         Raises:
             NoAnswer: no server responded when the block was entered, or the client was closed.
@@ -457,10 +461,9 @@ class Client(BaseClient):
         with delaying_forks():
             from trioetcd.client.recipes.presence import open_presence
 
-        what, seconds = f"the presence {shown(to_bytes(name))!r}", wait_seconds(wait)
-        return RequiredBlock(
-            what, partial(open_presence, self, name, value, to_seconds(ttl), seconds)
-        )
+        what = f"the presence {shown(to_bytes(name))!r}"
+        opened = partial(open_presence, self, name, value, to_seconds(ttl), wait_seconds(wait))
+        return Startable(what, PRESENCE, opened, self._lasting)
 
     def barrier(self, name: Data) -> Barrier:
         """Return a barrier, at which programs wait for as long as another program holds it.
@@ -560,9 +563,7 @@ class Client(BaseClient):
 
         return await queue_names(self)
 
-    def cache(
-        self, prefix: Data, *, wait: float | timedelta = 0
-    ) -> AbstractAsyncContextManager[Cache]:
+    def cache(self, prefix: Data, *, wait: float | timedelta = 0) -> Startable[Cache]:
         """Keep a local copy of all keys with a prefix for the duration of the `async with` block.
 
             async with client.cache("config/") as config:
@@ -570,17 +571,19 @@ class Client(BaseClient):
                 async for change in config.changes():
                     print(change.key, change.text)
 
-        `wait` is the number of seconds to wait for the cluster at the start, as for `settings`.
+        `wait` is the number of seconds to wait for the cluster at the start, as for `settings`.  To
+        keep the cache until the client closes, use `Startable.start` in place of a block.
 
         Raises:
             NoAnswer: no server responded when the block was entered.
             EtcdError: the copy can no longer be kept up to date.  The block was cancelled.
         """
-        return open_cache(self, prefix, wait=wait)
+        opened = partial(open_cache, self, prefix, wait=wait)
+        return Startable(f"the copy of {prefix!r}", CACHE, opened, self._lasting)
 
     def settings(
         self, prefix: Data, kind: type[T], *, wait: float | timedelta = 0, fallback: T | None = None
-    ) -> AbstractAsyncContextManager[Settings[T]]:
+    ) -> Startable[Settings[T]]:
         """Load the keys with a prefix into a dataclass or pydantic model, and keep it up to date.
 
             import dataclasses
@@ -601,13 +604,16 @@ class Client(BaseClient):
         as any other call would.  `fallback` is an object of the class, which serves as `current`
         if the keys are invalid from the start, until they become valid.
 
+        To keep the settings until the client closes, use `Startable.start` in place of a block.
+
         Raises:
             NoAnswer: no server responded when the block was entered, even if there is a `fallback`.
             InvalidSettings: the keys are invalid when the block is entered, and there is no
                 `fallback`.
             EtcdError: the settings can no longer be kept up to date.  The block was cancelled.
         """
-        return open_settings(self, prefix, kind, wait=wait, fallback=fallback)
+        opened = partial(open_settings, self, prefix, kind, wait=wait, fallback=fallback)
+        return Startable(f"the copy of {prefix!r}", SETTINGS, opened, self._lasting)
 
     @takes(Arguments.CALLBACK)
     async def stm(
@@ -653,6 +659,8 @@ def timeout_seconds(timeout: float | timedelta | None) -> float:
     return timeout
 
 
+@refusing_foreign_arguments
+@explained(OPEN_CLIENT)
 @asynccontextmanager
 async def open_client(
     *urls: str,

@@ -235,7 +235,7 @@ class KV:
         """
         if type(key) is not bytes or type(value) is not bytes:
             key, value = to_bytes(key), value_bytes(value)
-        if lease is not None:
+        if lease is not None or lease_id:
             lease_id = chosen_lease(lease, lease_id)
         if ttl is not None:
             if lease_id:

@@ -30,6 +30,7 @@ from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support import portability
+from trioetcd.wire.support.unentered import Usage, explained
 
 if TYPE_CHECKING:
     from datetime import timedelta
@@ -49,6 +50,10 @@ POOL_KEYS = 1000  # puts per shared lease, which bounds the work of its expiry
 _KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 _GRANT, _REVOKE = "/etcdserverpb.Lease/LeaseGrant", "/etcdserverpb.Lease/LeaseRevoke"
 _TIME_TO_LIVE, _LEASES = "/etcdserverpb.Lease/LeaseTimeToLive", "/etcdserverpb.Lease/LeaseLeases"
+
+USAGE = Usage.of_call(
+    "client.lease(…)", "lease", "For a key that expires, use `put(…, ttl=…)` or `grant_lease`"
+)
 
 T = TypeVar("T")
 _Renew = Callable[[int], Awaitable[int]]  # a lease's id -> its TTL
@@ -264,6 +269,7 @@ class Leases:
         self._shared_stream = SharedStream(endpoints, nursery)
         self._lease_ends: dict[int, trio.Event] = {}  # by id; set after the lease's revoke
 
+    @explained(USAGE)
     @asynccontextmanager
     async def lease(self, ttl: float | timedelta) -> AsyncIterator[Lease]:
         """Grant a lease, keep it alive during the `async with` block, and then revoke it.

@@ -9,6 +9,7 @@ from math import inf
 from typing import NamedTuple, Protocol, SupportsIndex, TypeAlias, overload
 
 from trioetcd.wire.pb import mvccpb
+from trioetcd.wire.support.unentered import Unentered
 
 Data: TypeAlias = bytes | str
 Value: TypeAlias = bytes | str | int | float  # numbers are written as text: 7 as "7"
@@ -91,6 +92,8 @@ def value_bytes(value: Value) -> bytes:
 def lease_id_of(lease: AnyLease) -> int:
     """The id of a lease.  Raises TypeError for anything else."""
     found = lease if isinstance(lease, int) else getattr(lease, "id", None)
+    if isinstance(lease, Unentered):
+        raise TypeError(lease._advice("not a lease"))
     if not isinstance(found, int):
         raise TypeError(f"a lease is what `lease` or `grant_lease` gave, or its id, not {lease!r}")
     return found
@@ -103,7 +106,7 @@ def chosen_lease(lease: AnyLease | None, lease_id: int) -> int:
         ValueError: both were given.
     """
     if lease is None:
-        return lease_id
+        return lease_id_of(lease_id) if isinstance(lease_id, Unentered) else lease_id
     if lease_id:
         raise ValueError("give either `lease` or `lease_id`")
     return lease_id_of(lease)

@@ -11,9 +11,11 @@ from trioetcd.process.trio_internals import keep_clock_running
 from trioetcd.server.node.running_node import Node
 from trioetcd.server.startup import start
 from trioetcd.wire.support.tasks import is_in_trio
+from trioetcd.wire.support.unentered import OPEN_NODE, explained
 
 
 @wraps(start.open_node)
+@explained(OPEN_NODE)
 @asynccontextmanager
 async def open_node(*arguments: Any, **named: Any) -> AsyncIterator[Node]:
     if is_in_trio():

@@ -18,6 +18,7 @@ from trioetcd import blocking
 from trioetcd.blocking.blocks import Block
 from trioetcd.blocking.callback_watch import callback_watches
 from trioetcd.blocking.client import Client as BlockingClient
+from trioetcd.client.background.lasting import LastingBlock, end_blocks
 from trioetcd.client.background.work import Work, drain
 from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.thread import Portal
@@ -124,7 +125,7 @@ class Server:
         Earlier work continues, because it belongs to a fixture with a wider scope.
         """
         works, watches = self._works(), callback_watches(self._portal)
-        entered = limits.entered()
+        lasting, entered = self._lasting_blocks(), limits.entered()
         yield
         for watch in callback_watches(self._portal) - watches:
             watch.close()
@@ -133,10 +134,15 @@ class Server:
                 limits.leave(block)  # or the loss of an unreleased lock would fail all later calls
         self._undo_faults()  # so that the jobs can write their outcomes
         self._portal.run(partial(drain, self._works() - works), is_limited=False)
+        started = self._lasting_blocks() - lasting
+        self._portal.run(partial(end_blocks, *started), is_limited=False)
         self.reset()
 
     def _works(self) -> set[Work]:
         return self._call(lambda _: set(self._client._jobs.works))
+
+    def _lasting_blocks(self) -> set[LastingBlock]:
+        return self._call(lambda _: set(self._client._lasting.blocks))
 
     def _undo_faults(self) -> None:
         self.heal()

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import threading
 
 import pytest
 import trio
 
+from tests.client.faces import KINDS, open_face
 from tests.polling import wait_until
-from trioetcd import aio, blocking, open_client, open_node
+from trioetcd import open_node
 
 LONG = "is still going after"
 
@@ -57,7 +57,7 @@ async def test_a_wrong_limit_is_refused(local, limit):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", ["trio", "asyncio", "blocking"])
+@pytest.mark.parametrize("kind", KINDS)
 def test_a_thread_past_its_limit_is_logged_and_keeps_its_claim(etcd, caplog, kind):
     tokens, released = [], threading.Event()
 
@@ -65,10 +65,8 @@ def test_a_thread_past_its_limit_is_logged_and_keeps_its_claim(etcd, caplog, kin
         tokens.append(run.token)
         released.wait(60)
 
-    def start(client):
-        client.run_on_schedule("job", hang, every=0.2, time_limit=0.1)
-
-    def check():
+    with open_face(kind, etcd.url) as call:
+        call(lambda client: client.run_on_schedule("job", hang, every=0.2, time_limit=0.1))
         try:
             wait_until(lambda: "time limit of 0.1 s, and keeps its claim" in caplog.text)
             assert [etcd.client.get("job/running").create_revision] == tokens
@@ -76,17 +74,3 @@ def test_a_thread_past_its_limit_is_logged_and_keeps_its_claim(etcd, caplog, kin
             released.set()
         wait_until(lambda: len(tokens) > 1)
         assert "TimeoutError" in caplog.text
-
-    async def main(opened, on_thread):
-        async with opened(etcd.url) as client:
-            start(client)
-            await on_thread(check)
-
-    if kind == "trio":
-        trio.run(main, open_client, trio.to_thread.run_sync)
-    elif kind == "asyncio":
-        asyncio.run(main(aio.open_client, asyncio.to_thread))
-    else:
-        with blocking.open_client(etcd.url) as client:
-            start(client)
-            check()

@@ -14,14 +14,20 @@ from typing import Any, Generic, TypeVar
 
 import trio
 
+from trioetcd.client.background.lasting import LastingBlocks
 from trioetcd.client.errors import log
 from trioetcd.client.transport.nursery import IsolatingNursery
+from trioetcd.wire.support.unentered import AsyncUnentered, UnenteredCollection, Usage
 
 ENTRY_SECONDS = 5.0  # after which an item of a loop that has not been entered is reported
 ENTERED_TWICE = (
     "this context manager cannot be reused: call the client's method again for each `with`"
 )
 NEVER_ENTERED = "%s was never entered, so it had no effect: use `with` on it"
+OR_START = "To keep it for as long as the client, call its `start()`"
+CACHE = Usage.of_call("client.cache(…)", "cache", OR_START)
+PRESENCE = Usage.of_call("client.presence(…)", "presence", OR_START)
+SETTINGS = Usage.of_call("client.settings(…)", "settings", OR_START)
 T = TypeVar("T")
 
 
@@ -32,11 +38,12 @@ class NotBegun(Exception):
     """
 
 
-class RequiredBlock(Generic[T]):
+class RequiredBlock(AsyncUnentered, Generic[T]):
     """An async context manager that logs a warning if it is dropped without having been entered."""
 
     def __init__(self, what: str, manager: Callable[[], AbstractAsyncContextManager[T]]) -> None:
         self.what = what  # for the log, such as "the lock 'report'"
+        self._usage = Usage(what)
         self._new_manager = manager
         self._manager: AbstractAsyncContextManager[T] | None = None
         # Not `__del__`, which would run for each block, and discard a signal handler's exception.
@@ -75,6 +82,39 @@ class RequiredBlock(Generic[T]):
                 return await function(*arguments, **named)
 
         return in_block
+
+
+class Startable(RequiredBlock[T], UnenteredCollection):
+    """The result of `Client.settings`, `cache` or `presence`.  Use `async with`, or `start`."""
+
+    def __init__(
+        self,
+        what: str,
+        usage: Usage,
+        manager: Callable[[], AbstractAsyncContextManager[T]],
+        lasting: LastingBlocks,
+    ) -> None:
+        super().__init__(what, manager)
+        self._usage = usage
+        self._lasting = lasting
+        if usage is not PRESENCE:  # a cache that is not entered fails at its first use
+            self.mark_used()
+
+    async def start(self) -> T:
+        """Open it without a block, and keep it until the client closes or you call its `stop`.
+
+            config = await client.cache("config/").start()
+            print(config.text("config/timeout", "30"))
+
+        The call waits, returns and raises as entering the block does.  When the client closes, the
+        object ends after the client's background jobs, so they can use it during their `grace`.
+
+        If settings or a cache can no longer be kept up to date, for example because a permission
+        was revoked, the error is logged, and reading them raises it.
+        """
+        self.mark_used()
+        value: T = await self._lasting.start(self, self.what)
+        return value
 
 
 class BlockSequence:

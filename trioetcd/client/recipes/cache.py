@@ -22,6 +22,7 @@ from typing import Self, TypeVar, overload
 
 import trio
 
+from trioetcd.client.background.lasting import Stoppable
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import log, shown
 from trioetcd.client.recipes.cache_watch import CacheWatch
@@ -61,7 +62,7 @@ class Change:
         return "" if self.after is None else self.after.text
 
 
-class Cache:
+class Cache(Stoppable):
     """A local copy of all keys with a prefix, as returned by `Client.cache`.
 
     `cache[key]`, `key in cache` and `len(cache)` work as they do for a dict.  Unlike a dict,

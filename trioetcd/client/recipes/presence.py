@@ -21,6 +21,7 @@ from math import inf
 
 import trio
 
+from trioetcd.client.background.lasting import Stoppable
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import LeaseLost, shown
 from trioetcd.client.lease import KEEP_ALIVES, Lease, lease_seconds
@@ -39,7 +40,7 @@ from trioetcd.wire.support.fork_guard import delaying_forks
 from trioetcd.wire.support.tasks import background_tasks
 
 
-class Presence:
+class Presence(Stoppable):
     """A key that `Client.presence` keeps in the store, and writes again whenever it disappears."""
 
     def __init__(

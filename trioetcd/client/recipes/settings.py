@@ -26,6 +26,7 @@ from typing import Generic, Self, TypeVar
 
 import trio
 
+from trioetcd.client.background.lasting import Stoppable
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import InvalidSettings, log, shown
 from trioetcd.client.recipes.cache import Cache, open_cache
@@ -36,7 +37,7 @@ from trioetcd.wire.errors import PermissionDenied
 T = TypeVar("T")
 
 
-class Settings(Generic[T]):
+class Settings(Stoppable, Generic[T]):
     """The result of `Client.settings`, whose `current` object is replaced when the keys change.
 
     Invariant: `current` was parsed from the keys of a single revision, unless it is the fallback.

@@ -32,6 +32,7 @@ from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.fork_guard import guarded_logger
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import background_tasks, is_in_trio, split
+from trioetcd.wire.support.unentered import NODE_CLIENT, explained
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError
 
 if TYPE_CHECKING:
@@ -215,6 +216,7 @@ async def serve_clients(
         yield [url for one in sockets for url in one.urls]
 
 
+@explained(NODE_CLIENT)
 @asynccontextmanager
 async def open_node_client(
     node: RunningNode, *, user: str = "", password: str = "", tracing: bool | Tracing = False
