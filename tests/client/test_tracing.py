@@ -272,3 +272,19 @@ with trioetcd.blocking.open_node() as node, node.client() as client, client.lock
         assert "opentelemetry" not in sys.modules
 """
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+async def test_a_leader_and_a_callback_do_not_join_the_trace_that_has_started_them(traced, spans):
+    async def lead():
+        await traced.put("a", "")
+
+    async def react():
+        await traced.get("a")
+
+    async with traced.cache("a") as cache:
+        with spans.own("startup"):
+            cache.on_change(react)
+            traced.run_as_leader("x", lead)
+        spans.ended.clear()
+        await until(lambda: spans.named(PUT) and spans.named(RANGE))
+    assert {span.parent for span in spans.named(PUT) + spans.named(RANGE)} == {None}

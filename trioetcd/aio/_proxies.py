@@ -281,7 +281,7 @@ def _streaming(method: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable
 
 
 def _work_method(function: Callable[..., BackgroundJob]) -> Callable[..., BackgroundJob]:
-    """The proxy's method for `run_on_schedule` or `run_worker`."""
+    """The proxy's method for one that starts background work, such as `run_worker`."""
 
     @wraps(function)
     def start(proxy: Proxy, *arguments: Any, **named: Any) -> BackgroundJob:

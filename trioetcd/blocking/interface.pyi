@@ -10,6 +10,7 @@ from trioetcd.blocking.callback_watch import CallbackWatch, WatchOptions
 from trioetcd.blocking.lock import Lock
 from trioetcd.blocking.startable import Startable
 from trioetcd.client.auth import Access, AuthStatus, Permission
+from trioetcd.client.background.work import BackgroundJob
 from trioetcd.client.cluster import Member
 from trioetcd.client.errors import InvalidSettings, LeaseLost
 from trioetcd.client.lease import GrantedLease, TimeToLive
@@ -168,6 +169,24 @@ class Cache:
         """
     def keys(self) -> list[bytes]:
         """Return all keys, in order."""
+    def on_change(
+        self,
+        function: Callable[[Change], object] | Callable[[], object],
+        *,
+        grace: float | timedelta = 0,
+    ) -> BackgroundJob:
+        """Call a function in the background with each `Change` from now on.
+
+            def report(change):
+                print(change.key, change.text)
+
+            config = client.cache("config/").start()
+            config.on_change(report)
+
+        The calls come one at a time, in the order of the changes.  If the function is slow, it may
+        get only the latest of several changes to a key.  The cache itself does not wait for the
+        function, and may be ahead of it.  Everything else is as for `Settings.on_change`.
+        """
     @property
     def staleness(self) -> float:
         """The seconds since the cache lost contact with the cluster, or 0 while it has contact.
@@ -520,6 +539,42 @@ class Client:
         """The shared side of a read-write lock.  See `trioetcd.Client.read_lock`."""
     def revoke_lease(self, lease_id: AnyLease) -> None:
         """Revoke a lease, which deletes its keys.  Raises LeaseNotFound if it does not exist."""
+    def run_as_leader(
+        self,
+        name: Data,
+        function: Callable[[Hold], object] | Callable[[], object],
+        *,
+        value: Value = b"",
+        ttl: float | timedelta = 10,
+        grace: float | timedelta = 5,
+    ) -> BackgroundJob:
+        """Campaign in the background, and run a function whenever this process leads.
+
+            import time
+
+            def dispatch(leader):
+                while not leader.is_lost:
+                    print("we lead, with token", leader.token)
+                    time.sleep(1)
+
+            client.run_as_leader("dispatcher", dispatch, value="node-1")
+
+        The call returns at once, even if no server is reachable, and the job waits through any
+        outage.  The election is the same as that of `terms` and `leadership`.  The function is run
+        as by `run_on_schedule`, and receives the `Hold` if it has a required argument.
+
+        When the leadership is lost, `is_lost` becomes true, and an async function is cancelled.
+        When the function has returned or raised, the job gives the leadership up, and campaigns
+        again a second later.  It never does so while the function is still running.
+
+        `is_lost` also becomes true when you stop the job or close the client, which asks the
+        function to return.  The process leads until it has returned.  A client that closes waits
+        `grace` seconds for that, and then treats the function as `run_on_schedule` does.
+
+        Raises:
+            ValueError: `ttl` or `grace` is invalid.
+            TypeError: the function cannot be called as described above.
+        """
     def run_on_schedule(
         self,
         name: Data,
@@ -553,7 +608,8 @@ class Client:
 
         When the client closes, a run in progress has `grace` seconds to finish.  After that it is
         logged by name, and an async function is cancelled.  A plain function cannot be cancelled,
-        so it keeps its claim until it returns or the process exits, also after `time_limit`.
+        so it keeps its claim until it returns or the process exits, also after `time_limit`.  The
+        job stays with this process, and does not run in a forked child.
 
         Raises:
             ValueError: the times or the time zone are invalid.
@@ -845,7 +901,10 @@ class Hold:
     lease: Lease
     @property
     def is_lost(self) -> bool:
-        """Whether the lock has been lost or released.  See `Lease.is_lost`."""
+        """Whether the lock has been lost or released.  See `Lease.is_lost`.
+
+        For the function of `run_as_leader`, it is also true once the job has been asked to stop.
+        """
     def proclaim(self, value: Value) -> None:
         """Change the value that `Client.leader` and `Client.observe` report to other programs.
 
@@ -1437,6 +1496,32 @@ class Settings(Generic[T]):
     @property
     def error(self) -> InvalidSettings | None:
         """Why the keys in the store are invalid, or None if `current` reflects them."""
+    def on_change(
+        self,
+        function: Callable[[T], object] | Callable[[], object],
+        *,
+        grace: float | timedelta = 0,
+    ) -> BackgroundJob:
+        """Call a function in the background with each new valid settings object.
+
+            import dataclasses
+
+            @dataclasses.dataclass(frozen=True)
+            class Config:
+                timeout: float = 30.0
+
+            config = client.settings("config/", Config).start()
+            config.on_change(lambda new: print("the timeout is", new.timeout))
+
+        The call returns at once.  The function is not called for the current object.  Its calls
+        come one at a time and in order, and a slow function skips to the latest object.  They end
+        with the settings, or when you stop the job.  The function may leave out its parameter.
+
+        Threads, exceptions, `grace` and forks are handled as by `Client.run_on_schedule`.
+
+        Raises:
+            trio.ClosedResourceError: the block has ended.
+        """
     @property
     def staleness(self) -> float:
         """The seconds since contact with the cluster was lost.  See `Cache.staleness`."""

@@ -1,4 +1,4 @@
-"""Calls the functions of scheduled jobs and queue workers for the blocking client.
+"""Calls the functions of background work, such as queue workers, for the blocking client.
 
 The threads are started by the program's own thread, so under gevent they are greenlets of its hub.
 """
@@ -18,9 +18,11 @@ from trioetcd.client.background.caller import JobCaller, JobFunction
 from trioetcd.client.background.work import CutOff, Work
 from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.entry_queue import EntryQueue
+from trioetcd.client.bridge.held_block import lease_of
 from trioetcd.client.bridge.thread import Mailbox, current_work, has_program_ended, new_mailbox
 from trioetcd.client.errors import LeaseLost
 from trioetcd.client.lease import Lease
+from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.transport.tracing import job_span
 
 NOT_ASYNC = "the blocking client cannot run an async function: use `def`, or trioetcd.aio"
@@ -35,7 +37,8 @@ class JobCall(limits.Limit):
         self.error: Exception | None = None  # the reason why the job does not count as done
         self.ended = trio.Event()
         self.in_span = job_span.get()
-        self._lease: Lease = argument.lease
+        self._lease = lease_of(argument)  # a callback has none
+        self._lifetime = Lifetime()
         self._interruption: Exception | None = None
 
     def interrupt(self, error: Exception) -> None:
@@ -45,9 +48,10 @@ class JobCall(limits.Limit):
 
     def report_interruption(self) -> bool:
         """Whether the function should stop.  If so, it may return early, which is no success."""
-        if self._lease._lifetime.is_foreign:  # the job does not limit a child that it has forked
+        if self._lifetime.is_foreign:  # the job does not limit a child that it has forked
             return False
-        error = self._lease.loss() if self._lease.is_lost else self._interruption
+        lease = self._lease
+        error = lease.loss() if lease is not None and lease.is_lost else self._interruption
         self.error = self.error or error
         return error is not None
 
@@ -120,7 +124,7 @@ class ThreadCaller(JobCaller):
         try:
             await call.ended.wait()
         except trio.Cancelled:
-            call.interrupt(self._interruption(argument.lease, deadline))
+            call.interrupt(self._interruption(call._lease, deadline))
             with trio.CancelScope(shield=True):
                 await call.ended.wait()
             if call.error is not None:
@@ -130,10 +134,10 @@ class ThreadCaller(JobCaller):
         if call.error is not None:
             raise call.error
 
-    def _interruption(self, lease: Lease, deadline: float) -> Exception:
+    def _interruption(self, lease: Lease | None, deadline: float) -> Exception:
         if trio.current_time() >= deadline:
             return TimeoutError("the job has exceeded its time limit")
-        if self._work.is_cut_off:
+        if self._work.is_cut_off or lease is None:
             return RuntimeError("the job was cut off, because its client is closed")
         return LeaseLost(lease.id, "the job's claim is gone")
 

@@ -52,7 +52,8 @@ class Leased(Proxy):
         """Whether the lease has expired or may expire soon: stop the work that depends on it."""
         calls = (one for one in (self._job_call, *limits.entered()) if isinstance(one, JobCall))
         is_interrupted = any(call.report_interruption() for call in calls)
-        return is_interrupted or self._lease.is_lost or self._portal.loop.has_ended
+        is_lost = getattr(self._target, "is_lost", False) or self._lease.is_lost
+        return is_interrupted or is_lost or self._portal.loop.has_ended
 
     def _property(self, name: str) -> Any:
         """Read the property on the calling thread, since none of these needs Trio."""

@@ -130,11 +130,12 @@ def _evaluated(value: Any) -> Any:
 def _start_work(
     function: Callable[..., BackgroundJob], portal: Portal, /, *arguments: Any, **named: Any
 ) -> BackgroundJob:
-    """Call `run_on_schedule` or `run_worker`.  The work keeps the portal, and so the loop."""
+    """Call a method such as `run_worker`.  The work keeps the portal, and so the loop."""
 
-    def argument_of(call: JobCall) -> Leased:
-        argument: Leased = blocking(portal, call.argument)
-        argument._job_call = call
+    def argument_of(call: JobCall) -> Any:
+        argument = blocking(portal, call.argument)
+        if isinstance(argument, Leased):
+            argument._job_call = call
         return argument
 
     async def start() -> None:

@@ -16,6 +16,7 @@ import_trio()
 # ruff: noqa: E402
 
 from trioetcd.client import op
+from trioetcd.client.background.work import BackgroundJob
 from trioetcd.client.client import Client, open_client
 from trioetcd.client.errors import (
     BarrierFull,
@@ -113,6 +114,7 @@ __all__ = [
     "Alarm",
     "Auth",
     "AuthStatus",
+    "BackgroundJob",
     "Barrier",
     "BarrierFull",
     "BarrierHeld",

@@ -19,14 +19,16 @@ from urllib.parse import quote
 
 import trio
 
-from trioetcd.client.background.work import time_limit_seconds
+from trioetcd.client.background.work import BackgroundJob, time_limit_seconds
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import shown
 from trioetcd.client.foreign_arguments import refusing_foreign_arguments
+from trioetcd.client.lease import lease_seconds
 from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.recipes.blocks import CACHE, PRESENCE, SETTINGS, Startable
 from trioetcd.client.recipes.cache import Cache, open_cache
 from trioetcd.client.recipes.first_contact import wait_seconds
+from trioetcd.client.recipes.leader_job import start_leader_job
 from trioetcd.client.recipes.line import READER, WRITER, semaphore_role
 from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks, Terms
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob, start_scheduled_job
@@ -38,7 +40,7 @@ from trioetcd.client.transport.endpoints import Endpoints, Retry
 from trioetcd.client.transport.nursery import IsolatingNursery, logging_failures
 from trioetcd.client.transport.tracing import Tracing
 from trioetcd.client.transport.urls import User, addresses_and_user
-from trioetcd.client.values import Data, KeyValue, Value, to_bytes, to_seconds
+from trioetcd.client.values import Data, KeyValue, Value, to_bytes, to_seconds, value_bytes
 from trioetcd.process.signals import SignalReceiver
 from trioetcd.process.trio_internals import keep_clock_running
 from trioetcd.wire.grpc.client.channel import Backoff, Channel, ChannelOptions
@@ -65,6 +67,7 @@ if TYPE_CHECKING:  # loaded on first use
     from trioetcd.client.recipes.schedule.runs import Run, Schedule
 
 PRESENCE_TTL = 10  # seconds
+LEADER_GRACE = 5  # seconds, as for a queue's worker
 KEEP_ALIVE = ClientKeepAlive(interval=6.0, timeout=5.0)  # etcd requires at least 5 s between pings
 BACKOFF = Backoff(most=1.0)  # shorter than a call's attempts, so that they find a returned server
 OPTIONS = ChannelOptions(keep_alive=KEEP_ALIVE, backoff=BACKOFF)
@@ -279,6 +282,46 @@ class Client(BaseClient):
         """
         return Terms(self._endpoints, self._locks, name, value, to_seconds(ttl), wait_seconds(wait))
 
+    @takes(Arguments.JOB)
+    def run_as_leader(
+        self,
+        name: Data,
+        function: Callable[[Hold], object] | Callable[[], object],
+        *,
+        value: Value = b"",
+        ttl: float | timedelta = PRESENCE_TTL,
+        grace: float | timedelta = LEADER_GRACE,
+    ) -> BackgroundJob:
+        """Campaign in the background, and run a function whenever this process leads.
+
+            import time
+
+            def dispatch(leader):
+                while not leader.is_lost:
+                    print("we lead, with token", leader.token)
+                    time.sleep(1)
+
+            client.run_as_leader("dispatcher", dispatch, value="node-1")
+
+        The call returns at once, even if no server is reachable, and the job waits through any
+        outage.  The election is the same as that of `terms` and `leadership`.  The function is run
+        as by `run_on_schedule`, and receives the `Hold` if it has a required argument.
+
+        When the leadership is lost, `is_lost` becomes true, and an async function is cancelled.
+        When the function has returned or raised, the job gives the leadership up, and campaigns
+        again a second later.  It never does so while the function is still running.
+
+        `is_lost` also becomes true when you stop the job or close the client, which asks the
+        function to return.  The process leads until it has returned.  A client that closes waits
+        `grace` seconds for that, and then treats the function as `run_on_schedule` does.
+
+        Raises:
+            ValueError: `ttl` or `grace` is invalid.
+            TypeError: the function cannot be called as described above.
+        """
+        terms = Terms(self._endpoints, self._locks, name, value_bytes(value), lease_seconds(ttl))
+        return start_leader_job(self._jobs, terms, function, grace)
+
     def schedule(
         self,
         name: Data,
@@ -374,7 +417,8 @@ class Client(BaseClient):
 
         When the client closes, a run in progress has `grace` seconds to finish.  After that it is
         logged by name, and an async function is cancelled.  A plain function cannot be cancelled,
-        so it keeps its claim until it returns or the process exits, also after `time_limit`.
+        so it keeps its claim until it returns or the process exits, also after `time_limit`.  The
+        job stays with this process, and does not run in a forked child.
 
         Raises:
             ValueError: the times or the time zone are invalid.

@@ -15,7 +15,7 @@ CLASSES = [one for one in EXPORTED if inspect.isclass(one)]
 PROXIED = [*filter(proxy_of, CLASSES), WatchResponses, SimulatedCluster]
 MARK_FOR_TYPE = {  # the first match counts
     "Callable[[Job]": Arguments.JOB,
-    "Callable[[Run]": Arguments.JOB,
+    "Callable[[], object]": Arguments.JOB,
     "Awaitable[": Arguments.CALLBACK,
     "Coroutine[": Arguments.CALLBACK,
     "Iterable[Value]": Arguments.STREAMED,

@@ -1,4 +1,4 @@
-"""Calls the function that a program has given to a schedule or to a queue's worker.
+"""Calls the function that a program has given to background work, such as a queue's worker.
 
 `JobCaller` is the only part of background work that differs between the three clients.
 """
@@ -39,6 +39,13 @@ class JobCaller:
         except TypeError:
             raise TypeError("a worker's function must take the job as its argument") from None
         self._function = self.original
+
+    def offer_argument(self) -> None:
+        """Pass the argument even if it is optional, unless there is no parameter for it."""
+        with suppress(TypeError):
+            with suppress(ValueError):  # a built-in function without a signature
+                inspect.signature(self.original).bind(None)
+            self.require_argument()
 
     async def call(self, argument: Any) -> None:
         """Call the function.  Even when cancelled, this ends only after the function has ended.

@@ -1,4 +1,4 @@
-"""A client's background work, which is its scheduled jobs and queue workers, and its shutdown.
+"""A client's background work, such as its scheduled jobs and queue workers, and its shutdown.
 
 However a client closes, its work ends in this order:
 
@@ -6,7 +6,7 @@ However a client closes, its work ends in this order:
 2. Running functions may finish during the grace period, and can still use the client.
 3. The remaining functions are cut off, and logged by name.
 4. Each claim is released once its function has ended, and never before.
-5. The client closes its connections.
+5. The client ends its lasting blocks (`lasting.py`), and closes its connections.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class CutOff(Exception):
 
 
 class Work:
-    """One scheduled job or queue worker.  Only `stop` may be called outside Trio's thread.
+    """One job, worker or callback.  Only `stop` may be called outside Trio's thread.
 
     A recipe supplies the main function, which claims runs or items until `stopping` is set, and
     passes each of them to `call`.
@@ -226,7 +226,10 @@ async def drain(works: Collection[Work]) -> None:
 
 
 class BackgroundJob:
-    """The program's handle of a scheduled job or a queue's worker.  Any thread may use it."""
+    """The result of `run_as_leader` or `on_change`, and the base of `ScheduledJob` and `Worker`.
+
+    Any thread may use it.  The work continues even if you discard this object.
+    """
 
     def __init__(self, runner: Work) -> None:
         self._work = runner
@@ -264,7 +267,7 @@ class BackgroundJobs:
         key: bytes = b"",
         needs_argument: bool = False,
     ) -> Work:
-        """Run `main` in the background.  With a `key`, a recipe can find the work in `works`.
+        """Run `main` in the background.  With a `key`, `has_running` can find the work.
 
         Raises:
             RuntimeError: the client is closed, or belongs to the parent process.
@@ -284,6 +287,9 @@ class BackgroundJobs:
         self._nursery.start_soon(self._run, work, main)
         self.works[work] = key
         return work
+
+    def has_running(self, key: bytes) -> bool:
+        return any(other == key and not work.is_stopping for work, other in self.works.items())
 
     async def _run(self, work: Work, main: Callable[[Work], Awaitable[object]]) -> None:
         try:

@@ -1,4 +1,4 @@
-"""Calls the functions of scheduled jobs and queue workers for the asyncio client."""
+"""Calls the functions of background work, such as queue workers, for the asyncio client."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class AsyncioCaller(JobCaller):
     async def _await(self, function: Callable[[], Awaitable[object]], argument: Any) -> None:
         job = partial(await_job, partial(await_in_asyncio, function), asyncio.CancelledError)
         try:
-            await in_loop(self.loop, job, self._protect, lease_of(target_of(argument)))
+            await in_loop(self.loop, job, self._protect, lease_of(target_of(argument)), is_job=True)
         except Exception as error:
             # asyncio's own handler is not wrapped, and raises a second Ctrl-C in the running code.
             if self._work.closing.is_set() and isinstance(error.__cause__, KeyboardInterrupt):

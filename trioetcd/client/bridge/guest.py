@@ -72,11 +72,13 @@ async def in_loop(
     function: Callable[[], Awaitable[T]],
     on_task: Callable[[asyncio.Task[T]], object] = lambda _: None,
     lease: Lease | None = None,
+    *,
+    is_job: bool = False,
 ) -> T:
     """Run an async function in an asyncio task, called from Trio.  `on_task` gets the new task.
 
     If the function returns before a cancellation has reached its task, the result counts.  A job
-    has a `lease`, and does not belong to the blocks in which its worker was started.
+    may have a `lease`, and does not belong to the blocks in which its worker was started.
     """
     ended, body = trio.Event(), TaskBody(loop, None)
     body.enter(lease)
@@ -86,7 +88,7 @@ async def in_loop(
         return await function()  # in the task, which also catches what the call itself raises
 
     def begin() -> None:
-        body.govern_context(alone=lease is not None)
+        body.govern_context(alone=is_job)
         try:
             tasks.append(task := loop.create_task(run()))
         except Exception as error:  # of the loop's task factory

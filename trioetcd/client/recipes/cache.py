@@ -12,20 +12,24 @@ key, so a reader makes the cache keep at most one change for each key.
 from __future__ import annotations
 
 import weakref
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
-from datetime import timedelta
 from functools import partial
-from typing import Self, TypeVar, overload
+from operator import attrgetter
+from typing import TYPE_CHECKING, Self, TypeVar, overload
 
 import trio
 
+from trioetcd.client.background.caller import JobFunction
 from trioetcd.client.background.lasting import Stoppable
+from trioetcd.client.background.work import BackgroundJob
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import log, shown
+from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.recipes.cache_watch import CacheWatch
+from trioetcd.client.recipes.change_job import start_change_job
 from trioetcd.client.recipes.first_contact import wait_seconds
 from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.transport.lifetime import Lifetime
@@ -35,9 +39,13 @@ from trioetcd.client.watch import Batch
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.tasks import background_tasks
 
+if TYPE_CHECKING:
+    from datetime import timedelta
+
 # Seconds without events before `wait_revision` polls the store's revision; doubled each time.
 FIRST_POLL, MAX_POLL = 0.1, 10.0
 FORK_WAIT = 1.0  # seconds for which a forked child waits for the keys, before it uses its parent's
+CLOSED = "the cache is closed: its `with` block has exited"
 T = TypeVar("T")
 # Reads the keys that changed since a revision, and their count.
 ReadChanged = Callable[[int], Awaitable[Listing]]
@@ -89,7 +97,8 @@ class Cache(Stoppable):
         self._lifetime = Lifetime()  # its client's
         self._failure: Exception | None = None  # that has ended the watch
         self._staleness: Callable[[], float] = lambda: 0.0
-        self._on_change: Callable[[], None] = lambda: None  # after a batch that has changed keys
+        self._after_change: Callable[[], None] = lambda: None  # for a batch that has changed keys
+        self._client: BaseClient
 
     @property
     def staleness(self) -> float:
@@ -187,7 +196,7 @@ class Cache(Stoppable):
         pause = FIRST_POLL
         while self.revision < revision:
             if self._is_closed:
-                raise trio.ClosedResourceError("the cache is closed: its `with` block has exited")
+                raise trio.ClosedResourceError(CLOSED)
             with trio.move_on_after(pause):
                 await self._moved.park()
                 continue
@@ -229,6 +238,39 @@ class Cache(Stoppable):
             reader.end()
         return reader
 
+    @takes(Arguments.JOB)
+    def on_change(
+        self,
+        function: Callable[[Change], object] | Callable[[], object],
+        *,
+        grace: float | timedelta = 0,
+    ) -> BackgroundJob:
+        """Call a function in the background with each `Change` from now on.
+
+            def report(change):
+                print(change.key, change.text)
+
+            config = await client.cache("config/").start()
+            config.on_change(report)
+
+        The calls come one at a time, in the order of the changes.  If the function is slow, it may
+        get only the latest of several changes to a key.  The cache itself does not wait for the
+        function, and may be ahead of it.  Everything else is as for `Settings.on_change`.
+        """
+        reader = _OrderedReader(self._lifetime)
+        self._readers.add(reader)
+        return self._start_job(reader, function, grace)
+
+    def _start_job(
+        self, changes: AsyncIterator[object], function: JobFunction, grace: float | timedelta
+    ) -> BackgroundJob:
+        self._check()
+        if self._is_closed:
+            raise trio.ClosedResourceError(CLOSED)
+        return start_change_job(
+            self._client, self.prefix, changes, lambda: not self._is_closed, function, grace
+        )
+
     def close(self) -> None:
         """Wake all waiting tasks, since no more changes will come."""
         self._is_closed = True
@@ -247,13 +289,13 @@ class Cache(Stoppable):
             found = {kv.key: kv for kv in batch.listing.items}
             for key in self._items.keys() - found.keys():
                 self._set(key, None)
-            for key, kv in found.items():
-                self._set(key, kv)
+            for kv in sorted(found.values(), key=attrgetter("mod_revision")):
+                self._set(kv.key, kv)
         for event in batch.events:
             self._set(event.key, None if event.is_delete else event.kv)
         self.revision = batch.revision
         if batch.listing is not None or batch.events:
-            self._on_change()
+            self._after_change()
         self._moved.unpark_all()
 
     def _set(self, key: bytes, after: KeyValue | None) -> None:
@@ -305,6 +347,30 @@ class _Reader:
         return self._waiting.popitem(last=False)[1]
 
 
+class _OrderedReader(_Reader):
+    """Yields the changes in the order of their revisions.
+
+    A merged change moves to the end.  All waiting changes are taken at once, or a key that keeps
+    changing would never reach the front.
+    """
+
+    def __init__(self, lifetime: Lifetime) -> None:
+        super().__init__(lifetime)
+        self._taken = deque[Change]()
+
+    def notify(self, change: Change) -> None:
+        super().notify(change)
+        if change.key in self._waiting:
+            self._waiting.move_to_end(change.key)
+
+    async def __anext__(self) -> Change:
+        if not self._taken:
+            self._taken.append(await super().__anext__())
+            self._taken.extend(self._waiting.values())
+            self._waiting.clear()
+        return self._taken.popleft()
+
+
 @asynccontextmanager
 async def open_cache(
     client: BaseClient, prefix: Data, parent: Cache | None = None, *, wait: float | timedelta = 0
@@ -318,6 +384,7 @@ async def open_cache(
         return retry_forever(client._endpoints, changed)
 
     cache = Cache(to_bytes(prefix), look)
+    cache._client = client
     watch = CacheWatch(
         client._endpoints, start, end, None if parent is None else parent._staleness()
     )

@@ -69,11 +69,15 @@ class Hold:
     token: int  # The fencing token, which is the revision at which `key` was created.
     lease: Lease  # The lock's lease.  Keys that you attach to it are deleted with the lock.
     _kv: KV = field(repr=False)
+    _is_ending: Callable[[], bool] = field(default=bool, repr=False, compare=False)
 
     @property
     def is_lost(self) -> bool:
-        """Whether the lock has been lost or released.  See `Lease.is_lost`."""
-        return self.lease.is_lost
+        """Whether the lock has been lost or released.  See `Lease.is_lost`.
+
+        For the function of `run_as_leader`, it is also true once the job has been asked to stop.
+        """
+        return self.lease.is_lost or self._is_ending()
 
     async def proclaim(self, value: Value) -> None:
         """Change the value that `Client.leader` and `Client.observe` report to other programs.

@@ -18,7 +18,7 @@ if the caller gave one, and otherwise fails with InvalidSettings.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import timedelta
 from functools import partial
@@ -27,8 +27,10 @@ from typing import Generic, Self, TypeVar
 import trio
 
 from trioetcd.client.background.lasting import Stoppable
+from trioetcd.client.background.work import BackgroundJob
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import InvalidSettings, log, shown
+from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.recipes.cache import Cache, open_cache
 from trioetcd.client.recipes.settings_parser import parse_settings, require_model
 from trioetcd.client.values import Data, to_bytes
@@ -60,7 +62,7 @@ class Settings(Stoppable, Generic[T]):
                 raise
             log.warning("starting with fallback settings: %s", error)
             self._current, self._error = inherited, error
-        cache._on_change = self._update
+        cache._after_change = self._update
 
     @property
     def current(self) -> T:
@@ -99,6 +101,35 @@ class Settings(Stoppable, Generic[T]):
         A slow reader skips intermediate objects, and gets only the latest.
         """
         return _Reader(self)
+
+    @takes(Arguments.JOB)
+    def on_change(
+        self,
+        function: Callable[[T], object] | Callable[[], object],
+        *,
+        grace: float | timedelta = 0,
+    ) -> BackgroundJob:
+        """Call a function in the background with each new valid settings object.
+
+            import dataclasses
+
+            @dataclasses.dataclass(frozen=True)
+            class Config:
+                timeout: float = 30.0
+
+            config = await client.settings("config/", Config).start()
+            config.on_change(lambda new: print("the timeout is", new.timeout))
+
+        The call returns at once.  The function is not called for the current object.  Its calls
+        come one at a time and in order, and a slow function skips to the latest object.  They end
+        with the settings, or when you stop the job.  The function may leave out its parameter.
+
+        Threads, exceptions, `grace` and forks are handled as by `Client.run_on_schedule`.
+
+        Raises:
+            trio.ClosedResourceError: the block has ended.
+        """
+        return self._cache._start_job(self.changes(), function, grace)
 
     def _parse(self) -> T:
         prefix = self._cache.prefix

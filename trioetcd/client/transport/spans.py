@@ -76,6 +76,10 @@ class SpanTracer(Tracer):
         with _ending(span), _current(span, root):
             yield
 
+    def outside_spans(self) -> Scope:
+        job_span.set(nullcontext)
+        return _current(trace.INVALID_SPAN, context.Context())
+
     def job_block(self, source: JobSource, name: bytes) -> Scope:
         return (
             nullcontext() if is_background.get() else _ending(self._start_job(source, name, None))

@@ -38,6 +38,10 @@ class Tracer:
         """Around a function that the client runs in the background.  It begins a new trace."""
         return nullcontext()
 
+    def outside_spans(self) -> Scope:
+        """Around background work without a span, whose calls must not join the program's trace."""
+        return nullcontext()
+
     def job_block(self, source: JobSource, name: bytes) -> Scope:
         """Around a job in the program's block, whose current span stays the program's own."""
         return nullcontext()

@@ -8,9 +8,8 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
 
-import trio
-
 from trioetcd.client.background.caller import JobFunction
+from trioetcd.client.background.claiming import Stopped, next_claim
 from trioetcd.client.background.work import BackgroundJob, BackgroundJobs, CutOff, Work
 from trioetcd.client.errors import log
 from trioetcd.client.recipes.causes import log_failure
@@ -18,17 +17,11 @@ from trioetcd.client.recipes.causes import log_failure
 if TYPE_CHECKING:
     from datetime import timedelta
 
-    from trioetcd.client.recipes.schedule.runs import Run, Schedule
-
-RETRY_SECONDS = 1.0  # between attempts to reach the schedule's keys
+    from trioetcd.client.recipes.schedule.runs import Schedule
 
 
 class ScheduledJob(BackgroundJob):
     """A job from `Client.run_on_schedule`.  It keeps running even if you discard this object."""
-
-
-class _Stopped(Exception):
-    """The job was stopped, or its client closed, while it waited for a run."""
 
 
 def start_scheduled_job(
@@ -40,7 +33,7 @@ def start_scheduled_job(
 ) -> ScheduledJob:
     """Warns if the name has a job already, as after copying a line for another function."""
     key = schedule._endpoints.prefix + schedule._keys.last
-    if any(other == key and not work.is_stopping for work, other in jobs.works.items()):
+    if jobs.has_running(key):
         log.warning(
             "this client has two scheduled jobs named %r, and each run goes to only one of "
             "them: give different jobs different names",
@@ -51,37 +44,18 @@ def start_scheduled_job(
 
 
 async def _run_all(schedule: Schedule, time_limit: float, work: Work) -> None:
-    tracer = schedule._endpoints.tracer
+    tracer, waiting = schedule._endpoints.tracer, partial(_waiting, work)
     schedule._has_time_limit = time_limit < inf
     while True:
         try:
             async with AsyncExitStack() as stack:
-                run = await _next_run(schedule, work, stack)
+                run = await next_claim(work, stack, partial(schedule._run, waiting))
                 with tracer.job_function("schedule", schedule._full_name, work.caller.original):
                     await work.call(run, time_limit=time_limit)
-        except (_Stopped, CutOff):
+        except (Stopped, CutOff):
             return
         except Exception:
             log_failure(log, "%s has failed", work.name)
-
-
-async def _next_run(schedule: Schedule, work: Work, stack: AsyncExitStack) -> Run:
-    """Claim a run through any failure, and leave its block on the `stack`.  Raises _Stopped."""
-    reported: set[type] = set()
-    while not work.is_stopping and not work.lifetime.is_closed:
-        try:
-            return await stack.enter_async_context(schedule._run(partial(_waiting, work)))
-        except _Stopped:
-            break
-        except Exception as error:
-            if type(error) not in reported and not work.lifetime.is_closed:
-                reported.add(type(error))
-                log.warning("%s cannot run yet, and keeps trying: %s", work.name, error)
-        with work.until_stopped():
-            await trio.sleep(RETRY_SECONDS)
-    if not work.is_stopping:
-        log.error("%s has ended, because its client's embedded member has stopped", work.name)
-    raise _Stopped
 
 
 @contextmanager
@@ -90,4 +64,4 @@ def _waiting(work: Work) -> Iterator[None]:
     with work.until_stopped():
         yield
     if work.is_stopping:
-        raise _Stopped
+        raise Stopped

@@ -1,0 +1,83 @@
+"""Runs a function in the background during each term in which this process leads.
+
+The terms are those of `Client.terms`, so the election is shared with every other kind of candidate.
+"""
+
+from __future__ import annotations
+
+from contextlib import AsyncExitStack
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+import trio
+
+from trioetcd.client.background.caller import JobFunction
+from trioetcd.client.background.claiming import Stopped, next_claim
+from trioetcd.client.background.work import BackgroundJob, BackgroundJobs, CutOff, Work
+from trioetcd.client.errors import log, shown
+from trioetcd.client.recipes.causes import log_failure
+from trioetcd.client.recipes.lock import Terms
+from trioetcd.client.values import to_bytes
+from trioetcd.wire.support.tasks import background_tasks
+
+if TYPE_CHECKING:
+    from datetime import timedelta
+
+PAUSE_SECONDS = 1.0  # between terms, so that a function that ends at once does not flood the store
+
+
+def start_leader_job(
+    jobs: BackgroundJobs, terms: Terms, function: JobFunction, grace: float | timedelta
+) -> BackgroundJob:
+    """Warns if the name has a job already, as after copying a line for another function."""
+    name = to_bytes(terms._name)
+    key = terms._endpoints.prefix + name + b"/"
+    if jobs.has_running(key):
+        log.warning(
+            "this client has two leader jobs named %r, and only one of them runs at a time: give "
+            "different jobs different names",
+            shown(name),
+        )
+
+    async def main(work: Work) -> None:
+        await _Candidate(terms, work).run()
+
+    what = f"the leader job {shown(name)!r}"
+    return BackgroundJob(jobs.start(what, function, main, grace=grace, key=key))
+
+
+class _Candidate:
+    def __init__(self, terms: Terms, work: Work) -> None:
+        self._terms = terms
+        self._work = work
+        self._is_leading = False  # from the election until the leadership has been released
+
+    async def run(self) -> None:
+        async with background_tasks() as nursery:
+            nursery.start_soon(self._end_campaign_at_stop, nursery.cancel_scope)
+            while not self._work.is_stopping:
+                try:
+                    await self._serve_term()
+                except (Stopped, CutOff):
+                    return
+                except Exception:
+                    log_failure(log, "%s has failed", self._work.name)
+                self._is_leading = False
+                with self._work.until_stopped():
+                    await trio.sleep(PAUSE_SECONDS)
+
+    async def _end_campaign_at_stop(self, everything: trio.CancelScope) -> None:
+        """`until_stopped` cannot do this, since a term's block outlasts the wait for it."""
+        await self._work.stopping.wait()
+        if not self._is_leading:
+            everything.cancel()
+
+    async def _serve_term(self) -> None:
+        work = self._work
+        async with AsyncExitStack() as stack:
+            hold = await next_claim(work, stack, self._terms._term)
+            self._is_leading = True
+            if not work.is_stopping:
+                # A leader's function has no end of its own, so it has to learn of the stop.
+                with self._terms._endpoints.tracer.outside_spans():
+                    await work.call(replace(hold, _is_ending=lambda: work.is_stopping))
