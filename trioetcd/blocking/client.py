@@ -32,7 +32,7 @@ from trioetcd.blocking.lock import Lock
 from trioetcd.blocking.proxy import Proxy
 from trioetcd.blocking.reads import with_direct_path
 from trioetcd.blocking.reopening import CopyBlock, Reopened
-from trioetcd.blocking.signatures import blocking_signature
+from trioetcd.blocking.signatures import blocking_doc, blocking_signature
 from trioetcd.blocking.startable import Startable, StartableBlock
 from trioetcd.blocking.wrapping import blocking, method, proxy_of
 from trioetcd.client import client as trio_client
@@ -275,7 +275,7 @@ def _client_method(function: Callable[..., Any]) -> Callable[..., Any]:
     return make_for_any_process if function.__name__ in STATELESS_RECIPES else make
 
 
-Client: Any = proxy_class(trio_client.Client, Opened, _client_method)
+Client: Any = proxy_class(trio_client.Client, Opened, _client_method, blocking_doc)
 
 
 def open_client(*urls: str, allow_plain: bool = False, **options: Any) -> Any:

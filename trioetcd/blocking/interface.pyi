@@ -108,7 +108,7 @@ class Barrier:
 
         Raises:
             BarrierHeld: another program holds the barrier.
-            LeaseLost: the barrier was lost.  The block was cancelled.
+            LeaseLost: the barrier was lost.
         """
     def hold(self, *, lease: AnyLease | None = None, lease_id: int = 0) -> int:
         """Hold the barrier until `release` is called, or until the given lease expires.
@@ -152,11 +152,11 @@ class Cache:
     def changes(self) -> Iterator[Change]:
         """Iterate over the changes from now on, until the cache's block ends.
 
-        Use the iterator from one task at a time.  If a key changes several times before you fetch
+        Use the iterator from one thread at a time.  If a key changes several times before you fetch
         the next item, you get a single `Change` with the latest value.
         """
     def close(self) -> None:
-        """Wake all waiting tasks, since no more changes will come."""
+        """End all waits, since no more changes will come."""
     @overload
     def get(self, key: Data) -> KeyValue | None: ...
     @overload
@@ -224,11 +224,11 @@ class Cache:
 class Client:
     """A client of one cluster, as returned by `open_client`.
 
-    Any number of tasks may share a client.  Reads are linearizable by default, which means that
+    Any number of threads may share a client.  Reads are linearizable by default, which means that
     they see every write that completed before them.  With `serializable=True`, one member answers
     from its own copy, which may be stale.
 
-    Every call can raise an `EtcdError`.  A write that is cancelled may still be applied.
+    Every call can raise an `EtcdError`.  A write that is interrupted may still be applied.
     """
     def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
         """Call a streaming gRPC method by its path, and return all its responses as a list."""
@@ -358,11 +358,11 @@ class Client:
                 client.put("workers/1", "busy", lease=lease)
 
         The server may grant more than `ttl` seconds.  If the lease is lost, its keys are deleted
-        and the block is cancelled.  For a key that should be written again in that case, use
+        and the block's calls raise.  For a key that should be written again in that case, use
         `presence`.
 
         Raises:
-            LeaseLost: the lease was revoked, or could not be kept alive.  The block was cancelled.
+            LeaseLost: the lease was revoked, or could not be kept alive.
             NoAnswer: no server responded to the request for the lease.
         """
     def leases(self) -> list[int]:
@@ -416,7 +416,7 @@ class Client:
 
         If the program crashes, the key expires after `ttl` seconds.  While the block runs, the key
         is written again whenever it disappears, whether through an outage, a lost lease, a deletion
-        or a restore from a backup.  None of these cancels the block, and `presence.is_there`
+        or a restore from a backup.  None of these ends the block, and `presence.is_there`
         reports the current state.
 
         If another program overwrites the key, the presence leaves it alone until it is deleted.
@@ -563,7 +563,7 @@ class Client:
         outage.  The election is the same as that of `terms` and `leadership`.  The function is run
         as by `run_on_schedule`, and receives the `Hold` if it has a required argument.
 
-        When the leadership is lost, `is_lost` becomes true, and an async function is cancelled.
+        When the leadership is lost, `is_lost` becomes true.
         When the function has returned or raised, the job gives the leadership up, and campaigns
         again a second later.  It never does so while the function is still running.
 
@@ -607,7 +607,7 @@ class Client:
         loop, and is cancelled when its lease is lost.
 
         When the client closes, a run in progress has `grace` seconds to finish.  After that it is
-        logged by name, and an async function is cancelled.  A plain function cannot be cancelled,
+        logged by name.  A plain function cannot be cancelled,
         so it keeps its claim until it returns or the process exits, also after `time_limit`.  The
         job stays with this process, and does not run in a forked child.
 
@@ -650,7 +650,7 @@ class Client:
         The most recent missed period runs however late it is, unless you give `max_lateness`.  A
         period is then skipped if its run would start more than that many seconds after its time.
 
-        If the worker loses its lease, the block is cancelled.  A lost lease and a `NoAnswer` in the
+        If the worker loses its lease, the block's calls raise.  A lost lease and a `NoAnswer` in the
         block are logged, and the loop continues, even through an outage.  The schedule uses the
         keys `name/last` and `name/running`, and keeps its records below `name/~meta/`.
 
@@ -696,7 +696,7 @@ class Client:
     ) -> T:
         """Run a function's reads and writes as one transaction, and return the function's result.
 
-            async def count(stm):
+            def count(stm):
                 stm.put("visits", int(stm.text("visits", "0")) + 1)
 
             client.stm(count)
@@ -719,18 +719,20 @@ class Client:
     ) -> Terms:
         """Campaign for a leadership again and again, as a long-running program needs to.
 
-            for term in client.terms("scheduler", "node-1", ttl=10):
+            import math
+
+            for term in client.terms("scheduler", "node-1", ttl=10, wait=math.inf):
                 with term as leader:
                     print("we lead, with token", leader.token)
-                    trio.sleep_forever()  # cancelled when we do not lead any more
+                    break  # or work until `leader.is_lost`
 
         Each item of the loop is one term, and entering it waits until this program is elected.  The
         term ends when its block exits, when the block raises `NoAnswer`, or when the leadership is
-        lost, which cancels the block.  The loop then campaigns again as soon as a server responds,
+        lost, which sets `is_lost`.  The loop then campaigns again as soon as a server responds,
         until you leave it with `break`.
 
-        The previous leader may have been cancelled in the middle of its writes, so read the current
-        state before you continue its work.
+        The previous leader may have been interrupted in the middle of its writes, so read the
+        current state before you continue its work.
 
         `wait` is the number of seconds to wait for the cluster at the start, as for `settings`.
         Give `math.inf` if the program may start during an outage.  Unlike the `wait` of
@@ -884,7 +886,7 @@ class DoubleBarrier:
         Raises:
             BarrierFull: `count` programs have already entered.
             NotAcquired: not all programs arrived within `wait` seconds.
-            LeaseLost: this program's lease was lost.  The block was cancelled.
+            LeaseLost: this program's lease was lost.
         """
 
 class Hold:
@@ -967,7 +969,7 @@ class Lease:
         """The error for a block whose lease was lost."""
     @property
     def remaining(self) -> float:
-        """The seconds until the block is cancelled unless a renewal succeeds, or 0 if lost."""
+        """The seconds until the block's calls raise unless a renewal succeeds, or 0 if lost."""
     def renewed(self, sent_at: float, ttl: float) -> None:
         """Note that the server has confirmed a keep-alive sent at this (Trio) time."""
     def run_out(self) -> None:
@@ -1047,7 +1049,7 @@ class Maintenance:
 class Pages:
     """An iterator over the pages of `Client.pages`.  Each page is a `Listing`.
 
-    Use it from one task at a time.  After a cancellation, the iteration can continue where it
+    Use it from one thread at a time.  After an interruption, the iteration continues where it
     stopped.  A page's `count` is the number of keys on that page and all later pages.
 
     On trioetcd and etcd 3.7, all pages after the first arrive in one stream, which the server
@@ -1083,12 +1085,12 @@ class Presence:
     ttl: float
     error: EtcdError | None
     def close(self) -> None:
-        """Wake all waiting tasks, since the key is not written any more."""
+        """End all waits, since the key is not written any more."""
     @property
     def is_there(self) -> bool:
         """Whether the key is in the store with the right value, as far as the client knows."""
     def run(self) -> None:
-        """Keep the key until cancelled.
+        """Keep the key until the presence's block ends.
 
         Raises:
             EtcdError: the key could not be put for the first time, or the client was closed.
@@ -1105,7 +1107,7 @@ class Presence:
         """Change the value, and wait until it has been written.
 
         The call keeps waiting through outages, and while another program owns the key.  If you
-        cancel the call, for example with a timeout, the new value is still written later.
+        interrupt the call, for example with a timeout, the new value is still written later.
 
         Raises:
             trio.ClosedResourceError: the presence's block has ended.
@@ -1193,7 +1195,7 @@ class PriorityQueue:
     ) -> Worker:
         """Pass each item to a function in the background, until the client closes.
 
-            async def resize(job):
+            def resize(job):
                 print("resizing", job.text)
 
             client.queue("images", max_attempts=5).run_worker(resize, concurrency=8)
@@ -1205,7 +1207,7 @@ class PriorityQueue:
         or make the item a dead letter by raising `DoNotRetry`.  The worker waits through outages.
 
         When the client closes, the worker stops claiming items, and running jobs get `grace`
-        seconds to finish.  The remaining jobs are cancelled, and their items are handed back
+        seconds to finish.  The remaining jobs get `is_lost`, and their items are handed back
         without counting the attempt.  If the process is killed, other workers get its items after
         `ttl` seconds.
 
@@ -1223,7 +1225,7 @@ class PriorityQueue:
         """Wait for the next unclaimed item, and claim it during the `with` block.
 
         The item is removed when the block exits normally.  The attempt fails if the block raises an
-        exception or is cancelled, or if the claim's lease is lost.  A worker then gets the item
+        exception or is interrupted, or if the claim's lease is lost.  A worker then gets the item
         again after a delay, unless the item has reached `max_attempts`.  The block's exception
         propagates, also if it is a `RetryLater` or `DoNotRetry` that decides the retry.
 
@@ -1231,8 +1233,7 @@ class PriorityQueue:
 
         Raises:
             NotAcquired: no item became available within `wait` seconds.
-            LeaseLost: the claim was lost, so another worker may get the item.  The block was
-                cancelled.
+            LeaseLost: the claim was lost, so another worker may get the item.
         """
     def wait_until_empty(self, timeout: float | timedelta | None = None) -> None:
         """Wait until the queue has no waiting, running or delayed item.  Dead letters do not count.
@@ -1324,7 +1325,7 @@ class Queue:
         begin before the call returns, and other producers' items can come between them.
 
         A sequence, a set or a dict's view is read and checked before the call first waits, so other
-        tasks cannot change it.  Any other iterable, such as a generator, is read ahead for at most
+        threads cannot change it.  Any other iterable, such as a generator, is read ahead for at most
         64 MiB and one second, or three seconds if it yields 10,000 values a second.  The rest is
         read between the writes, so its collection must stay unchanged, and its failure leaves the
         earlier items in the queue.
@@ -1352,7 +1353,7 @@ class Queue:
     ) -> Worker:
         """Pass each item to a function in the background, until the client closes.
 
-            async def resize(job):
+            def resize(job):
                 print("resizing", job.text)
 
             client.queue("images", max_attempts=5).run_worker(resize, concurrency=8)
@@ -1364,7 +1365,7 @@ class Queue:
         or make the item a dead letter by raising `DoNotRetry`.  The worker waits through outages.
 
         When the client closes, the worker stops claiming items, and running jobs get `grace`
-        seconds to finish.  The remaining jobs are cancelled, and their items are handed back
+        seconds to finish.  The remaining jobs get `is_lost`, and their items are handed back
         without counting the attempt.  If the process is killed, other workers get its items after
         `ttl` seconds.
 
@@ -1382,7 +1383,7 @@ class Queue:
         """Wait for the next unclaimed item, and claim it during the `with` block.
 
         The item is removed when the block exits normally.  The attempt fails if the block raises an
-        exception or is cancelled, or if the claim's lease is lost.  A worker then gets the item
+        exception or is interrupted, or if the claim's lease is lost.  A worker then gets the item
         again after a delay, unless the item has reached `max_attempts`.  The block's exception
         propagates, also if it is a `RetryLater` or `DoNotRetry` that decides the retry.
 
@@ -1390,8 +1391,7 @@ class Queue:
 
         Raises:
             NotAcquired: no item became available within `wait` seconds.
-            LeaseLost: the claim was lost, so another worker may get the item.  The block was
-                cancelled.
+            LeaseLost: the claim was lost, so another worker may get the item.
         """
     def wait_until_empty(self, timeout: float | timedelta | None = None) -> None:
         """Wait until the queue has no waiting, running or delayed item.  Dead letters do not count.
@@ -1563,7 +1563,7 @@ class Terms:
     def __next__(self) -> AbstractContextManager[Hold]: ...
 
 class Watch:
-    """An iterator over the batches of `Client.watch`.  Use it from one task at a time."""
+    """An iterator over the batches of `Client.watch`.  Use it from one thread at a time."""
 
     next_revision: int
     def __enter__(self) -> Self: ...

@@ -16,6 +16,16 @@ _BLOCKING_TYPES = (
     (r"\bAsync(Iterator|Iterable|Generator)\b", r"\1"),
     (r"\bAwaitable\[(\w+)\]", r"\1"),
 )
+# What is true only of code that can be cancelled, and what the blocking client does instead.  A
+# passage may span lines.  tests/blocking/test_docstrings.py names any that is missing here.
+BLOCKING_PASSAGES = {
+    r" The block was cancelled\.": "",
+    "the block is cancelled": "the block's calls raise",
+    "which cancels the block": "which sets `is_lost`",
+    ", and an async function is cancelled": "",
+    "The remaining jobs are cancelled": "The remaining jobs get `is_lost`",
+    r"\b((?:one|of|other) )task(s?)\b": r"\1thread\2",
+}
 
 
 def blocking_signature(function: Callable[..., Any]) -> inspect.Signature:
@@ -40,4 +50,10 @@ def _blocking_annotation(annotation: Any) -> Any:
 
 
 def blocking_doc(text: str | None) -> str | None:
-    return text and re.sub(r"\b(async(?= with| for)|await) ", "", text)
+    if text is None:
+        return None
+    text = re.sub(r"\b(async(?= with| for| def)|await) ", "", text)
+    if "cancel" in text or "task" in text:  # this runs for each method at a program's startup
+        for passage, replacement in BLOCKING_PASSAGES.items():
+            text = re.sub(passage.replace(" ", r"\s+"), replacement, text)
+    return text

@@ -67,7 +67,7 @@ def proxy_of(kind: type) -> Callable[[Portal, Any], Any] | None:
 
 def _subclass(kind: type, base: type[Proxy]) -> type[Proxy]:
     """A subclass of `base` with a blocking version of each public method of `kind`."""
-    made = proxy_class(kind, base, method)
+    made = proxy_class(kind, base, method, blocking_doc)
     made._wrap_value = staticmethod(blocking)
     return made
 

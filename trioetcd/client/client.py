@@ -81,7 +81,7 @@ class Client(BaseClient):
     they see every write that completed before them.  With `serializable=True`, one member answers
     from its own copy, which may be stale.
 
-    Every call can raise an `EtcdError`.  A write that is cancelled may still be applied.
+    Every call can raise an `EtcdError`.  A write that is interrupted may still be applied.
     """
 
     def __init__(self, endpoints: Endpoints, nursery: IsolatingNursery) -> None:
@@ -258,18 +258,20 @@ class Client(BaseClient):
     ) -> Terms:
         """Campaign for a leadership again and again, as a long-running program needs to.
 
-            async for term in client.terms("scheduler", "node-1", ttl=10):
+            import math
+
+            async for term in client.terms("scheduler", "node-1", ttl=10, wait=math.inf):
                 async with term as leader:
                     print("we lead, with token", leader.token)
-                    await trio.sleep_forever()  # cancelled when we do not lead any more
+                    break  # or work until `leader.is_lost`
 
         Each item of the loop is one term, and entering it waits until this program is elected.  The
         term ends when its block exits, when the block raises `NoAnswer`, or when the leadership is
         lost, which cancels the block.  The loop then campaigns again as soon as a server responds,
         until you leave it with `break`.
 
-        The previous leader may have been cancelled in the middle of its writes, so read the current
-        state before you continue its work.
+        The previous leader may have been interrupted in the middle of its writes, so read the
+        current state before you continue its work.
 
         `wait` is the number of seconds to wait for the cluster at the start, as for `settings`.
         Give `math.inf` if the program may start during an outage.  Unlike the `wait` of
@@ -489,7 +491,7 @@ class Client(BaseClient):
 
         If the program crashes, the key expires after `ttl` seconds.  While the block runs, the key
         is written again whenever it disappears, whether through an outage, a lost lease, a deletion
-        or a restore from a backup.  None of these cancels the block, and `presence.is_there`
+        or a restore from a backup.  None of these ends the block, and `presence.is_there`
         reports the current state.
 
         If another program overwrites the key, the presence leaves it alone until it is deleted.

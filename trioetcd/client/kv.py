@@ -343,7 +343,7 @@ class KV:
 class Pages(Streaming):
     """An iterator over the pages of `Client.pages`.  Each page is a `Listing`.
 
-    Use it from one task at a time.  After a cancellation, the iteration can continue where it
+    Use it from one task at a time.  After an interruption, the iteration continues where it
     stopped.  A page's `count` is the number of keys on that page and all later pages.
 
     On trioetcd and etcd 3.7, all pages after the first arrive in one stream, which the server

@@ -52,11 +52,17 @@ class Proxy:
 
 
 def proxy_class(
-    kind: type, base: type[Proxy], method: Callable[[FunctionType], Callable[..., Any]]
+    kind: type,
+    base: type[Proxy],
+    method: Callable[[FunctionType], Callable[..., Any]],
+    doc: Callable[[str | None], str | None] = lambda text: text,
 ) -> type[Any]:
-    """A subclass of `base` with the public methods of `kind`, each as `method` makes it."""
+    """A subclass of `base` with the public methods of `kind`, each as `method` makes it.
+
+    `doc` adapts the docstrings of the class and of its properties.
+    """
     home = ".".join(base.__module__.split(".")[:2])  # the public module
-    members: dict[str, Any] = {"__doc__": kind.__doc__, "__module__": home}
+    members: dict[str, Any] = {"__doc__": doc(kind.__doc__), "__module__": home}
     for name in dir(kind):
         if name.startswith("_") or name in vars(base):
             continue
@@ -64,9 +70,9 @@ def proxy_class(
         if isinstance(member, FunctionType):
             members[name] = method(member)
         elif isinstance(member, property):
-            members[name] = property(_reader(name, "_property"), doc=member.__doc__)
+            members[name] = property(_reader(name, "_property"), doc=doc(member.__doc__))
         elif isinstance(member, cached_property):
-            members[name] = property(_reader(name, "_attribute"), doc=member.__doc__)
+            members[name] = property(_reader(name, "_attribute"), doc=doc(member.__doc__))
     return type(kind.__name__, (base,), members)
 
 

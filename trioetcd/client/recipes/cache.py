@@ -272,7 +272,7 @@ class Cache(Stoppable):
         )
 
     def close(self) -> None:
-        """Wake all waiting tasks, since no more changes will come."""
+        """End all waits, since no more changes will come."""
         self._is_closed = True
         self._moved.unpark_all()
         for reader in self._readers:

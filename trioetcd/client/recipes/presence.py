@@ -77,7 +77,7 @@ class Presence(Stoppable):
         """Change the value, and wait until it has been written.
 
         The call keeps waiting through outages, and while another program owns the key.  If you
-        cancel the call, for example with a timeout, the new value is still written later.
+        interrupt the call, for example with a timeout, the new value is still written later.
 
         Raises:
             trio.ClosedResourceError: the presence's block has ended.
@@ -98,12 +98,12 @@ class Presence(Stoppable):
             await self._changed.park()
 
     def close(self) -> None:
-        """Wake all waiting tasks, since the key is not written any more."""
+        """End all waits, since the key is not written any more."""
         self._is_closed = True
         self._changed.unpark_all()
 
     async def run(self) -> None:
-        """Keep the key until cancelled.
+        """Keep the key until the presence's block ends.
 
         Raises:
             EtcdError: the key could not be put for the first time, or the client was closed.

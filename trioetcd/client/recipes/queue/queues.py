@@ -126,7 +126,7 @@ class _Queue:
         """Wait for the next unclaimed item, and claim it during the `async with` block.
 
         The item is removed when the block exits normally.  The attempt fails if the block raises an
-        exception or is cancelled, or if the claim's lease is lost.  A worker then gets the item
+        exception or is interrupted, or if the claim's lease is lost.  A worker then gets the item
         again after a delay, unless the item has reached `max_attempts`.  The block's exception
         propagates, also if it is a `RetryLater` or `DoNotRetry` that decides the retry.
 
