@@ -1,0 +1,57 @@
+"""Leaders of release 0.10.0 and the jobs of `run_as_leader` share an election."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import time
+from queue import SimpleQueue
+
+import pytest
+
+from tests.polling import wait_until
+
+V0100 = "d318782b"
+SECONDS = 60
+CANDIDATE = """
+import sys, trioetcd
+
+with trioetcd.blocking.open_client(sys.argv[1]) as client:
+    assert not hasattr(client, "run_as_leader")
+    for term in client.terms("chief", "old"):
+        with term as leader:
+            print(leader.token, flush=True)
+            sys.stdin.readline()
+"""
+
+
+@pytest.mark.slow
+def test_old_and_new_leaders_take_turns(sources, etcd):
+    client, tokens, terms = etcd.client, [], SimpleQueue()
+
+    def lead(leader):
+        terms.put(leader.token)
+        while not leader.is_lost:
+            time.sleep(0.01)
+
+    def line() -> list[str]:
+        return [kv.text for kv in client.get_prefix("chief/", order_by="create")]
+
+    command, pipe = [sys.executable, "-c", CANDIDATE, etcd.url], subprocess.PIPE
+    with subprocess.Popen(command, cwd=sources[V0100], stdin=pipe, stdout=pipe, text=True) as old:
+        try:
+            tokens.append(int(old.stdout.readline()))
+            job = client.run_as_leader("chief", lead, value="new")
+            wait_until(lambda: line() == ["old", "new"])
+            assert terms.empty()
+
+            print(file=old.stdin, flush=True)
+            tokens.append(terms.get(timeout=SECONDS))
+            wait_until(lambda: line() == ["new", "old"])
+
+            job.stop()
+            tokens.append(int(old.stdout.readline()))
+            assert line() == ["old"]
+        finally:
+            old.kill()
+    assert tokens[0] < tokens[1] < tokens[2]
