@@ -113,3 +113,17 @@ async def test_the_blocks_still_decorate_functions(autojump_clock):
         for block, leases in ((client.lease(10), 1), (client.cache("a"), 0)):
             decorated = block(client.leases)
             assert [len(await decorated()), len(await decorated())] == [leases] * 2
+
+
+@pytest.mark.slow
+def test_the_habits_in_the_manuals_table_do_what_it_says(etcd):
+    client = etcd.client
+    with pytest.raises(TimeoutError), blocking.timeout(0.1):
+        _events, _cancel = client.watch("a")
+    with client.watch("a") as batches:
+        client.put("a", "1")
+        assert [event.text for event in next(batches)] == ["1"]
+    assert (client.get("a")[0], client.get("a").value) == (b"a", b"1")
+    with pytest.raises(ValueError, match="too many values"):
+        _value, _meta = client.get("a")
+    assert (bool(client.delete("b")), client.delete("b").count) == (True, 0)
