@@ -4,6 +4,7 @@ python examples/elected_scheduler.py http://127.0.0.1:2379 first &
 python examples/elected_scheduler.py http://127.0.0.1:2379 second &
 """
 
+import math
 import sys
 
 import trio
@@ -30,7 +31,7 @@ async def run_jobs(client: trioetcd.Client, leader: Hold) -> None:
 
 async def main(url: str, name: str) -> None:
     async with trioetcd.open_client(url) as client:
-        async for term in client.terms("scheduler", name, ttl=TTL):
+        async for term in client.terms("scheduler", name, ttl=TTL, wait=math.inf):
             async with term as leader:  # cancelled when the leadership is lost
                 print(name, "leads", flush=True)
                 await run_jobs(client, leader)

@@ -4,6 +4,7 @@ python examples/follow_config.py http://127.0.0.1:2379
 trioetcd ctl put config/greeting "good morning"
 """
 
+import math
 import sys
 
 import trio
@@ -19,7 +20,10 @@ def greet(config: Cache) -> None:
 
 
 async def main(url: str) -> None:
-    async with trioetcd.open_client(url) as client, client.cache("config/") as config:
+    async with (
+        trioetcd.open_client(url) as client,
+        client.cache("config/", wait=math.inf) as config,
+    ):
         greet(config)
         async for _ in config.changes():  # however long the servers are gone in between
             greet(config)

@@ -24,7 +24,7 @@ class Config:
 
 client = trioetcd.blocking.open_client(os.environ.get("ETCD_URL", "http://127.0.0.1:2379"))
 # The settings open again in each worker.
-settings = client.settings("service/config/", Config, wait=math.inf, fallback=Config()).__enter__()
+settings = client.settings("service/config/", Config, wait=math.inf, fallback=Config()).start()
 
 
 def app(environ: object, start: Callable[[str, list[tuple[str, str]]], object]) -> list[bytes]:

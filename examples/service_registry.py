@@ -5,6 +5,7 @@ ADDRESS=127.0.0.1:8001 uvicorn examples.service_registry:app --port 8001 &
 curl http://127.0.0.1:8000/servers
 """
 
+import math
 import os
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
@@ -26,8 +27,8 @@ TTL = 10  # seconds for which a server that is lost stays listed
 async def lifespan(_: Starlette) -> AsyncGenerator[dict[str, Cache], None]:
     async with (
         aio.open_client(URL) as client,
-        client.presence(f"servers/{ADDRESS}", ADDRESS, ttl=TTL),
-        client.cache("servers/") as servers,
+        client.presence(f"servers/{ADDRESS}", ADDRESS, ttl=TTL, wait=math.inf),
+        client.cache("servers/", wait=math.inf) as servers,
     ):
         yield {"servers": servers}
 

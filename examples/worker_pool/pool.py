@@ -11,6 +11,7 @@ Nothing here polls, and every process continues after an outage of any length.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 
@@ -28,9 +29,9 @@ Work = Callable[[str, Cache], Awaitable[str]]  # (item, settings) -> result
 
 async def run_pool(client: Client, name: str, work: Work) -> None:
     """Work on items, and hand them out while this process leads, until cancelled."""
-    async with client.cache(CONFIG) as config, trio.open_nursery() as nursery:
+    async with client.cache(CONFIG, wait=math.inf) as config, trio.open_nursery() as nursery:
         nursery.start_soon(_work, client, config, work)
-        async for term in client.terms(LEADER, name, ttl=TTL):
+        async for term in client.terms(LEADER, name, ttl=TTL, wait=math.inf):
             async with term as leader:
                 await _hand_out(client, leader)
 
