@@ -80,8 +80,13 @@ groups:
           summary: "members were bootstrapped or restored separately, and reject each other"
           remedy: "keep the data of all members; trioetcd ctl doctor shows their origins"
 
+      # Two histories refuse each other, so a side without a leader is no witness against the other.
       - alert: EtcdRefusedPeer
-        expr: max by (urls, rule) (trioetcd_refused_peer{job="etcd"}) > 0
+        expr: |
+          max by (urls, rule) (
+            trioetcd_refused_peer{job="etcd"}
+            unless (trioetcd_refused_peer{job="etcd", rule="other-history"}
+              and on (instance) etcd_server_has_leader{job="etcd"} == 0)) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -134,12 +139,27 @@ groups:
           remedy: "check its disk or volume, and stop no other member until it responds"
 
       # The others' index is from a while ago, because members are not scraped at the same moment.
+      # Only logs of the same origin are compared.  etcd reports none, so a cluster with members of
+      # etcd is one group, and a machine that has no leader or no peers is compared with nothing.
       - alert: EtcdMemberStuck
         expr: |
-          etcd_server_proposals_applied_total{job="etcd"}
-            < scalar(max(min_over_time(etcd_server_proposals_applied_total{job="etcd"}[2m])))
-          and changes(etcd_server_proposals_applied_total{job="etcd"}[2m]) == 0
-          and etcd_server_has_leader{job="etcd"} == 1
+          (
+            etcd_server_proposals_applied_total{job="etcd"} * on (instance) group_left (origin)
+              (trioetcd_origin_info{job="etcd"} unless on (instance) trioetcd_cluster_etcd_members{job="etcd"} > 0)
+            or on (instance) etcd_server_proposals_applied_total{job="etcd"}
+          ) < on (origin) group_left () max by (origin) (
+            (
+              min_over_time(etcd_server_proposals_applied_total{job="etcd"}[2m]) * on (instance) group_left (origin)
+                (trioetcd_origin_info{job="etcd"} unless on (instance) trioetcd_cluster_etcd_members{job="etcd"} > 0)
+              or on (instance) min_over_time(etcd_server_proposals_applied_total{job="etcd"}[2m])
+            )
+            and on (instance) etcd_server_proposals_applied_total{job="etcd"}
+            unless on (instance) etcd_server_has_leader{job="etcd"} == 0
+            unless on (instance) sum by (instance) (etcd_network_known_peers{job="etcd"}) == 1
+          )
+          and on (instance) changes(etcd_server_proposals_applied_total{job="etcd"}[2m]) == 0
+          and on (instance) etcd_server_has_leader{job="etcd"} == 1
+          unless on (instance) sum by (instance) (etcd_network_known_peers{job="etcd"}) == 1
           unless on (instance) (trioetcd_disk_stalled_seconds{job="etcd"} > 5 or trioetcd_disk_aside{job="etcd"} > 0)
         for: 3m
         labels: {severity: warning}

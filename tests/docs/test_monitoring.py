@@ -121,6 +121,28 @@ def applied(own: str, other: str) -> dict[str, str]:
     return series(name, own) | series(name, other, instance="m2") | has_leader
 
 
+def of_m2(name: str, value: int, labels: str = "") -> dict[str, str]:
+    return series(name, f"{value}+0", labels, instance="m2")
+
+
+def origins(*names: str) -> dict[str, str]:
+    """Of m1 and m2.  A member without a name reports none."""
+    found = {}
+    for number, name in enumerate(names, 1):
+        if name:
+            found |= series("trioetcd_origin_info", "1+0", f'origin="{name}"', f"m{number}")
+    return found
+
+
+def refusing(rule: str) -> dict[str, str]:
+    return series("trioetcd_refused_peer", "1+0", f'rule="{rule}"')
+
+
+LEADERLESS, NO_LEADER = series("etcd_server_has_leader", "0+0"), {"EtcdNoLeader": "critical"}
+BEHIND, STUCK = applied("7+0", "8+0"), {"EtcdMemberStuck": "warning"}
+PEERS, ETCD_MEMBERS = "etcd_network_known_peers", "trioetcd_cluster_etcd_members"
+
+
 def expiry(days: int) -> dict[str, str]:
     return series("trioetcd_tls_certificate_expiry_timestamp_seconds", f"{days * 86400}+0")
 
@@ -246,7 +268,16 @@ FAULTS = [
     ),
     (series("trioetcd_disk_stalled_seconds", "0+60"), 3, {"EtcdDiskStalled": "critical"}),
     (series("trioetcd_disk_stalled_seconds", "0.1+0"), 3, {}),
-    (applied("7+0", "8+0"), 6, {"EtcdMemberStuck": "warning"}),
+    (BEHIND, 6, STUCK),
+    (BEHIND | origins("a", "a"), 6, STUCK),
+    (BEHIND | origins("a", "") | series(ETCD_MEMBERS, "1+0"), 6, STUCK),
+    (BEHIND | origins("", "a") | of_m2(ETCD_MEMBERS, 1), 6, STUCK),
+    (BEHIND | origins("a", "b"), 6, {}),
+    (BEHIND | origins("a", ""), 6, {}),
+    (BEHIND | origins("", "b"), 6, {}),
+    (BEHIND | of_m2("etcd_server_has_leader", 0), 6, NO_LEADER),
+    (BEHIND | of_m2(PEERS, 1, 'Remote="2"'), 6, {}),  # a cluster of its own
+    (BEHIND | series(PEERS, "1+0", 'Remote="1"'), 6, {}),
     (applied("7+0", "7+0"), 6, {}),
     (applied("7+1", "9000+0"), 6, {}),  # it is catching up
     (series("trioetcd_disk_check_failed", "1+0"), 6, {"EtcdDiskNotMeasured": "warning"}),
@@ -268,7 +299,10 @@ FAULTS = [
     (series("trioetcd_different_data", "1+0"), 1, {"EtcdDifferentData": "critical"}),
     (series("trioetcd_foreign_member", "1+0"), 1, {"EtcdTwoHistories": "critical"}),
     (series("trioetcd_refused_peer", "1+0"), 2, {"EtcdRefusedPeer": "warning"}),
-    (series("etcd_server_has_leader", "0+0"), 2, {"EtcdNoLeader": "critical"}),
+    (LEADERLESS, 2, NO_LEADER),
+    (refusing("other-history"), 2, {"EtcdRefusedPeer": "warning"}),
+    (refusing("other-history") | LEADERLESS, 2, NO_LEADER),
+    (refusing("outgrown") | LEADERLESS, 2, {"EtcdRefusedPeer": "warning"} | NO_LEADER),
     (
         series("etcd_server_leader_changes_seen_total", "0+1"),
         20,
