@@ -7,7 +7,8 @@ import os
 import signal
 import struct
 import subprocess
-from collections.abc import AsyncIterator, Callable
+import sys
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from typing import NamedTuple
@@ -20,6 +21,8 @@ from tests.system.volumes import fill
 
 EXT4_IOC_SHUTDOWN, FLUSH_JOURNAL = 0x8004587D, 1
 LAST_SECONDS = 3  # of a certificate that is about to expire
+OLD_ENTRIES = 100
+IDLE_SECONDS = 12  # after which the hurried rule about stuck members would fire
 OUTGOING, INCOMING = [(VICTIM, one) for one in HEALTHY], [(one, VICTIM) for one in HEALTHY]
 
 
@@ -118,6 +121,59 @@ async def refused_data(site: Site) -> AsyncIterator[None]:
     victim.start()
 
 
+async def restore(site: Site, restored: Sequence[str], listed: Sequence[str]) -> None:
+    """Restart members from a snapshot, in a cluster of the `listed` ones.  Their data stay."""
+    snapshot, members = site.cluster.home / "snapshot.db", site.cluster.members
+    assert (await site.ctl(f"snapshot save {snapshot}", HEALTHY[0])).status == 0
+    initial = ",".join(f"{name}={members[name].peer_url}" for name in listed)
+    for one in map(members.__getitem__, restored):
+        await one.end()
+        flags = [f"--name={one.name}", f"--initial-advertise-peer-urls={one.peer_url}"]
+        flags += [f"--initial-cluster={initial}", f"--data-dir={one.home / 'restored'}"]
+        tool = [sys.executable, "-m", "trioetcd", "util", "snapshot", "restore", str(snapshot)]
+        await trio.run_process([*tool, *flags], capture_stdout=True)
+        one.flags = [*one.flags, *flags]
+    for name in restored:
+        members[name].start()
+
+
+@asynccontextmanager
+async def restored_alone(listed: Sequence[str], site: Site) -> AsyncIterator[None]:
+    """The victim keeps its ID.  If it lists all members, it keeps the cluster's ID too."""
+    usual = site.victim.flags
+    await restore(site, [VICTIM], listed)
+    yield
+    await site.victim.end()
+    site.victim.flags = usual
+    site.victim.start()
+
+
+@asynccontextmanager
+async def left_out_of_restore(site: Site) -> AsyncIterator[None]:
+    """The victim's old log is much longer than that of the restored members."""
+    for _ in range(OLD_ENTRIES):
+        await site.ctl("put old value", VICTIM)
+    await restore(site, HEALTHY, [VICTIM, *HEALTHY])
+    await site.cluster.leader([site.cluster.members[name] for name in HEALTHY])
+    await trio.sleep(IDLE_SECONDS)
+    yield
+    await site.victim.end()
+    site.victim.wipe()
+    site.victim.start()
+    await site.cluster.leader()
+    await site.victim.end(signal.SIGTERM)  # which clears the warning about its recovery
+    site.victim.start()
+
+
+@asynccontextmanager
+async def deleted_directory(site: Site) -> AsyncIterator[None]:
+    """To a running member, a renamed directory looks like a deleted one."""
+    data = site.victim.home / "data"
+    kept = data.rename(data.with_name("kept"))
+    yield
+    kept.rename(data)
+
+
 @asynccontextmanager
 async def stopped_backup(site: Site) -> AsyncIterator[None]:
     mount = site.victim.home / "mount"
@@ -129,11 +185,15 @@ async def stopped_backup(site: Site) -> AsyncIterator[None]:
 
 _HUNG = hung_disk, "has a disk that hangs", "DiskStalled"
 _APART = "knows of no leader|does not serve|cannot reach", "NoLeader|Unreachable"
+_HISTORIES = "different histories"
 _EXPIRED = "expired", "CertificateExpiring", Needs.TLS
 FAULTS = {
     "hung disk": Fault(*_HUNG, Needs.VOLUME),
     "hung database disk": Fault(*_HUNG, Needs.VOLUME | Needs.LOG_ELSEWHERE),
     "hung disk with users": Fault(*_HUNG, Needs.VOLUME | Needs.USERS),
+    "hung disk behind a balancer": Fault(*_HUNG, Needs.VOLUME | Needs.BALANCER),
+    "hung disk with HTTP elsewhere": Fault(*_HUNG, Needs.VOLUME | Needs.HTTP_ELSEWHERE),
+    "deleted directory": Fault(deleted_directory, "cannot measure", "DiskNotMeasured"),
     "full disk": Fault(full_disk, "disk", "MemberDiskFull", Needs.VOLUME),
     "failing disk": Fault(failing_disk, "does not answer", "DiskStalled|MemberDown", Needs.VOLUME),
     "frozen process": Fault(frozen, "does not answer", "MemberDown"),
@@ -147,5 +207,10 @@ FAULTS = {
         refused_certificate, "no leader|does not", "Unreachable", Needs.TLS
     ),
     "refused data": Fault(refused_data, "is not in this cluster", "Unreachable"),
+    "restored alone": Fault(partial(restored_alone, [VICTIM]), _HISTORIES, "Unreachable"),
+    "restored with the same IDs": Fault(
+        partial(restored_alone, [VICTIM, *HEALTHY]), _HISTORIES, "TwoHistories"
+    ),
+    "left out of a restore": Fault(left_out_of_restore, _HISTORIES, "TwoHistories"),
     "stopped backup": Fault(stopped_backup, "backup", "Backup", Needs.BACKUP, may_serve=True),
 }

@@ -81,8 +81,8 @@ def hurried_rules() -> str:
 
 def _configuration(site: Site) -> dict:
     targets = [
-        {"targets": [f"127.0.0.1:{one.client_port}"], "labels": {"instance": name}}
-        for name, one in site.cluster.members.items()
+        {"targets": [f"127.0.0.1:{port}"], "labels": {"instance": name}}
+        for name, port in site.http_ports.items()
     ]
     return {
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},

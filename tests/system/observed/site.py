@@ -6,13 +6,20 @@ import datetime
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager
 from enum import Flag, auto
+from functools import partial
 from pathlib import Path
+
+import trio
 
 from tests.cli.ctl.terminal import Printed, Terminal
 from tests.free_port import free_port
 from tests.system.cluster import Cluster, Member, cluster_of
 from tests.system.volumes import mounted
+from trioetcd.cli.proxies.tcp_proxy import Proxy, Remote
 from trioetcd.cli.util.certificates import KeyPair, authority, issue, new_key
+from trioetcd.wire.net.network import RealNetwork
+from trioetcd.wire.support.log import NullLog
+from trioetcd.wire.support.tasks import background_tasks
 
 VICTIM, HEALTHY = "m0", ("m1", "m2")
 CERTIFICATE_DAYS = 400
@@ -25,6 +32,8 @@ class Needs(Flag):
     TLS = auto()
     BACKUP = auto()
     USERS = auto()
+    BALANCER = auto()  # the observers' only endpoint gives each connection to the next member
+    HTTP_ELSEWHERE = auto()  # the client URLs serve only gRPC
 
 
 def new_authority() -> KeyPair:
@@ -44,10 +53,14 @@ class Site:
         self.urls = {
             name: f"http://127.0.0.1:{one.client_port}" for name, one in cluster.members.items()
         }
+        self.http_ports = {name: one.client_port for name, one in cluster.members.items()}
+        self.balancer = ""  # its URL
         self.ids: dict[str, str] = {}
         self.flags: list[str] = []  # of `ctl`, apart from the endpoints
 
     def endpoints(self, *names: str) -> str:
+        if self.balancer and not names:
+            return self.balancer
         return ",".join(self.urls[name] for name in names or self.urls)
 
     async def ctl(self, line: str, *names: str, stdin: bytes = b"") -> Printed:
@@ -56,8 +69,9 @@ class Site:
         return await Terminal(None).run(endpoints, *self.flags, *line.split(), stdin=stdin)
 
     def with_names(self, text: str) -> str:
-        """Replace the members' IDs and client URLs by their names."""
-        for name, alias in (*self.ids.items(), *self.urls.items()):
+        """Replace the members' IDs and URLs by their names."""
+        peer_urls = [(name, one.peer_url) for name, one in self.cluster.members.items()]
+        for name, alias in (*self.ids.items(), *self.urls.items(), *peer_urls):
             text = text.replace(alias, name)
         return text
 
@@ -96,6 +110,17 @@ class Site:
             (member.home / "mount").symlink_to(self.cluster.home / "archive")
             member.flags.append("--backup-to=/proc/self/cwd/mount/backup")
 
+    def use_http_ports(self) -> None:
+        for name, member in self.cluster.members.items():
+            port = self.http_ports[name] = free_port()
+            member.flags.append(f"--listen-client-http-urls=http://127.0.0.1:{port}")
+
+    async def use_balancer(self, nursery: trio.Nursery) -> None:
+        remotes = [Remote(one.address) for one in self.cluster.members.values()]
+        proxy, port = Proxy(remotes, 0, RealNetwork(), NullLog()), free_port()
+        await nursery.start(partial(trio.serve_tcp, proxy.serve, port, host="127.0.0.1"))
+        self.balancer = f"http://127.0.0.1:{port}"
+
     async def use_users(self) -> None:
         for line in ("user add root:secret", "auth enable"):
             done = await self.ctl(line)
@@ -107,7 +132,10 @@ class Site:
 async def open_site(kind: str, home: Path, needs: Needs, role: str) -> AsyncIterator[Site]:
     """`role` is the victim's: "leader" or "follower"."""
     with ExitStack() as volumes:
-        async with cluster_of(kind, home, size=0, flags=["--bcrypt-cost=4"]) as cluster:
+        async with (
+            cluster_of(kind, home, size=0, flags=["--bcrypt-cost=4"]) as cluster,
+            background_tasks() as nursery,
+        ):
             for name in (VICTIM, *HEALTHY):
                 (await cluster.add(name)).home.mkdir()
             site = Site(cluster)
@@ -120,6 +148,8 @@ async def open_site(kind: str, home: Path, needs: Needs, role: str) -> AsyncIter
                 site.use_tls()
             if Needs.BACKUP in needs:
                 site.use_backup()
+            if Needs.HTTP_ELSEWHERE in needs:
+                site.use_http_ports()
             for member in cluster.members.values():
                 member.start()
             await cluster.move_leader(cluster.members[VICTIM if role == "leader" else HEALTHY[0]])
@@ -128,4 +158,6 @@ async def open_site(kind: str, home: Path, needs: Needs, role: str) -> AsyncIter
                 site.ids[name] = number
             if Needs.USERS in needs:
                 await site.use_users()
+            if Needs.BALANCER in needs:
+                await site.use_balancer(nursery)
             yield site

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import re
+import shlex
 import signal
 from contextlib import AsyncExitStack
 from functools import partial
@@ -10,11 +12,12 @@ from functools import partial
 import pytest
 import trio
 
+from tests.cli.ctl.terminal import Terminal
 from tests.polling import until
 from tests.system.observed.faults import FAULTS, Fault
 from tests.system.observed.observers import Complaint, Observer, doctor, prometheus, web_page
 from tests.system.observed.site import HEALTHY, VICTIM, Needs, Site, open_site
-from tests.system.proxy import CUT
+from tests.system.proxy import CUT, LOST
 from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.tasks import background_tasks
 
@@ -26,7 +29,7 @@ ROLES = ("leader", "follower")
 
 def blames_only_victim(complaint: Complaint) -> bool:
     """A failing connection has two ends, of which one has to be the victim."""
-    if "different histories" in complaint.headline:  # only the operator can choose a side
+    if re.search("different histories|TwoHistories", complaint.headline):  # the operator chooses
         return True
     named = set(re.findall(r"\bm\d\b", complaint.headline))
     if " cannot reach " in complaint.headline:
@@ -104,6 +107,8 @@ async def observe(site: Site, fault: Fault, load: str) -> None:
             await ask_all(observers, partial(expect, fault.finding))
             await expect(fault.alert, alerts)
             await check_stops(site, fault)
+            if "histories" in fault.finding:
+                assert (await site.ctl("doctor")).out.startswith("2 of 3 members answer")
         await ask_all([*observers, alerts], partial(expect, ""))
 
 
@@ -126,17 +131,67 @@ async def test_a_hung_disk_is_noticed_at_servers_that_do_not_report_it(kind, rol
         await expect("", partial(doctor, site))
 
 
-@pytest.mark.parametrize("kind", ["trioetcd", "etcd-3.4.23", "etcd-3.5.1", "0.9.0"], indirect=True)
-async def test_the_leader_cannot_stop_while_only_it_connects_the_others(kind, tmp_path):
-    async def is_needed() -> bool:
-        return "m1 is not connected to m2" in (await site.ctl(f"doctor --can-stop {VICTIM}")).out
+async def follow(site: Site, advice: str) -> None:
+    """Run the `move-leader` in a line of advice, with no other flags than it has."""
+    words = shlex.split(advice.rpartition(" ctl ")[2])
+    done = await Terminal(None).run(*words)
+    assert (done.status, words[1]) == (0, "move-leader"), done
 
-    async with open_site(kind, tmp_path, Needs.NOTHING, "leader") as site:
-        site.cluster.network.set([HEALTHY], CUT)
-        await until(is_needed, what="the leader is needed", interval=LOOK_SECONDS)
-        assert not await can_stop(site, VICTIM)
+
+async def hand_over(site: Site) -> str:
+    """Follow the advice for a leader that may not stop, and return the advice to undo that."""
+    done = await site.ctl(f"doctor --can-stop {VICTIM} -w json")
+    answer = json.loads(done.out)
+    assert (done.status, "move-leader" in answer["reason"]) == (1, True), done
+    _, move, move_back = answer["mend"]
+    await follow(site, move)
+    return move_back
+
+
+ROUTES = [Needs.NOTHING, Needs.BALANCER, Needs.HTTP_ELSEWHERE]
+
+
+@pytest.mark.parametrize("needs", ROUTES, ids=lambda needs: needs.name)
+@pytest.mark.parametrize("kind", ["trioetcd", "0.9.0", "0.10.0"], indirect=True)
+async def test_the_leader_cannot_stop_while_only_it_connects_the_others(kind, needs, tmp_path):
+    async with open_site(kind, tmp_path, needs, "leader") as site:
+        await until(partial(can_stop, site, VICTIM), PATIENCE_SECONDS, interval=LOOK_SECONDS)
+        site.cluster.network.set([HEALTHY, HEALTHY[::-1]], LOST)
+        assert not await can_stop(site, VICTIM), "although the members have not noticed yet"
         site.cluster.network.heal()
-        await until(partial(can_stop, site, VICTIM), interval=LOOK_SECONDS)
+        await until(partial(can_stop, site, VICTIM), PATIENCE_SECONDS, interval=LOOK_SECONDS)
         revision, _ = await site.cluster.alike()
         assert revision == 1, "no key has changed"
         await write_without(site, VICTIM)
+
+
+@pytest.mark.parametrize("needs", ROUTES[:2], ids=lambda needs: needs.name)
+@pytest.mark.parametrize("kind", ["etcd-3.4.23", "etcd-3.5.1"], indirect=True)
+async def test_move_leader_decides_whether_the_leader_of_etcd_can_stop(kind, needs, tmp_path):
+    async def is_advised() -> bool:
+        return "move-leader" in (await site.ctl(f"doctor --can-stop {VICTIM}")).out
+
+    async with open_site(kind, tmp_path, needs, "leader") as site:
+        await until(is_advised, interval=LOOK_SECONDS)
+        site.cluster.network.set([HEALTHY, HEALTHY[::-1]], LOST)
+        move_back = await hand_over(site)
+        assert not await can_stop(site, VICTIM)
+        if (status := await site.victim.status()) and status.leader != status.header.member_id:
+            await follow(site, move_back)
+        assert await site.cluster.leader() is site.victim or kind == "etcd-3.4.23"  # no pre-vote
+        site.cluster.network.heal()
+        await site.cluster.move_leader(site.victim)
+        await until(is_advised, interval=LOOK_SECONDS)
+        await hand_over(site)
+        await until(partial(can_stop, site, VICTIM), interval=LOOK_SECONDS)
+        await write_without(site, VICTIM)
+
+
+async def test_connections_that_etcd_reports_as_closed_are_a_no_without_advice(tmp_path):
+    async def is_needed() -> bool:
+        said = (await site.ctl(f"doctor --can-stop {VICTIM}")).out
+        return "m1 is not connected to m2" in said and "move-leader" not in said
+
+    async with open_site("etcd-3.5.1", tmp_path, Needs.NOTHING, "leader") as site:
+        site.cluster.network.set([HEALTHY], CUT)
+        await until(is_needed, what="the leader is needed", interval=LOOK_SECONDS)

@@ -10,8 +10,16 @@ from tests.cli.ctl.doctor.samples import down, member
 from trioetcd.cli.ctl.doctor.availability import absent_members
 from trioetcd.cli.ctl.doctor.can_stop import decide
 from trioetcd.cli.ctl.doctor.stuck_members import timeouts
-from trioetcd.cli.ctl.monitor.cluster_facts import HIDDEN_BY_PROXY, ClusterFacts, MemberFacts
+from trioetcd.cli.ctl.monitor.cluster_facts import (
+    GO,
+    HIDDEN_BY_PROXY,
+    OTHER_MEMBER,
+    ClusterFacts,
+    MemberFacts,
+)
+from trioetcd.cli.ctl.prometheus import parse
 from trioetcd.cli.ctl.session import TIMED_OUT
+from trioetcd.wire.errors import OtherHistory
 from trioetcd.wire.pb import etcdserverpb
 
 
@@ -33,6 +41,10 @@ UNFIT = {
     "has a disk that hangs": voter(3, "trioetcd_disk_stalled_seconds 9"),
     "is low on disk space": voter(3, "trioetcd_disk_aside 1"),
     "knows of no leader": voter(3, leader=0),
+    "data directory is deleted": voter(3, "trioetcd_disk_check_failed 1"),
+    "follows another leader": voter(3, leader=3),
+    "has another history": replace(down(3), error=OtherHistory.text),
+    "name all members": replace(voter(3), has_committed=False, commit_error=OTHER_MEMBER),
     "has not applied": replace(voter(3), has_committed=False, commit_error=TIMED_OUT),
     "denied": replace(voter(3), has_committed=False, commit_error="permission denied"),
     "another member answers": replace(voter(3), status=voter(1).status),
@@ -68,6 +80,55 @@ def test_a_voter_that_has_never_started_raises_the_majority():
 @pytest.mark.parametrize("third", [voter(3, peers="1"), replace(voter(3), metrics=None)])
 def test_the_leader_stays_unless_the_others_are_known_to_reach_each_other(third):
     assert stoppable(voter(1), voter(2), third) == [2, 3]
+
+
+def probed(number: int, *peers: int) -> MemberFacts:
+    return replace(voter(number), probed_peers=frozenset(peers))
+
+
+ETCD, NO_METRICS = voter(3, f"{GO} 1"), replace(voter(3), metrics=None)
+
+
+@pytest.mark.parametrize(
+    ("third", "answer"),
+    [
+        (probed(3, 2), "yes"),
+        (probed(3, 1), "no"),  # whatever its gauge says
+        (voter(3), "provisional"),
+        (replace(NO_METRICS, connected_peers=frozenset([2])), "provisional"),
+        (replace(NO_METRICS, connected_peers=frozenset()), "no"),
+        (NO_METRICS, "handover"),
+        (ETCD, "handover"),
+        (voter(3, f"{GO} 1", peers="1"), "no"),
+    ],
+)
+def test_only_fresh_evidence_is_a_final_yes_for_the_leader(third, answer):
+    facts = ClusterFacts([voter(1), probed(2, 1, 3), third])
+    verdict = decide(facts, 1)
+    assert verdict.can_stop == (answer in ("yes", "provisional"))
+    assert verdict.is_provisional == (answer == "provisional")
+    assert bool(verdict.handover) == ("move-leader" in verdict.reason) == (answer == "handover")
+    assert decide(facts, 2).can_stop
+    assert not decide(facts, 2).is_provisional
+
+
+def test_a_majority_with_fresh_evidence_needs_none_from_the_rest():
+    known = [probed(number, 2, 3, 4, 5) for number in (2, 4, 5)]
+    assert decide(ClusterFacts([voter(1), ETCD, *known]), 1).can_stop
+    assert not decide(ClusterFacts([voter(1), ETCD, *known[:2], down(5)]), 1).can_stop
+
+
+@pytest.mark.parametrize(
+    "more", [{"metrics": parse("a 1")}, {"metrics": None}, {"metrics_error": TIMED_OUT}]
+)
+def test_a_disk_without_a_current_metric_is_a_remark_next_to_the_yes(more):
+    verdict = decide(ClusterFacts([voter(1), voter(2), replace(voter(3), **more)]), 2)
+    assert verdict.can_stop
+    assert ["hangs on m3" in line for line in verdict.unchecked] == [True]
+
+
+def test_no_members_are_no_majority():
+    assert not decide(ClusterFacts(), 1).can_stop
 
 
 @pytest.mark.parametrize("more", [{"alarms": [(1, "NOSPACE")]}, {"list_error": HIDDEN_BY_PROXY}])

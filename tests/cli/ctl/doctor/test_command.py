@@ -103,11 +103,15 @@ async def test_a_member_that_hangs_does_not_hold_up_the_doctor(autojump_clock):
 async def test_missing_or_wrong_credentials_are_reported(terminal):
     for line in ("user add root:x", "user add joe:x", "auth enable"):
         await say(terminal, *line.split())
-    for user in ("", "joe:wrong"):
+    wrong = "the user name or the password is wrong"
+    for user, remark in ("", ""), ("joe:wrong", f", but {wrong}"):
         refused = await terminal.run(f"--user={user}", "doctor")
         assert refused.status == 2
-        assert refused.out.startswith("1 of 1 endpoints answer\n")
+        assert refused.out.startswith(f"1 of 1 endpoints answer{remark}\n")
         assert "it is running, but rejects this user: check --user and --password" in refused.out
+        refused = await terminal.run(f"--user={user}", "doctor", "--can-stop=default")
+        assert refused.status == 1
+        assert (wrong if user else "check --user") in refused.out.splitlines()[0]
 
 
 @pytest.mark.slow

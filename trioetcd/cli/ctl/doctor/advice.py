@@ -28,11 +28,12 @@ import re
 import shlex
 import shutil
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from trioetcd.cli.ctl.flags import LIMITS, REACHING, variable
+from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.pflag import Parsed, Value
 from trioetcd.client.transport.urls import split_user
 from trioetcd.wire.go import show_duration
@@ -67,6 +68,20 @@ class Shell:
         starts = (*map(self.runnable, (f"{NAME} ctl ", f"{NAME} util ")), "timedatectl ")
         command = f"((?:{'|'.join(map(re.escape, starts))}|{NAME} serve ){_ARGUMENTS})"
         return re.split(command, step.lstrip("# "))
+
+
+def shell_for(session: Session, endpoints: Sequence[str] = ()) -> Shell:
+    """The shell in which suggested commands reach the session's endpoints, or else these."""
+    console = session.console
+    parsed, environ = _without_logins_in_urls(session.parsed, console.environ)
+    if endpoints:
+        name = "endpoints"
+        parsed = replace(parsed, values={**parsed.values, name: tuple(endpoints)})
+        if environ.get(variable(name)) and "profile" not in parsed.given:
+            environ = {**environ, variable(name): ",".join(endpoints)}
+        else:
+            parsed = replace(parsed, given=parsed.given | {name})
+    return shell_of(parsed, environ, program_name() if console.is_process else NAME)
 
 
 def shell_of(parsed: Parsed, environ: Mapping[str, str], program: str = NAME) -> Shell:

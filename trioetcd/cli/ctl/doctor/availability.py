@@ -16,6 +16,7 @@ from trioetcd.cli.ctl.member_http import STARTING
 from trioetcd.cli.ctl.monitor.cluster_facts import (
     HIDDEN_BY_PROXY,
     NO_LOGIN,
+    OTHER_MEMBER,
     ClusterFacts,
     MemberFacts,
 )
@@ -58,6 +59,10 @@ def answers(one: MemberFacts) -> bool:
     return one.status is not None or one.error in (*_REFUSALS, *_LOGIN_ERRORS, NO_LOGIN)
 
 
+def is_login_error(text: str) -> bool:
+    return text in _LOGIN_ERRORS
+
+
 def in_service(facts: ClusterFacts) -> ClusterFacts:
     """The facts without the members and replicas that are reported as not serving."""
     members, replicas = (
@@ -81,8 +86,8 @@ def _lacks_leader(one: MemberFacts) -> bool:
 
 
 def _is_majority_absent(facts: ClusterFacts) -> bool:
-    """Whether too few voters are known to vote.  One with a damaged database still votes."""
-    voting = ("", MemberDamaged.text, MemberDiskFull.text)
+    """Whether too few voters are left that may vote.  One with a damaged database still votes."""
+    voting = ("", MemberDamaged.text, MemberDiskFull.text, OTHER_MEMBER)
     listed = [one for one in facts.members if one.member_id or facts.list_error]
     absent = sum(one.error not in voting and not one.is_learner for one in listed)
     return 2 * (absent + len(facts.unstarted_voters)) >= facts.voter_count > 0
@@ -134,6 +139,9 @@ def _why_running(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
             "# then copy the certificate and its key to the member",
             "# also check that this machine's clock is correct",
         )
+    if one.error == OTHER_MEMBER:
+        fix = "# if it runs, name an address that leads only to this member in --endpoints"
+        return " was not examined", fix
     if PEER_PORT in one.error:
         return (" is not a client port",)
     if "tls: " in one.error:

@@ -155,7 +155,7 @@ def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
             if value != right:
                 said = "the data of ", name_of(one), " differs from that of the other members"
                 fix: tuple[str, ...] = (_VERIFY, _STOP_ALL, _STOP, *_replace_steps(one, facts))
-                if not all(histories.origin_of(other) for other, _ in group):
+                if not all(other.origin for other, _ in group):
                     fix = (_VERIFY, MAY_BE_OLDER, *_KEEP_ALL_DATA)
                 yield Finding.about(Severity.CRITICAL, said, shown, (_SAVE_EACH, *fix, *disarm))
     if not differing and (reported := "; ".join(_reported_differences(facts))):
@@ -260,6 +260,19 @@ def _missing_hashes(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
+def _unexamined(facts: ClusterFacts) -> Iterator[Finding]:
+    """Most checks find nothing without metrics, which must not read as "nothing is wrong"."""
+    for one, status in answering_members(facts):
+        gaps = []
+        if one.metrics is None and one.metrics_error:
+            gaps.append(f"its disks, peers and backup are unknown: {one.metrics_error}")
+        if one.commit_error and not (one.has_commit_timeout or status.isLearner):
+            gaps.append(f"its alarms are unknown, and whether it writes: {one.commit_error}")
+        if gaps and not facts.proxies:
+            what = "", name_of(one), " was examined only in part"
+            yield Finding.about(Severity.ADVICE, what, "; ".join(gaps), ())
+
+
 def _membership(facts: ClusterFacts) -> Iterator[Finding]:
     for one in facts.members:
         if one.is_learner:
@@ -314,13 +327,18 @@ def _proxies(facts: ClusterFacts) -> Iterator[Finding]:
             yield Finding(Severity.ADVICE, what, "the members were examined at their own URLs")
 
 
+def _lacks_tls(one: MemberFacts) -> bool:
+    """The certificate comes with the metrics, so without those only the URL can tell."""
+    return one.endpoint.startswith("http://") or (one.metrics is not None and not one.certificate)
+
+
 def _access(facts: ClusterFacts) -> Iterator[Finding]:
     if facts.auth_enabled is not False:
         return
     is_open = [
         one.endpoint
         for one, _ in answering_members(facts)
-        if one.certificate is None and not one.endpoint.rpartition("://")[2].startswith(_LOOPBACK)
+        if _lacks_tls(one) and not one.endpoint.rpartition("://")[2].startswith(_LOOPBACK)
     ]
     if is_open:
         yield Finding(
@@ -383,7 +401,7 @@ def _replace_steps(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
 def _of_members_in_service(facts: ClusterFacts) -> Iterator[Finding]:
     """Checks that a member fails anyway if it is down or has no leader, which is reported once."""
     view = availability.in_service(facts)
-    for check in (peers.findings, _behind, _elections, _missing_hashes):
+    for check in (peers.findings, _behind, _elections, _missing_hashes, _unexamined):
         yield from check(view)
     yield from performance.findings(view, is_complete=view.members == facts.members)
 

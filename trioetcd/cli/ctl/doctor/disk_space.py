@@ -274,13 +274,18 @@ def _no_space_to_defragment(facts: ClusterFacts) -> Iterator[Finding]:
             )
 
 
+def is_unmeasured(one: MemberFacts) -> bool:
+    """Whether a member reports that it cannot look at its data or WAL directory."""
+    return one.metrics is not None and one.metrics.number("trioetcd_disk_check_failed") > 0
+
+
 def unmeasured(facts: ClusterFacts) -> Iterator[Finding]:
     for one in facts.members:
-        if one.metrics is not None and one.metrics.number("trioetcd_disk_check_failed"):
+        if is_unmeasured(one):
             yield Finding.about(
                 Severity.WARNING,
                 ("", name_of(one), " cannot measure its free disk space"),
-                "it will not notice that its disk fills up",
+                "its data directory may be deleted, and it will not notice that its disk fills up",
                 ("# its log has the error; check that its data directory is mounted",),
             )
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from trioetcd.actors.wal.disk import RealDisk, read_file
 from trioetcd.cli.console import Colours
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.doctor.advice import NAME, Shell, program_name, shell_of
+from trioetcd.cli.ctl.doctor.advice import Shell, shell_for
 from trioetcd.cli.ctl.doctor.availability import answers
 from trioetcd.cli.ctl.doctor.contents import add_contents
 from trioetcd.cli.ctl.doctor.diagnosis import Certificate, diagnose
@@ -29,7 +29,7 @@ from trioetcd.cli.ctl.monitor.cluster_facts import (
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import Flag
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import AuthFailed, EtcdError, OtherHistory
 from trioetcd.wire.pb import etcdserverpb
 
 if TYPE_CHECKING:
@@ -47,17 +47,10 @@ async def examine(invocation: Invocation, facts: ClusterFacts) -> tuple[list[Fin
     certificates = _certificates(invocation, facts)
     certificates += _reported_certificates(facts, certificates)
     found = diagnose(facts, certificates, datetime.datetime.now(datetime.UTC))
-    shell = shell_for(invocation)
+    shell = shell_for(invocation.session)
     return [
         replace(finding, fix=tuple(map(shell.runnable, finding.fix))) for finding in grouped(found)
     ], shell
-
-
-def shell_for(invocation: Invocation) -> Shell:
-    """The shell in which suggested commands reach the same cluster as this command."""
-    console = invocation.session.console
-    program = program_name() if console.is_process else NAME
-    return shell_of(invocation.parsed, console.environ, program)
 
 
 async def _auth_enabled(invocation: Invocation) -> bool | None:
@@ -176,10 +169,21 @@ async def doctor(invocation: Invocation) -> None:
         raise CommandFailed("", int(worst))
 
 
-def _in_words(facts: ClusterFacts, found: list[Finding], shell: Shell, colours: Colours) -> str:
+def _headline(facts: ClusterFacts) -> str:
+    """How many members answer.  One with another history is of no use to the others."""
+    errors = [one.error for one in facts.members]
     answering = sum(map(answers, facts.members))
-    asked = "endpoints" if facts.list_error else "members"
-    lines = [f"{answering} of {len(facts.members)} {asked} answer\n"]
+    if not facts.list_error:
+        answering -= errors.count(OtherHistory.text)
+    line = f"{answering} of {len(errors)} {'endpoints' if facts.list_error else 'members'} answer"
+    if AuthFailed.text in (facts.list_error, *errors):
+        return f"{line}, but the user name or the password is wrong"
+    foreign = sorted(name_of(one) for one in facts.members if one.error == OtherHistory.text)
+    return f"{line}; another history is at {', '.join(foreign)}" if foreign else line
+
+
+def _in_words(facts: ClusterFacts, found: list[Finding], shell: Shell, colours: Colours) -> str:
+    lines = [f"{_headline(facts)}\n"]
     if known := releases(facts):
         lines.append(f"releases: {known}\n")
     if facts.replicas:

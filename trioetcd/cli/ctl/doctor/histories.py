@@ -12,7 +12,7 @@ from trioetcd.cli.ctl.doctor.findings import (
     answering_members,
     name_of,
 )
-from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts
 from trioetcd.wire.errors import LogIncomplete, OtherHistory
 
 CHOOSE_A_HISTORY = (
@@ -48,8 +48,8 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
         what = "members have different histories: they were bootstrapped or restored separately"
         yield Finding(Severity.CRITICAL, what, _evidence(facts), CHOOSE_A_HISTORY)
         return
-    unknown = [name_of(one) for one, _ in answering_members(facts) if not origin_of(one)]
-    if unknown and any(map(origin_of, facts.members)):
+    unknown = [name_of(one) for one, _ in answering_members(facts) if not one.origin]
+    if unknown and _origins(facts):
         yield Finding(
             Severity.ADVICE,
             "the members' histories were not compared",
@@ -90,31 +90,19 @@ def _incomplete_logs(facts: ClusterFacts) -> Iterator[Finding]:
 
 def have_split(facts: ClusterFacts) -> bool:
     """Whether there is any sign of two histories.  No member is to be removed then."""
-    origins = set(filter(None, map(origin_of, facts.members)))
-    refusing = (one.error == OtherHistory.text or _foreign(one) for one in facts.members)
-    return len(origins) > 1 or any(refusing)
+    refusing = (one.error == OtherHistory.text or one.foreign_members for one in facts.members)
+    return len(_origins(facts)) > 1 or any(refusing)
 
 
 def _is_split_by_strays(facts: ClusterFacts) -> bool:
     """Whether the findings about refused machines already explain all signs of two histories."""
     strays = {refusal.id for refusal in refused_peers.refusals(facts)}
-    foreign = {member for one in facts.members for member in _foreign(one)}
-    origins = set(filter(None, map(origin_of, facts.members)))
-    return bool(strays) and foreign <= strays and len(origins) <= 1
+    foreign = {member for one in facts.members for member in one.foreign_members}
+    return bool(strays) and foreign <= strays and len(_origins(facts)) <= 1
 
 
-def origin_of(one: MemberFacts) -> str:
-    """The origin of a member's history; empty if it is not known."""
-    return "".join(_labels(one, "trioetcd_origin_info", "origin"))
-
-
-def _foreign(one: MemberFacts) -> list[str]:
-    return _labels(one, "trioetcd_foreign_member", "id")
-
-
-def _labels(one: MemberFacts, metric: str, label: str) -> list[str]:
-    samples = one.metrics.values.get(metric, {}) if one.metrics else {}
-    return [dict(labels).get(label, "") for labels in samples]
+def _origins(facts: ClusterFacts) -> set[str]:
+    return {one.origin for one in facts.members} - {""}
 
 
 def _evidence(facts: ClusterFacts) -> str:
@@ -122,7 +110,8 @@ def _evidence(facts: ClusterFacts) -> str:
     for one in facts.members:
         if one.metrics is not None:
             revision = one.metrics.number("etcd_debugging_mvcc_current_revision")
-            refused = f", refuses {' and '.join(_foreign(one))}" if _foreign(one) else ""
-            origin = origin_of(one) or "unknown"
+            foreign = " and ".join(one.foreign_members)
+            refused = f", refuses {foreign}" if foreign else ""
+            origin = one.origin or "unknown"
             parts.append(f"{name_of(one)}: origin {origin}, revision {revision:.0f}{refused}")
     return "; ".join(parts) or OtherHistory.text

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from trioetcd.actors.apply.alarms import DISKS
 from trioetcd.actors.backend.reclaim import FREE_BYTES, FULL_SHARE
 from trioetcd.cli.ctl.command import Command, Invocation
+from trioetcd.cli.ctl.doctor.advice import shell_for
 from trioetcd.cli.ctl.doctor.contents import Contents, add_history, contents_of, is_of_kubernetes
 from trioetcd.cli.ctl.doctor.disk_space import (
     can_step_aside,
@@ -28,7 +29,6 @@ from trioetcd.cli.ctl.doctor.disk_space import (
     used_of,
     ways_to_free_a_disk,
 )
-from trioetcd.cli.ctl.doctor.examination import shell_for
 from trioetcd.cli.ctl.doctor.findings import format_mib, name_of
 from trioetcd.cli.ctl.doctor.prefix_tree import KUBERNETES
 from trioetcd.cli.ctl.endpoints import reason_of
@@ -133,7 +133,7 @@ async def reclaim(invocation: Invocation) -> None:
         contents = await contents_of(session)
         facts.is_kubernetes = contents.is_kubernetes
         ways = [line.removeprefix("# ") for line in ways_to_free_a_disk(facts)]
-        lines = [*disks, *map(shell_for(invocation).runnable, ways), *_indented(contents)]
+        lines = [*disks, *map(shell_for(session).runnable, ways), *_indented(contents)]
         raise CommandFailed("\n".join([f"a disk is still nearly full, so {outcome}", *lines]))
     if unseen:
         raise CommandFailed(
@@ -224,7 +224,10 @@ async def _defragment(session: Session, one: MemberFacts, report: Report, *, is_
             return
         text = f"{name_of(one)} could not be defragmented: {reason_of(error)}"
         raise CommandFailed(text) from error
-    report.say(f"defragmented {name_of(one)}, which had {format_mib(size_of(one))}")
+    if one.is_shared:  # the response does not name its member
+        report.say(f"defragmented one of the members behind {one.endpoint}")
+    else:
+        report.say(f"defragmented {name_of(one)}, which had {format_mib(size_of(one))}")
 
 
 def _gains_room(one: MemberFacts) -> bool:
@@ -324,7 +327,7 @@ async def _what_fills(invocation: Invocation, full: Sequence[MemberFacts]) -> st
     )
     contents = await contents_of(invocation.session)
     deletion = DELETE_OBJECTS if contents.is_kubernetes else DELETE_KEYS
-    advice = FULL_ADVICE.format(shell_for(invocation).runnable(deletion))
+    advice = FULL_ADVICE.format(shell_for(invocation.session).runnable(deletion))
     return "\n".join([f"live keys fill the database: {sizes}", *_indented(contents), advice])
 
 

@@ -1,17 +1,24 @@
-"""Collects facts about a cluster: queries every member over gRPC and HTTP."""
+"""Collects facts about a cluster: queries every member over gRPC and HTTP.
+
+A fact belongs to a member only if that member provably gave it.  An endpoint may be a load
+balancer, so each response has to carry the member's ID, and an error counts only at an endpoint
+that leads to no other member.  A member of another history has the right ID, but its status cannot
+be compared with the others', so it is recorded as an error.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from enum import Enum, auto
 from functools import partial
 from itertools import product
 
 import trio
 
 from trioetcd.actors.cluster.member import Member
-from trioetcd.cli.ctl.endpoints import alarms_of, members, reason_of, status_of
+from trioetcd.cli.ctl.endpoints import alarms_of, reason_of, status_of
 from trioetcd.cli.ctl.long_work import long_call_at
 from trioetcd.cli.ctl.member_http import fetch_page, unreachable_reason
 from trioetcd.cli.ctl.monitor.client_stats import ClientStats, clients_of
@@ -29,13 +36,15 @@ from trioetcd.wire.errors import (
     OtherHistory,
     RequestTimeout,
 )
-from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.pb import etcdserverpb, monitorpb
 from trioetcd.wire.support.fan_out import ask_all
 
 PROBE_KEY = b"\0trioetcd ctl: nobody's key"
 GO = "etcd_server_go_version"  # a metric that only etcd has
 HIDDEN_BY_PROXY = "a gRPC proxy lists itself instead of the members"
 NO_LOGIN = "it has no leader, and a login needs one"
+OTHER_MEMBER = "another member answers at its endpoint"
+ENDPOINT_CHECKS = 12  # connections; a balancer of two that picks at random passes once in 4,096
 HASH_SECONDS = 120.0  # for a member that is responsive otherwise; the other findings wait for it
 HUNG_DISK_SECONDS = 5.0  # for one write; by default, a command has given up by then
 DISK_LOOK_SECONDS = 0.25  # between two looks at a member whose disk probe is under way
@@ -43,6 +52,18 @@ ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 _TIMEOUTS = DeadlineExceeded.text, RequestTimeout.text, NoLeader.text
 
 Statuses = dict[str, etcdserverpb.StatusResponse]  # by endpoint, the first to answer first
+
+
+class Program(Enum):
+    """What runs a member.  Only its metrics tell."""
+
+    ETCD = auto()
+    TRIOETCD = auto()
+    UNKNOWN = auto()
+
+
+def _sender(header: etcdserverpb.ResponseHeader) -> tuple[int, int]:
+    return header.cluster_id, header.member_id
 
 
 @dataclass(eq=False)
@@ -54,14 +75,19 @@ class MemberFacts:
     name: str = ""
     is_learner: bool = False
     peer_urls: tuple[str, ...] = ()
+    has_own_url: bool = False  # whether this member, and no other, advertises `endpoint`
+    is_shared: bool = False  # whether another member has responded at `endpoint`
+    spare_endpoints: tuple[str, ...] = ()  # to try in that case
     error: str = ""  # why it does not answer
     status: etcdserverpb.StatusResponse | None = None
-    metrics: Samples | None = None  # None: the member serves none
+    metrics: Samples | None = None  # None: unknown
+    metrics_error: str = ""  # why the latest request for them has failed
     clients: list[ClientStats] = field(default_factory=list)  # the heaviest first
     clients_error: str = ""  # why they are missing
     probe_seconds: float | None = None  # duration of a read at this member
     has_committed: bool = False  # a request to it has passed through the log, and was applied
     commit_error: str = ""  # why not, if it was asked
+    alarms: list[tuple[int, str]] = field(default_factory=list)  # in its response to that request
     # Hash of keys, its revision, the compaction's revision.
     hash: tuple[int, int, int] | None = None
     hash_error: str = ""  # why the hash is missing, if it was asked for
@@ -72,6 +98,34 @@ class MemberFacts:
     uptime_seconds: float = 0.0  # of its process; 0: unknown
     asked_at: float = 0.0  # when the metrics were read, on Trio's clock
     earlier: MemberFacts | None = None  # a previous look, to see which counters are still rising
+    # See `doctor/voter_links.py`; None: unknown.
+    probed_peers: frozenset[int] | None = None  # that it has reached just now
+    connected_peers: frozenset[int] | None = None  # as its peer port reports them
+
+    def labels(self, metric: str, label: str) -> list[str]:
+        """The values of a label in all samples of a metric."""
+        samples = self.metrics.values.get(metric, {}) if self.metrics else {}
+        return [dict(labels).get(label, "") for labels in samples]
+
+    def has_sent(self, header: etcdserverpb.ResponseHeader) -> bool:
+        """Whether a response is from the member that has given `status`."""
+        return self.status is not None and _sender(header) == _sender(self.status.header)
+
+    @property
+    def origin(self) -> str:
+        """The origin of its history; empty if that is unknown."""
+        return "".join(self.labels("trioetcd_origin_info", "origin"))
+
+    @property
+    def foreign_members(self) -> list[str]:
+        """The IDs, in hexadecimal, of the members that it refuses because of their history."""
+        return self.labels("trioetcd_foreign_member", "id")
+
+    @property
+    def program(self) -> Program:
+        if self.metrics is None:
+            return Program.UNKNOWN
+        return Program.ETCD if GO in self.metrics.values else Program.TRIOETCD
 
     @property
     def has_commit_timeout(self) -> bool:
@@ -102,6 +156,7 @@ class ClusterFacts:
     # Members that were added and have not started: they have no name.
     unstarted: list[etcdserverpb.Member] = field(default_factory=list)
     list_error: str = ""  # why the members could not be listed
+    cluster_id: int = 0  # of that list; 0: unknown
     alarms: list[tuple[int, str]] = field(default_factory=list)
     auth_enabled: bool | None = None  # None: unknown
     silent: dict[str, str] = field(default_factory=dict)  # URLs that do not answer, and why
@@ -160,9 +215,38 @@ async def _ask_members(session: Session) -> ClusterFacts:
     facts = ClusterFacts()
     places = await _member_list(session, facts)
     replicas = [replica for replica in facts.replicas if replica.endpoint]
-    await ask_all([*places, *replicas], lambda one: _ask(session, one, facts))
-    facts.members = places
+    asked = await ask_all([*places, *replicas], partial(_ask_member, session, facts))
+    facts.members = [asked[one] for one in places]
+    facts.replicas = [asked.get(one, one) for one in facts.replicas]
+    for one in of_other_histories(facts):
+        one.status, one.error = None, OtherHistory.text
+        one.has_committed, one.commit_error, one.alarms = False, "", []
+    facts.alarms = list(dict.fromkeys(alarm for one in facts.members for alarm in one.alarms))
     return facts
+
+
+def of_other_histories(facts: ClusterFacts) -> list[MemberFacts]:
+    """The members that have given a status, but were bootstrapped or restored without the others.
+
+    Of the origins in the listed cluster, the one with a leader and more members counts.
+    """
+    statuses = {one: one.status for one in facts.members if one.status and facts.cluster_id}
+    listed = [one for one in statuses if statuses[one].header.cluster_id == facts.cluster_id]
+
+    def rank(origin: str) -> tuple[int, int]:
+        leaders = [statuses[one].leader for one in listed if one.origin == origin]
+        return sum(map(bool, leaders)), len(leaders)
+
+    origin = max(sorted({one.origin for one in listed} - {""}), key=rank, default="")
+    refused = {peer for one in listed if one.origin == origin for peer in one.foreign_members}
+
+    def is_foreign(one: MemberFacts) -> bool:
+        if one.origin:
+            return one.origin != origin
+        # A restored member has no origin until it has had a leader.
+        return f"{one.member_id:x}" in refused and not statuses[one].leader
+
+    return [one for one in statuses if one not in listed or is_foreign(one)]
 
 
 async def _was_interrupted_by_election(session: Session, facts: ClusterFacts) -> bool:
@@ -230,61 +314,95 @@ def _add_lags(facts: ClusterFacts) -> None:
 async def _member_list(session: Session, facts: ClusterFacts) -> list[MemberFacts]:
     """The members as one of them lists them; without a list, the endpoints of the flags."""
     try:
-        listed = await members(session, agreed=False)
+        answer = await _list_at(session)
     except (EtcdError, CommandFailed) as error:
         facts.list_error = reason_of(error)
         return [MemberFacts(endpoint) for endpoint in session.endpoints]
     statuses, apart = await _named(session, facts)
-    facts.proxies = await _proxies(session, statuses, listed)
+    facts.proxies = await _proxies(session, statuses, answer)
     statuses = {
         endpoint: one for endpoint, one in statuses.items() if endpoint not in facts.proxies
     }
     if len(statuses) > 1 or (statuses and facts.proxies):
         with suppress(EtcdError, CommandFailed):  # the first list has to do then
-            listed = await members(session, agreed=False, endpoint=_most_current(statuses))
-    if _is_list_of_proxies(listed):
+            answer = await _list_at(session, _most_current(statuses))
+    if _is_list_of_proxies(answer):
         facts.list_error = HIDDEN_BY_PROXY
         return [MemberFacts(endpoint) for endpoint in session.endpoints]
+    listed, facts.cluster_id = list(answer.members), answer.header.cluster_id
     named = {status.header.member_id: endpoint for endpoint, status in reversed(statuses.items())}
     unlisted = named.keys() - {one.ID for one in listed}
     facts.outsiders = dict.fromkeys(sorted(named[one] for one in unlisted), True)
     places = []
     for member in listed:
+        place = _place_of(session, member, answer, statuses)
         if Member.from_message(member).is_replica:
-            endpoint = named.get(member.ID, next(iter(member.clientURLs), ""))
-            name = member.name or ", ".join(member.peerURLs)
-            replica = MemberFacts(endpoint, member.ID, name, is_learner=True)
-            replica.peer_urls = tuple(member.peerURLs)
-            facts.replicas.append(replica)
-            continue
-        if not member.clientURLs:
+            place.name, place.is_learner = member.name or ", ".join(member.peerURLs), True
+            facts.replicas.append(place)
+        elif member.clientURLs:
+            places.append(place)
+        else:
             facts.unstarted.append(member)
-            continue
-        endpoint = named.get(member.ID, member.clientURLs[0])
-        place = MemberFacts(endpoint, member.ID, member.name, member.isLearner)
-        place.peer_urls = tuple(member.peerURLs)
-        places.append(place)
     urls = {session.access.url(place.endpoint) for place in places}
     return places + [MemberFacts(one) for one in apart if session.access.url(one) not in urls]
 
 
-def _is_list_of_proxies(listed: list[etcdserverpb.Member]) -> bool:
-    return not any(one.ID for one in listed)
+async def _list_at(session: Session, endpoint: str = "") -> etcdserverpb.MemberListResponse:
+    """The list as one member has it, which needs no quorum.  Raises EtcdError or CommandFailed."""
+    call = partial(session.call_at, endpoint) if endpoint else session.call
+    request, kind = etcdserverpb.MemberListRequest(), etcdserverpb.MemberListResponse
+    return await call("/etcdserverpb.Cluster/MemberList", request, kind)
+
+
+def _place_of(
+    session: Session,
+    member: etcdserverpb.Member,
+    listed: etcdserverpb.MemberListResponse,
+    statuses: Statuses,
+) -> MemberFacts:
+    """Where to ask a member.
+
+    The endpoints of the flags come first, because an advertised URL such as localhost:2379 may be
+    out of reach, or lead to another cluster with the same IDs.
+    """
+    others = {url for one in listed.members if one.ID != member.ID for url in one.clientURLs}
+    own = set(member.clientURLs) - others
+
+    def rank(endpoint: str) -> tuple[bool, bool]:
+        is_foreign = statuses[endpoint].header.cluster_id != listed.header.cluster_id
+        return is_foreign, session.access.url(endpoint) not in own
+
+    named = sorted((at for at in statuses if statuses[at].header.member_id == member.ID), key=rank)
+    endpoint, *spares = [*named, *member.clientURLs[:1]] or [""]
+    return MemberFacts(
+        endpoint,
+        member.ID,
+        member.name,
+        member.isLearner,
+        tuple(member.peerURLs),
+        has_own_url=bool(endpoint) and session.access.url(endpoint) in own,
+        spare_endpoints=tuple(spare for spare in spares if spare in own or spare in named),
+        status=statuses[endpoint] if named else None,
+    )
+
+
+def _is_list_of_proxies(listed: etcdserverpb.MemberListResponse) -> bool:
+    return not any(one.ID for one in listed.members)
 
 
 async def _proxies(
-    session: Session, statuses: Statuses, listed: list[etcdserverpb.Member]
+    session: Session, statuses: Statuses, listed: etcdserverpb.MemberListResponse
 ) -> list[str]:
     """The endpoints that are gRPC proxies, by their member list or else by their own metrics."""
 
     async def is_proxy(endpoint: str) -> bool:
         with suppress(EtcdError, CommandFailed):
-            if _is_list_of_proxies(await members(session, agreed=False, endpoint=endpoint)):
+            if _is_list_of_proxies(await _list_at(session, endpoint)):
                 return True
             return "etcd_grpc_proxy" in (await fetch_page(session, endpoint, "/proxy/metrics")).text
         return False
 
-    urls = {url for one in listed if one.ID for url in one.clientURLs}
+    urls = {url for one in listed.members if one.ID for url in one.clientURLs}
     unknown = [endpoint for endpoint in statuses if session.access.url(endpoint) not in urls]
     return sorted(one for one, found in (await ask_all(unknown, is_proxy)).items() if found)
 
@@ -335,10 +453,55 @@ async def _unreachable_reason(session: Session, endpoint: str, facts: ClusterFac
     return facts.silent[url]
 
 
+async def _ask_member(session: Session, facts: ClusterFacts, place: MemberFacts) -> MemberFacts:
+    """Ask a member at its endpoint or, if that leads to other members too, at a spare one."""
+    one = replace(place)
+    await _ask(session, one, facts)
+    has_failed = one.member_id and (one.error or one.has_commit_timeout)
+    if has_failed and not await _unreachable_reason(session, one.endpoint, facts):
+        await _check_endpoint(session, one)
+    if not one.is_shared:
+        return one
+    if place.spare_endpoints:
+        endpoint, *rest = place.spare_endpoints
+        spare = replace(place, endpoint=endpoint, spare_endpoints=tuple(rest), status=None)
+        spare = await _ask_member(session, facts, spare)
+        if _is_same_member(spare, place):
+            return spare
+    one.status = one.status or place.status
+    one.error = "" if one.status else OTHER_MEMBER
+    one.commit_error = "" if one.has_committed else OTHER_MEMBER
+    return one
+
+
+def _is_same_member(spare: MemberFacts, place: MemberFacts) -> bool:
+    if spare.status is None or place.status is None:
+        return spare.metrics is not None  # they have its ID
+    return place.has_sent(spare.status.header)
+
+
+async def _check_endpoint(session: Session, one: MemberFacts) -> None:
+    """Look for other members at the endpoint, after an error or a response that names no sender."""
+    if one.has_own_url or one.is_shared:
+        return
+    statuses = await ask_all(
+        range(ENDPOINT_CHECKS),
+        lambda _: status_of(session, one.endpoint),
+        ignoring=(EtcdError, CommandFailed),
+    )
+    one.is_shared = any(status.header.member_id != one.member_id for status in statuses.values())
+
+
+def _accepts(one: MemberFacts, header: etcdserverpb.ResponseHeader) -> bool:
+    """Whether a response is the member's own.  If it is not, the endpoint is marked as shared."""
+    one.is_shared |= not one.has_sent(header)
+    return one.has_sent(header)
+
+
 async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
     status = await _status_or_reason(session, facts, one.endpoint)
     if isinstance(status, str):
-        one.error = status
+        one.status, one.error = None, status
         is_reachable = not await _unreachable_reason(session, one.endpoint, facts)
         if one.error in (OtherHistory.text, MemberDamaged.text, LogIncomplete.text):
             await _ask_metrics(session, one)  # they have its origin and its disks
@@ -349,36 +512,63 @@ async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
             elif one.metrics is not None:
                 one.commit_error = one.error  # a login passes through the log
         return
-    one.status, one.member_id = status, one.member_id or status.header.member_id
+    if one.member_id not in (0, status.header.member_id):
+        one.is_shared = True
+        return
+    one.status, one.member_id = status, status.header.member_id
     with suppress(EtcdError, CommandFailed):
         began = trio.current_time()
-        await session.call_at(
+        read = await session.call_at(
             one.endpoint,
             "/etcdserverpb.KV/Range",
             etcdserverpb.RangeRequest(key=PROBE_KEY, serializable=True),
             etcdserverpb.RangeResponse,
         )
-        one.probe_seconds = trio.current_time() - began
+        one.probe_seconds = trio.current_time() - began if _accepts(one, read.header) else None
     if one.status.leader:  # without a leader reads are not answered
-        await _ask_alarms(session, one, facts)
+        await _ask_alarms(session, one)
     await _ask_metrics(session, one)
     await _ask_clients(session, one)
 
 
 async def _ask_metrics(session: Session, one: MemberFacts) -> None:
-    with suppress(CommandFailed):  # gRPC answers, so the member runs
+    """Also records the clock and the certificate, which come with the response."""
+    try:
         found = await fetch_page(session, one.endpoint, "/metrics")
+    except CommandFailed as error:  # gRPC answers, so the member runs
+        one.metrics_error = error.text
+        return
+    metrics = parse(found.text if found.status == 200 else await _metrics_by_grpc(session, one))
+    senders = [dict(labels).get("server_id") for labels in metrics.values.get("etcd_server_id", {})]
+    if senders and one.member_id and f"{one.member_id:x}" not in senders:
+        one.is_shared, one.metrics_error = True, OTHER_MEMBER
+        return
+    if not one.is_shared or (senders and found.status == 200):
         one.clock = found.clock
         if found.certificates:
             one.certificate, one.intermediates = found.certificates[0], found.certificates[1:]
-        if found.status == 200:
-            one.metrics, one.asked_at = parse(found.text), trio.current_time()
-            started = one.metrics.get("process_start_time_seconds")
-            if started and found.clock is not None:
-                one.uptime_seconds = found.clock + one.asked_at - started
+    if not senders:
+        one.metrics_error = "its endpoint serves no metrics of a member"
+        return
+    one.metrics, one.metrics_error, one.asked_at = metrics, "", trio.current_time()
+    started = metrics.get("process_start_time_seconds")
+    if started and one.clock is not None:
+        one.uptime_seconds = one.clock + one.asked_at - started
+
+
+async def _metrics_by_grpc(session: Session, one: MemberFacts) -> str:
+    """For --listen-client-http-urls.  Empty at etcd, and at releases up to 0.10.0."""
+    request, kind = monitorpb.MetricsRequest(), monitorpb.MetricsResponse
+    with suppress(EtcdError, CommandFailed):
+        path = "/monitorpb.Monitor/Metrics"
+        return (await session.call_at(one.endpoint, path, request, kind)).text
+    return ""
 
 
 async def _ask_clients(session: Session, one: MemberFacts) -> None:
+    if one.is_shared:  # the list does not name its member
+        one.clients_error = OTHER_MEMBER
+        return
     if one.metrics is None or one.metrics.get("trioetcd_clients_waiting") is None:
         one.clients_error = "it does not list its clients: it is etcd, or an older release"
         return
@@ -388,18 +578,21 @@ async def _ask_clients(session: Session, one: MemberFacts) -> None:
         one.clients_error = reason_of(error)
 
 
-async def _ask_alarms(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
+async def _ask_alarms(session: Session, one: MemberFacts) -> None:
     """Also records whether the member commits, for which this request is the test."""
     try:
         answer = await alarms_of(session, one.endpoint)
     except (EtcdError, CommandFailed) as error:
         one.commit_error = reason_of(error)
         return
-    one.has_committed, one.commit_error = True, ""
-    for alarm in answer.alarms:
-        found = (alarm.memberID, ALARMS.get(alarm.alarm, str(alarm.alarm)))
-        if found not in facts.alarms:
-            facts.alarms.append(found)
+    if answer.header.member_id:
+        is_own = _accepts(one, answer.header)
+    else:  # etcd 3.4 sends no header
+        await _check_endpoint(session, one)
+        is_own = not one.is_shared
+    if is_own:
+        one.has_committed, one.commit_error = True, ""
+        one.alarms = [(a.memberID, ALARMS.get(a.alarm, str(a.alarm))) for a in answer.alarms]
 
 
 async def add_hashes(session: Session, facts: ClusterFacts) -> None:
@@ -425,26 +618,28 @@ async def _ask_hash(session: Session, revision: int, one: MemberFacts) -> None:
     seconds = HUNG_DISK_SECONDS if one.has_commit_timeout else HASH_SECONDS  # etcd syncs first
     try:
         try:
-            one.hash = await _hash_at(session, one.endpoint, revision, seconds)
+            one.hash = await _hash_at(session, one, revision, seconds)
         # etcd up to 3.5 also fails for the latest revision, if that is the compacted one.
         except Compacted:
-            one.hash = await _hash_at(session, one.endpoint, 0, seconds)
+            one.hash = await _hash_at(session, one, 0, seconds)
     except (EtcdError, CommandFailed) as error:
         one.hash_error = reason_of(error)
 
 
 async def _hash_at(
-    session: Session, endpoint: str, revision: int, seconds: float
+    session: Session, one: MemberFacts, revision: int, seconds: float
 ) -> tuple[int, int, int]:
     """See `MemberFacts.hash`.  Raises EtcdError or CommandFailed."""
     answer = await long_call_at(
         session,
-        f"hashing at {endpoint}",
-        endpoint,
+        f"hashing at {one.endpoint}",
+        one.endpoint,
         "/etcdserverpb.Maintenance/HashKV",
         etcdserverpb.HashKVRequest(revision=revision),
         etcdserverpb.HashKVResponse,
         seconds,
     )
+    if not _accepts(one, answer.header):
+        raise CommandFailed(OTHER_MEMBER)
     at = revision or answer.hash_revision or answer.header.revision
     return answer.hash, at, answer.compact_revision

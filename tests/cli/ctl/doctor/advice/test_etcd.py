@@ -2,11 +2,14 @@
 
 import re
 import shutil
+from collections.abc import Sequence
+from functools import partial
 
 import pytest
 
 from tests.cli.ctl.doctor.advice.reader import Reader
 from tests.interop.moving_cluster import MovingCluster, moving_cluster
+from tests.polling import until
 
 pytestmark = pytest.mark.realtime
 ETCD = "etcd-3.5.1"
@@ -58,3 +61,22 @@ async def test_a_move_from_etcd_is_finished(tmp_path):
         [following] = re.findall(r"one member after the other: (.*)", checked.out)
         cluster.replace(following, "trioetcd")
         await reader.expect_no_finding()
+
+
+async def test_the_leader_of_a_mixed_cluster_can_stop_after_a_handover(tmp_path):
+    async def ask(advice: Sequence[str] = ()) -> bool:
+        done = await reader.terminal.run(*reader.flags, "doctor", "--can-stop=m1")
+        reader.advice = done.out
+        return all(words in done.out for words in advice) and bool(done.status) == bool(advice)
+
+    with moving_cluster(["trioetcd", "trioetcd", ETCD], tmp_path) as (cluster, load):
+        load.stop()
+        cluster.lead("m1")
+        reader = reader_of(cluster)
+        await until(partial(ask, advice=["and then ask again", "move the leadership back"]))
+        move_back = reader.advice.splitlines()[-1]
+        await reader.run_advised("move-leader")
+        await until(ask)
+        reader.advice = move_back
+        await reader.run_advised("move-leader")
+        assert not await ask()
