@@ -28,7 +28,7 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
     members = [one for one, _ in answering_members(facts) if one.metrics is not None]
     if not any(_labels(one, "info") for one in members):
         return
-    yield from _different_settings(members)
+    yield from _different_settings(members, is_leader_known=not _is_leader_unexamined(facts))
     yield from _different_periods(members)
     for one in members:
         yield from _failures(one)
@@ -40,10 +40,10 @@ def summary(facts: ClusterFacts) -> dict[str, object] | None:
     """The state of the backup for the web page; None if no member has a destination."""
     configured = [one for one in facts.members if _labels(one, "info")]
     if not configured:
-        return None
+        return None if any(one.metrics for one in facts.members) else {"state": "unknown"}
     leader = next((one for one in configured if _value(one, "lag_seconds") is not None), None)
     if leader is None:
-        return {"state": "stopped"}
+        return {"state": "unknown" if _is_leader_unexamined(facts) else "stopped"}
     lag, revision = _value(leader, "lag_seconds") or 0.0, _value(leader, "revision")
     is_failing = any(error["activity"] == "shipping" for error in _labels(leader, "error"))
     return {
@@ -51,6 +51,14 @@ def summary(facts: ClusterFacts) -> dict[str, object] | None:
         "lag_seconds": lag,
         "revision": revision,
     }
+
+
+def _is_leader_unexamined(facts: ClusterFacts) -> bool:
+    """Only the leader writes the backup, so only its metrics show whether the backup runs."""
+    leaders = {status.leader for _, status in answering_members(facts)} - {0}
+    return bool(leaders) and not any(
+        one.metrics and one.member_id in leaders for one in facts.members
+    )
 
 
 def _value(one: MemberFacts, metric: str) -> float | None:
@@ -66,16 +74,16 @@ def _labels(one: MemberFacts, metric: str) -> list[dict[str, str]]:
     return list(map(dict, (one.metrics or Samples()).values.get(f"{NAME}_{metric}", {})))
 
 
-def _different_settings(members: list[MemberFacts]) -> Iterator[Finding]:
+def _different_settings(members: list[MemberFacts], *, is_leader_known: bool) -> Iterator[Finding]:
     settings = {name_of(one): _setting(one) for one in members}
     if len(set(settings.values())) == 1:
         return
-    is_running = any(_value(one, "lag_seconds") is not None for one in members)
+    has_stopped = is_leader_known and all(_value(one, "lag_seconds") is None for one in members)
     yield Finding(
-        Severity.WARNING if is_running else Severity.CRITICAL,
-        "the members have different backup settings"
-        if is_running
-        else "the backup has stopped: the leader has no --backup-to",
+        Severity.CRITICAL if has_stopped else Severity.WARNING,
+        "the backup has stopped: the leader has no --backup-to"
+        if has_stopped
+        else "the members have different backup settings",
         "; ".join(f"{name}: {setting}" for name, setting in settings.items()),
         ("# give every member the same --backup-to and --backup-key-file",),
     )

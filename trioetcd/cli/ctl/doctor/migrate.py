@@ -24,9 +24,8 @@ from trioetcd.cli.ctl.doctor.findings import (
     format_mib,
     name_of,
 )
-from trioetcd.cli.ctl.doctor.mixed_cluster import is_go
 from trioetcd.cli.ctl.member_http import fetch_page
-from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, gather_facts
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts, Program, gather_facts
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.server.config.certificate_check import warn_of_certificates
@@ -51,6 +50,7 @@ def obstacles(facts: ClusterFacts, v2_keys: Iterable[str]) -> list[Finding]:
         *_quotas(facts),
         *_sizes(facts),
         *_majority(facts),
+        *_unknown_programs(facts),
     ]
     return sorted(found, key=lambda finding: -finding.severity)
 
@@ -64,12 +64,28 @@ def has_v2_keys(page: bytes) -> bool:
         return False
 
 
+def _may_run_etcd(one: MemberFacts) -> bool:
+    return one.program is not Program.TRIOETCD
+
+
+def outcome(facts: ClusterFacts, worst: Severity) -> str:
+    """The last lines of the report."""
+    answering = answering_members(facts)
+    if answering and not order(facts):
+        if facts.list_error or facts.unstarted or len(answering) < len(facts.members):
+            return "the members that were examined run trioetcd; the others are unknown\n"
+        return "all members run trioetcd already\n"
+    if worst is Severity.CRITICAL or not answering:
+        return "this cluster cannot be moved yet\n"
+    return _NEXT.format(", ".join(order(facts)))
+
+
 def order(facts: ClusterFacts) -> list[str]:
-    """The members that run etcd, in the order in which to move them: the leader last."""
+    """The members that may run etcd, in the order in which to move them: the leader last."""
     found = [
         (status.leader == one.member_id, name_of(one))
         for one, status in answering_members(facts)
-        if is_go(one)
+        if _may_run_etcd(one)
     ]
     return [name for _, name in sorted(found)]
 
@@ -81,9 +97,11 @@ def _releases(facts: ClusterFacts) -> Iterator[Finding]:
         try:
             version = parse_version(status.version)
         except ValueError:
+            what = "", name_of(one), " has a release that is unknown"
+            yield Finding.about(Severity.ADVICE, what, f'it reports "{status.version}"', ())
             continue
         minors.add(version[:2])
-        if is_go(one):
+        if _may_run_etcd(one):
             releases.setdefault(version, []).append(name_of(one))
     for version, members in sorted(releases.items()):
         shown = f"etcd {'.'.join(map(str, version))}: {', '.join(sorted(members))}"
@@ -121,6 +139,16 @@ def _releases(facts: ClusterFacts) -> Iterator[Finding]:
             "the cluster is in the middle of an upgrade",
             ", ".join(f"{major}.{minor}" for major, minor in sorted(minors)),
             ("# unless this is the migration itself, finish the upgrade first",),
+        )
+
+
+def _unknown_programs(facts: ClusterFacts) -> Iterator[Finding]:
+    names = [name_of(one) for one, _ in answering_members(facts) if one.program is Program.UNKNOWN]
+    if names:
+        yield Finding(
+            Severity.ADVICE,
+            "it is unknown whether members run etcd, and which quota and v2 keys they have",
+            f"no metrics from {', '.join(names)}",
         )
 
 
@@ -171,7 +199,7 @@ def _sizes(facts: ClusterFacts) -> Iterator[Finding]:
     needed = [
         f"{name_of(one)}: {format_mib(2 * status.dbSize + LOG_BYTES)}"
         for one, status in answering_members(facts)
-        if is_go(one)
+        if _may_run_etcd(one)
     ]
     if needed:
         yield Finding(
@@ -208,35 +236,32 @@ async def check(invocation: Invocation) -> None:
     facts = await gather_facts(session, hashes=True)
     ill, _ = await examine(invocation, facts)
     found = [one for one in ill if one.severity > Severity.ADVICE]
-    found += obstacles(facts, await _v2_keys(invocation, facts))
+    with_keys, unchecked = await _v2_keys(invocation, facts)
+    found += [*obstacles(facts, with_keys), *unchecked]
     found += _flags(invocation.arguments)
     worst = max((finding.severity for finding in found), default=Severity.ADVICE)
-    if not any(is_go(one) for one, _ in answering_members(facts)) and answering_members(facts):
-        outcome = "all members run trioetcd already\n"
-    elif worst is Severity.CRITICAL:
-        outcome = "this cluster cannot be moved yet\n"
-    else:
-        outcome = _NEXT.format(", ".join(order(facts)))
-    session.show(
-        own_answer(
-            "".join(one.in_words(one.severity.name.lower()) for one in found) + outcome,
-            lambda: [finding_json(finding) for finding in found],
-        )
-    )
+    text = "".join(one.in_words(one.severity.name.lower()) for one in found) + outcome(facts, worst)
+    session.show(own_answer(text, lambda: [finding_json(finding) for finding in found]))
     if worst > Severity.ADVICE:
         raise CommandFailed("", int(worst))
 
 
-async def _v2_keys(invocation: Invocation, facts: ClusterFacts) -> list[str]:
-    found = []
+async def _v2_keys(invocation: Invocation, facts: ClusterFacts) -> tuple[list[str], list[Finding]]:
+    """The members that have keys of the v2 API, and findings about those that do not tell."""
+    found, unchecked = [], []
     for one, _ in answering_members(facts):
+        if one.program is not Program.ETCD:  # see `_unknown_programs`
+            continue
         try:
             shown = await fetch_page(invocation.session, one.endpoint, V2_KEYS)
-        except CommandFailed:
-            continue  # the member serves gRPC, but not this endpoint
-        if shown.status == 200 and has_v2_keys(shown.body):
-            found.append(name_of(one))
-    return found
+            if shown.status not in (200, 404):  # 404: it does not serve that API
+                raise CommandFailed(f"HTTP status {shown.status}")
+        except CommandFailed as error:
+            what = "", name_of(one), " was not checked for keys of the v2 API"
+            unchecked.append(Finding.about(Severity.ADVICE, what, error.text, ()))
+        else:
+            found += [name_of(one)] if has_v2_keys(shown.body) else []
+    return found, unchecked
 
 
 def _flags(words: list[str]) -> list[Finding]:

@@ -11,7 +11,7 @@ from functools import partial
 
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, name_of
 from trioetcd.cli.ctl.member_http import fetch_page
-from trioetcd.cli.ctl.monitor.cluster_facts import GO, ClusterFacts, MemberFacts
+from trioetcd.cli.ctl.monitor.cluster_facts import GO, ClusterFacts, Program
 from trioetcd.cli.ctl.prometheus import Samples, parse
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
@@ -21,14 +21,12 @@ from trioetcd.wire.support.fan_out import ask_all
 PAGE_SECONDS = 2.0  # for the metrics of one member; a slower one is omitted
 
 
-def is_go(one: MemberFacts) -> bool:
-    """Whether etcd runs the member; also true if that is unknown."""
-    return one.metrics is None or GO in one.metrics.values
-
-
 def runs_only_trioetcd(facts: ClusterFacts) -> bool:
-    """Whether trioetcd runs all members that answer."""
-    return not any(is_go(one) for one, _ in answering_members(facts))
+    """Whether some members answer, all of them run trioetcd, and none knows a member of etcd."""
+    answering = [one for one, _ in answering_members(facts)]
+    return {one.program for one in answering} == {Program.TRIOETCD} and not any(
+        one.metrics and one.metrics.number("trioetcd_cluster_etcd_members") for one in answering
+    )
 
 
 def programs(pages: Iterable[tuple[str, Samples]]) -> str:
