@@ -26,6 +26,12 @@ class Samples:
     def number(self, name: str, **having: str) -> float:
         return self.get(name, **having) or 0.0
 
+    @property
+    def member_ids(self) -> set[str]:
+        """The IDs, in hexadecimal, of the members whose metrics these are."""
+        samples = self.values.get("etcd_server_id", {})
+        return {dict(labels).get("server_id", "") for labels in samples}
+
     def _having(self, name: str, having: dict[str, str]) -> Iterator[tuple[Labels, float]]:
         for labels, value in self.values.get(name, {}).items():
             if having.items() <= dict(labels).items():

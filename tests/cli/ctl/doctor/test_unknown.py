@@ -17,6 +17,8 @@ from trioetcd.cli.ctl.monitor.cluster_facts import (
     MemberFacts,
     of_other_histories,
 )
+from trioetcd.cli.ctl.monitor.member_stats import stats_of
+from trioetcd.cli.ctl.prometheus import parse
 
 BACKUP = GOOD + 'trioetcd_backup_info{destination="d",key=""} 1\n'
 
@@ -70,6 +72,14 @@ def test_a_migration_is_complete_only_if_every_member_was_seen():
 def test_a_migration_names_an_unknown_program_or_release(third):
     assert any("is unknown" in one.what for one in obstacles(cluster(third), ()))
     assert not obstacles(cluster(), ())
+
+
+@pytest.mark.parametrize(("earlier", "rate"), [(1, 5), (2, None)])
+def test_a_rate_needs_two_scrapes_of_the_same_member(earlier, rate):
+    page = 'etcd_server_id{{server_id="{}"}} 1\netcd_mvcc_put_total {}'.format
+    one = member(1, page(1, 10))
+    [row] = stats_of(ClusterFacts([one]), {one.endpoint: parse(page(earlier, 5))}, 1.0)
+    assert row.puts == rate
 
 
 OTHER_ORIGIN, REFUSING = GOOD.replace('"a1"', '"a0"'), f'{GOOD}trioetcd_foreign_member{{id="3"}} 1'

@@ -70,9 +70,13 @@ async def remark(session: Session, members: Iterable[etcdserverpb.Member]) -> No
     console = session.console
     if not console.stderr.isatty():
         return
-    started = [(member.name, member.clientURLs[0]) for member in members if member.clientURLs]
+    started = [(one.name, f"{one.ID:x}", one.clientURLs[0]) for one in members if one.clientURLs]
     fetch = partial(fetch_page, session, target="/metrics", seconds=PAGE_SECONDS)
-    pages = await ask_all(started, lambda member: fetch(member[1]), ignoring=(CommandFailed,))
-    found = [(name, parse(page.text)) for (name, _), page in pages.items() if page.status == 200]
+    pages = await ask_all(started, lambda member: fetch(member[2]), ignoring=(CommandFailed,))
+    found = [
+        (name, metrics)
+        for (name, member_id, _), page in pages.items()
+        if member_id in (metrics := parse(page.text)).member_ids
+    ]
     if shown := programs(found):
         console.complain(f"the cluster is moving between etcd and trioetcd: {shown}")

@@ -539,7 +539,7 @@ async def _ask_metrics(session: Session, one: MemberFacts) -> None:
         one.metrics_error = error.text
         return
     metrics = parse(found.text if found.status == 200 else await _metrics_by_grpc(session, one))
-    senders = [dict(labels).get("server_id") for labels in metrics.values.get("etcd_server_id", {})]
+    senders = metrics.member_ids
     if senders and one.member_id and f"{one.member_id:x}" not in senders:
         one.is_shared, one.metrics_error = True, OTHER_MEMBER
         return

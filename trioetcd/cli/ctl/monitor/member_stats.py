@@ -80,6 +80,8 @@ def _row(one: MemberFacts, before: Samples | None, seconds: float, furthest: int
     leads = status.leader == status.header.member_id
     role = "leader" if leads else "learner" if status.isLearner else "follower"
     metrics = one.metrics or Samples()
+    if before is not None and before.member_ids != metrics.member_ids:
+        before = None  # a load balancer has led to another member
     older = before or Samples()
     has_rates = before is not None and seconds > 0
     puts = metrics.number("etcd_mvcc_put_total") - older.number("etcd_mvcc_put_total")

@@ -41,8 +41,10 @@ def test_a_balancer_changes_no_answer(order):
             operator["m3"].hang_disk(600)
             for _ in order:
                 printed = await operator.terminal.run(*operator.flags, "doctor", "-w=json")
-                whats = [one["what"] for one in json.loads(printed.out)]
-                assert [one for one in whats if "full access" not in one] == ["m3 does not serve"]
+                headlines = [one["what"] for one in json.loads(printed.out)]
+                assert [one for one in headlines if "full access" not in one] == [
+                    "m3 does not serve"
+                ]
 
     operate(play)
 
