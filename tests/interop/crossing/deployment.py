@@ -100,6 +100,8 @@ class Deployment:
             "--unsafe-no-fsync",
             *self._tls_flags("trusted-ca-file", "cert-file", "key-file"),
         ]
+        if self.setup.route == "grpc_only":
+            member.flags.append(f"--listen-client-http-urls=http://127.0.0.1:{free_port()}")
         if kind not in GO:
             member.flags += [f"--reported-version={self.setup.version}.0", "--audit-log=audit.log"]
         return member
@@ -130,7 +132,7 @@ class Deployment:
 
     def _open_route(self) -> list[str]:
         route, urls = self.setup.route, list(self._url_of.values())
-        if route == "direct":
+        if route in ("direct", "grpc_only"):
             return urls
         if route == "replica":
             join = f"--join={self._voters[0].client_url}"

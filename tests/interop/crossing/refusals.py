@@ -23,7 +23,7 @@ class Needs(Flag):
 
 def refusals(needs: Needs, setup: Setup) -> list[str]:
     """Patterns, one of which the error must match; none if the work must succeed."""
-    is_ours, is_proxy = setup.server == "trioetcd", setup.route.endswith("proxy")
+    is_ours, lacks_http = setup.server == "trioetcd", setup.route.endswith(("proxy", "grpc_only"))
     reaches_ours = is_ours and setup.route != "etcd_proxy"
     table = {
         Needs.WRITE: (setup.user == "reader", "permission denied"),
@@ -32,7 +32,7 @@ def refusals(needs: Needs, setup: Setup) -> list[str]:
         Needs.RENEWAL: (setup.user == "reader", "permission denied"),
         Needs.COMPACTION: (setup.user in ("writer", "reader"), "permission denied"),
         Needs.OLD_REVISIONS: (setup.state == "compacted", "compacted"),
-        Needs.TIMES: (not is_ours or is_proxy, "give a revision"),
+        Needs.TIMES: (not is_ours or lacks_http, "give a revision"),
         Needs.QUOTAS: (not reaches_ours, "quotas need"),
         Needs.STREAMS: (not reaches_ours, "Unimplemented"),
     }

@@ -90,6 +90,25 @@ class Commands:
             faults.append(f"printed {len(done.out)} wrong characters, ending {done.out[-300:]!r}")
         return done, faults
 
+    def doctor_faults(self) -> Iterator[str]:
+        """`doctor` has no control, because its report differs from release to release."""
+        setup, urls = self._deployment.setup, ",".join(self._deployment.urls)
+        flags = [f"--endpoints={urls}", *self._deployment.access_flags, *PATIENCE, "doctor"]
+        programs = {"mixed": ["etcd", "trioetcd"]}.get(setup.server, [setup.server])
+        report = self._script.run(flags).out
+        expected = [f"^{len(programs)} of {len(programs)} members answer\n"]
+        expected += [rf"[:;] {program} \S+ \(m{at}\)" for at, program in enumerate(programs)]
+        if setup.route.endswith("proxy"):
+            expected = ["is a gRPC proxy"]
+        yield from (f"no {one!r} in {report!r}" for one in expected if not re.search(one, report))
+        if not (done := self._script.run([*flags, "--can-stop=m0"])).out.startswith("m0 cannot"):
+            yield f"a voter that the majority needs may stop: {done}"
+        if setup.user != "nobody":
+            wrong = [flag.replace(":secret", ":wrong") for flag in flags]
+            for done in map(self._script.run, (wrong, [*wrong, "--can-stop=m0"])):
+                if "password is wrong" not in done.out.partition("\n")[0]:
+                    yield f"the first line does not name the wrong password: {done}"
+
     def _filled(self, text: str) -> str:
         for capitals, meaning in (self._names | self._arguments).items():
             text = text.replace(capitals, meaning)

@@ -13,7 +13,7 @@ ETCD_OF = {version: kind for kind, version in GO.items()}
 PROPERTIES = {
     "server": ("trioetcd", "etcd", "mixed"),
     "version": ("3.4", "3.5", "3.6", "3.7"),
-    "route": ("direct", "replica", "gateway", "proxy", "etcd_proxy"),
+    "route": ("direct", "replica", "gateway", "proxy", "etcd_proxy", "grpc_only"),
     "transport": ("plain", "tls"),
     "user": ("nobody", "root", "writer", "reader"),  # the last two may use only one prefix
     "state": ("used", "compacted", "restored", "nospace"),
@@ -37,6 +37,8 @@ class Setup(NamedTuple):
             return self.server == "trioetcd" and Version(self.version) >= Version("3.6")
         if self.server == "trioetcd":
             return True
+        if self.route == "grpc_only":  # these releases of etcd lack --listen-client-http-urls
+            return False
         # Under NOSPACE, etcd before 3.6 can apply deletions without checking the permission.
         return self.version in ETCD_OF and (self.user, self.state) != ("reader", "nospace")
 

@@ -54,6 +54,7 @@ def test_the_scenario(setup, releases, tmp_path):
         run_all(
             *((call.run.__name__, clients.run(call)) for call in calls),
             *((row.line, compare(row, setup, current, control)) for row in commands),
+            ("doctor", current.doctor_faults()),
             ("audit log", audit_faults(tmp_path)),
         )
 
