@@ -45,7 +45,11 @@ INTERNAL = {
     "tests/client/recipes/queue/exploration": "drives the queue's private state machine",
 }
 # Wrong results, and the tests that expect them.  The changelog announces each correction.
-CORRECTED: dict[str, list[str]] = {}
+CORRECTED: dict[str, list[str]] = {
+    "the first line of doctor did not name a wrong password": [
+        "tests/cli/ctl/doctor/test_command.py::test_missing_or_wrong_credentials_are_reported",
+    ],
+}
 EXPLAINED = [*INTERNAL, *chain(*CORRECTED.values())]
 # Tests that may be skipped, by the beginning of their IDs.  Any other skip is a failure.
 MAY_SKIP: list[str] = []
