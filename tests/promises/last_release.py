@@ -37,6 +37,7 @@ STEADIED: dict[str, str] = {}
 # Tests of internals, by the beginning of their IDs.
 INTERNAL = {
     "tests/cli/ctl/doctor/advice/test_coverage.py": "compares the source with the tests",
+    "tests/client/bridge/test_proxy_decorators.py": "lists the methods with a private decorator",
     "tests/client/contract/test_planted.py": "edits the source",
     "tests/client/lifecycle/test_fork_guard.py::test_a_child_can_log_to_the_file_that_the_client_"
     "was_writing[debug]": "waits for a log line of hpack, which the client does not use",
