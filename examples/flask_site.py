@@ -2,12 +2,8 @@
 
 ETCD_URL=http://127.0.0.1:2379 gunicorn --preload --workers 4 \
     --config python:examples.flask_site examples.flask_site:app
-trioetcd ctl put site/config/log_level DEBUG
-
-With `--preload`, a new worker inherits the settings, so it serves even while the cluster is down.
 """
 
-import logging
 import math
 import os
 import time
@@ -17,7 +13,6 @@ from typing import Literal
 from flask import Flask
 
 import trioetcd
-from trioetcd import op
 
 TTL = int(os.environ.get("LEADER_TTL", "10"))  # seconds until a crashed leader is replaced
 
@@ -25,7 +20,7 @@ TTL = int(os.environ.get("LEADER_TTL", "10"))  # seconds until a crashed leader 
 @dataclass(frozen=True)
 class Config:
     greeting: str = "hello"
-    log_level: Literal["DEBUG", "INFO", "WARNING"] = "INFO"
+    log_level: Literal["DEBUG", "INFO", "WARNING"] = "INFO"  # the key site/config/log_level
 
 
 app = Flask(__name__)
@@ -35,8 +30,7 @@ settings = client.settings("site/config/", Config, wait=math.inf, fallback=Confi
 
 @app.get("/")
 def index() -> dict[str, object]:
-    level = logging.getLevelName(app.logger.level)
-    return {"greeting": settings.current.greeting, "log_level": level, "worker": os.getpid()}
+    return {"greeting": settings.current.greeting, "level": app.logger.level, "worker": os.getpid()}
 
 
 def set_log_level(new: Config) -> None:
@@ -45,10 +39,7 @@ def set_log_level(new: Config) -> None:
 
 def refresh_front_page(leader: trioetcd.blocking.Hold) -> None:
     while not leader.is_lost:
-        client.txn(  # has no effect if another worker leads by then
-            when=[op.key(leader.key).create_revision == leader.token],
-            then=[op.put("site/front-page", f"rendered by {os.getpid()}")],
-        )
+        client.put("site/front-page", f"rendered by {os.getpid()}")
         time.sleep(1)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import os
 import signal
 import subprocess
@@ -39,7 +40,7 @@ class Site:
             return found if expected.items() <= found.items() else None
 
     def has_new_worker(self, old: list[int]) -> bool:
-        page = self.page(log_level="DEBUG")
+        page = self.page(level=logging.DEBUG)
         return page is not None and page["worker"] not in old
 
     def candidates(self) -> list[int]:
@@ -81,19 +82,19 @@ def test_the_site_survives_reloads_kills_and_outages(tmp_path, preloads):
             try:
                 workers = site.wait_for_leader()
                 client.put("site/config/log_level", "DEBUG")
-                wait_until(lambda: site.page(log_level="DEBUG"))
+                wait_until(lambda: site.page(level=logging.DEBUG))
 
                 master.send_signal(signal.SIGHUP)
                 workers = site.wait_for_leader(gone=workers)
                 assert "shutdown" not in log.read_text()  # the leader has resigned in its grace
-                assert site.page(log_level="DEBUG")
+                assert site.page(level=logging.DEBUG)
 
                 os.kill(workers[0], signal.SIGKILL)
                 workers = site.wait_for_leader(gone=workers[:1])
 
                 server.kill()
                 time.sleep(TTL + 1)
-                assert site.page(log_level="DEBUG")
+                assert site.page(level=logging.DEBUG)
                 server.start()
                 assert sorted(site.wait_for_leader()) == sorted(workers)
 
@@ -107,7 +108,7 @@ def test_the_site_survives_reloads_kills_and_outages(tmp_path, preloads):
                 site.wait_for_leader(gone=workers)
                 client.put("site/config/greeting", "hi")
                 client.put("site/config/log_level", "WARNING")
-                wait_until(lambda: site.page(greeting="hi", log_level="WARNING"))
+                wait_until(lambda: site.page(greeting="hi", level=logging.WARNING))
             finally:
                 master.terminate()
         assert site.candidates() == []

@@ -39,7 +39,7 @@ async def url(request, tmp_path):
 
 def test_each_is_shorter_than_a_screen_except_the_complete_service():
     programs = list(EXAMPLES.glob("*.py"))
-    assert len(programs) == 11
+    assert len(programs) == 12
     longer = {one.name for one in programs if len(one.read_text().splitlines()) > SCREEN}
     assert longer == {"fastapi_cluster.py"}
 
