@@ -26,6 +26,7 @@ ADAPTERS = {
     "asyncio": "trioetcd/process/asyncio_internals.py",
     "trio": "trioetcd/process/trio_internals.py",
     "h2": "wire/http2/h2_adapter.py",
+    "hpack": "wire/http2/hpack_tables.py",
     "protobuf": "wire/pb/pool.py",
     "pyOpenSSL": "wire/tls/pyopenssl_adapter.py",
     "torch": "trioetcd/compat/torchrun/handler.py",

@@ -40,7 +40,7 @@ INTERNAL = {
     "tests/client/bridge/test_proxy_decorators.py": "lists the methods with a private decorator",
     "tests/client/contract/test_planted.py": "edits the source",
     "tests/client/lifecycle/test_fork_guard.py::test_a_child_can_log_to_the_file_that_the_client_"
-    "was_writing[debug]": "waits for a log line of hpack, which the client does not use",
+    "was_writing[debug]": "waits for a log line of hpack, which the client no longer causes",
     "tests/client/lifecycle/test_imports.py::test_the_parser_of": "expects a module to be put off",
     "tests/client/lifecycle/test_planted.py": "edits the source",
     "tests/client/recipes/queue/exploration": "drives the queue's private state machine",

@@ -7,9 +7,9 @@ table does not change, the same bytes mean the same headers, and `HeaderDecoder`
 The server's encoder never changes the peer's table, so responses can be built from constants and
 sent in any order.  The client's encoder uses the table, so that its blocks are short and repeat.
 
-The hpack library is not used, because it logs every field and block at the level DEBUG, including
-the tokens of users.  It also takes about five times as long to decode the headers of Go's clients
-(nine fields, of which the timeout is new with every call).
+The loops over the fields are our own, because hpack's log every field and block at the level DEBUG,
+including the tokens of users.  They also take about five times as long to decode the headers of
+Go's clients (nine fields, of which the timeout is new with every call).
 Source: RFC 7541.
 """
 
@@ -18,16 +18,20 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable
 from typing import Any, Generic, TypeVar
 
+from hpack import HPACKError
+
 from trioetcd.wire.http2.frames import Code, ConnectionFault
 from trioetcd.wire.http2.hpack_tables import (
     FIELD_BYTES,
+    SHORT_BYTES,
     STATIC,
     Field,
     FieldTable,
     encode_integer,
     encode_string,
+    expand,
+    expand_short,
 )
-from trioetcd.wire.http2.huffman import SHORT_BYTES, BadCode, expand, expand_short
 
 Headers = tuple[tuple[bytes, bytes], ...]
 
@@ -79,7 +83,7 @@ class BlockDecoder:
         """
         try:
             return self._decode(block)
-        except (IndexError, BadCode) as error:
+        except (IndexError, HPACKError) as error:
             raise BadBlock(str(error)) from error
 
     def _decode(self, block: bytes) -> Headers:

@@ -1,76 +1,22 @@
-"""HPACK's static and dynamic tables of header fields, and its integers.
+"""HPACK's static and dynamic tables of header fields, its integers, and its Huffman code.
 
-Source: RFC 7541 §2.3, §4, §5.1, appendix A.
+hpack's public encoder and decoder log every field, including tokens.  So we use the parts below
+them, which log nothing, but which hpack does not document.
+Source: RFC 7541 §2.3, §4, §5, appendices A and B.
 """
 
 from __future__ import annotations
 
+from functools import lru_cache
+
+from hpack.huffman_table import decode_huffman
+from hpack.table import HeaderTable
+
 Field = tuple[bytes, bytes]
 
 FIELD_BYTES = 32  # that a field counts in addition to name and value, RFC 7541 §4.1
-STATIC: tuple[Field, ...] = (
-    (b":authority", b""),
-    (b":method", b"GET"),
-    (b":method", b"POST"),
-    (b":path", b"/"),
-    (b":path", b"/index.html"),
-    (b":scheme", b"http"),
-    (b":scheme", b"https"),
-    (b":status", b"200"),
-    (b":status", b"204"),
-    (b":status", b"206"),
-    (b":status", b"304"),
-    (b":status", b"400"),
-    (b":status", b"404"),
-    (b":status", b"500"),
-    (b"accept-charset", b""),
-    (b"accept-encoding", b"gzip, deflate"),
-    (b"accept-language", b""),
-    (b"accept-ranges", b""),
-    (b"accept", b""),
-    (b"access-control-allow-origin", b""),
-    (b"age", b""),
-    (b"allow", b""),
-    (b"authorization", b""),
-    (b"cache-control", b""),
-    (b"content-disposition", b""),
-    (b"content-encoding", b""),
-    (b"content-language", b""),
-    (b"content-length", b""),
-    (b"content-location", b""),
-    (b"content-range", b""),
-    (b"content-type", b""),
-    (b"cookie", b""),
-    (b"date", b""),
-    (b"etag", b""),
-    (b"expect", b""),
-    (b"expires", b""),
-    (b"from", b""),
-    (b"host", b""),
-    (b"if-match", b""),
-    (b"if-modified-since", b""),
-    (b"if-none-match", b""),
-    (b"if-range", b""),
-    (b"if-unmodified-since", b""),
-    (b"last-modified", b""),
-    (b"link", b""),
-    (b"location", b""),
-    (b"max-forwards", b""),
-    (b"proxy-authenticate", b""),
-    (b"proxy-authorization", b""),
-    (b"range", b""),
-    (b"referer", b""),
-    (b"refresh", b""),
-    (b"retry-after", b""),
-    (b"server", b""),
-    (b"set-cookie", b""),
-    (b"strict-transport-security", b""),
-    (b"transfer-encoding", b""),
-    (b"user-agent", b""),
-    (b"vary", b""),
-    (b"via", b""),
-    (b"www-authenticate", b""),
-)
+SHORT_BYTES = 64  # of a Huffman string whose result is cached
+STATIC: tuple[Field, ...] = HeaderTable.STATIC_TABLE
 _STATIC_FIELDS = len(STATIC)
 _STATIC_SIZES = tuple(len(name) + len(value) + FIELD_BYTES for name, value in STATIC)
 
@@ -124,3 +70,8 @@ def encode_integer(number: int, maximum: int, flags: int = 0) -> bytes:
 def encode_string(text: bytes) -> bytes:
     """Encode a string without the Huffman code, which would be slow on both sides."""
     return encode_integer(len(text), 0x7F) + text
+
+
+# Both decode a string in the Huffman code, and raise HPACKError.
+expand = decode_huffman
+expand_short = lru_cache(maxsize=4096)(expand)
