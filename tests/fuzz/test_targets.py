@@ -74,6 +74,7 @@ def test_the_same_seed_gives_the_same_inputs(tmp_path: Path):
 
 
 @pytest.mark.slow
+@pytest.mark.core(1)
 @pytest.mark.parametrize("name", BUGS)
 def test_the_fuzzer_finds_a_planted_bug(name: str, tmp_path: Path):
     run = python("-m", "tests.fuzz.planted", name, tmp_path)

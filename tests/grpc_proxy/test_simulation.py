@@ -87,6 +87,7 @@ def test_the_bug_still_applies_to_the_source(bug: str):
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)  # if the bug is missed, all seeds run
+@pytest.mark.core(3)
 @pytest.mark.parametrize("bug", BUGS)
 def test_the_bug_is_noticed_as_the_violation_that_it_is(bug: str, monkeypatch):
     guarantee, function, *_ = BUGS[bug]

@@ -11,7 +11,7 @@ from tests.client.contract.sweep import BOTH, CANCEL, LOSS, outcomes
 from trioetcd.client.bridge.block_state import BlockState
 from trioetcd.client.bridge.guest import Answer
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.core]
 
 ALWAYS_NONE = property(lambda _: None, lambda *_: None)
 

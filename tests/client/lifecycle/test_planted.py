@@ -141,6 +141,7 @@ def package(tmp_path_factory):
 
 
 @pytest.mark.realtime
+@pytest.mark.core(3)
 @pytest.mark.parametrize("name", BUGS)
 def test_the_bug_is_noticed(name, package, server, monkeypatch):
     bug = BUGS[name]
