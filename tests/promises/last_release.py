@@ -33,7 +33,12 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 RENAMED: dict[str, str] = {}
 # Setups that depend on chance or on a corrected fault, as replacements of text.  They must
 # leave the assertions as they are.
-STEADIED: dict[str, str] = {}
+STEADIED = {
+    # etcd saves a snapshot only after every second entry.
+    'etcdctl_2(server, "set", "old", "x")': (
+        'etcdctl_2(server, "set", "old", "x"); server.etcdctl("put", "a", "0")'
+    ),
+}
 # Tests of internals, by the beginning of their IDs.
 INTERNAL = {
     "tests/cli/ctl/doctor/advice/test_coverage.py": "compares the source with the tests",
@@ -53,7 +58,10 @@ CORRECTED: dict[str, list[str]] = {
 }
 EXPLAINED = [*INTERNAL, *chain(*CORRECTED.values())]
 # Tests that may be skipped, by the beginning of their IDs.  Any other skip is a failure.
-MAY_SKIP: list[str] = []
+MAY_SKIP = [  # both need etcd 3.6 in TRIOETCD_EXTRA_ETCD
+    "tests/cli/test_grpc_proxy.py::test_flags_and_defaults_are_etcds",
+    "tests/cli/util/test_in_place_move.py::test_a_member_of_3_6_or_later_moves_from_a_snapshot",
+]
 if sys.version_info >= (3, 14):  # trio-asyncio cannot be imported there
     MAY_SKIP += [
         "tests/client/bridge/test_aio.py",
