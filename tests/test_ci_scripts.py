@@ -204,9 +204,9 @@ def test_a_part_that_exceeds_its_time_limit_fails_and_leaves_no_process(reposito
 
 
 COLLECTS = """
-import sys, pytest
+import shlex, sys, pytest
 for arguments in sys.argv[1:]:
-    assert pytest.main([*arguments.split(), "--collect-only", "-n0"]) == 0
+    assert pytest.main([*shlex.split(arguments), "--collect-only", "-n0"]) == 0
 """
 
 
@@ -221,7 +221,7 @@ def test_each_real_case_is_in_exactly_one_part_of_the_sweep(repository):
 
     printed = repository.run("scripts/sweep.sh")
     parts = re.findall(r"python -m pytest (.* --part=.*) --missed-deadlines", printed)
-    assert cases("1", "-q", *parts) == cases("2", "-q --markexpr=")
+    assert cases("1", "-q", *parts) == cases("2", "-q -m ''")
 
 
 def test_the_files_that_pytest_does_not_collect_by_itself_are_in_a_part():
