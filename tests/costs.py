@@ -22,7 +22,7 @@ EXPENSIVE_SECONDS = 1
 NOISE = 1.5  # a measurement within this factor of an entry leaves the entry as it is
 HEADER = """\
 # The wall seconds of each expensive case, written by `python -m tests.costs`.
-# A ~ marks an estimate from other cases of the same test, which the first measurement replaces.
+# A ~ marks an estimate from similar cases, which the first measurement replaces.
 """
 
 

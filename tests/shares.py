@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Container
 from math import ceil
 
-SHARE_SECONDS = 600  # of the cases that take turns, in one run of CI
-CHANGED_SECONDS = 450  # of those, at most, for changed files, so that no other case waits for ever
+SHARE_SECONDS = 480  # of the cases that take turns, in one run of CI
+CHANGED_SECONDS = 360  # of those, at most, for changed files, so that no other case waits for ever
 
 
 def deal(seconds: dict[str, int], count: int) -> list[list[str]]:
@@ -26,7 +26,8 @@ def share(number: int, seconds: dict[str, int], changed: Container[str]) -> set[
     """Return the cases whose turn it is. Consecutive numbers go through all cases, and repeat.
 
     The `changed` cases come first: if they fit into CHANGED_SECONDS, every share has all of them.
-    Otherwise they take turns among themselves. The other cases get the remaining time.
+    Otherwise they take turns among themselves. The other cases get the remaining time. A case that
+    is longer than its time makes its own share longer.
     """
     first = {case: cost for case, cost in seconds.items() if case in changed}
     others = {case: cost for case, cost in seconds.items() if case not in changed}
