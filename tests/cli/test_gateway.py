@@ -22,6 +22,7 @@ from trioetcd.cli.pflag import parse_flags
 from trioetcd.cli.proxies import gateway as command
 from trioetcd.cli.proxies import startup
 from trioetcd.cli.proxies.tcp_proxy import Proxy, Remote
+from trioetcd.wire.errors import BadURL
 from trioetcd.wire.net.dns import ServiceTarget
 from trioetcd.wire.net.network import Address, NetworkError, RealNetwork
 from trioetcd.wire.support.log import NullLog
@@ -153,3 +154,12 @@ def test_etcdctl_writes_through_a_gateway_process(tmp_path):
                 process.terminate()
         assert process.returncode == 0
         assert server.etcdctl("get", "a").stdout == "a\n1\n"
+
+
+@pytest.mark.parametrize(
+    "url", ["root:secret@host", "http://root:secret@host:port", "ftp://a:secret@h:1"]
+)
+def test_the_error_for_a_malformed_endpoint_hides_its_password(url):
+    with pytest.raises(BadURL) as refused:
+        startup.address_of(url)
+    assert "secret" not in str(refused.value)

@@ -17,6 +17,7 @@ from trioetcd.cli.pflag import BadFlags, Flags, HelpAsked, Parsed, parse_flags, 
 from trioetcd.cli.proxies.tcp_proxy import CONNECT_SECONDS, Remote
 from trioetcd.cli.serve.process import ProcessClock
 from trioetcd.cli.standard_streams import say
+from trioetcd.client.transport.urls import without_password
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.net.network import (
     WILDCARDS,
@@ -103,7 +104,7 @@ async def _validation_error(address: Address, tls: ClientTLS, domain: str, netwo
 
 def address_of(text: str, *, secure: bool = False) -> Address:
     """Parse `host:port` or a URL.  Raises BadURL."""
-    return parse_url(endpoint_url(text, secure=secure))
+    return parse_url(endpoint_url(without_password(text), secure=secure))  # errors show the URL
 
 
 async def refuse_loop(listening: Address, remotes: Sequence[Remote], name: str) -> None:
