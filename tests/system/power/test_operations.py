@@ -183,11 +183,12 @@ async def test_a_migration(drive, writeback, target, has_wal_dir):
 @pytest.mark.parametrize("work", ["bootstrap", "defragmentation", "rebuild", "spare", "force"])
 async def test_the_work_of_a_member(drive, writeback, work, monkeypatch):
     settings, database = settings_on(drive), drive.path / "data/member/snap/db.lmdb"
-    if work != "bootstrap":
-        await fill(settings)
-    if work == "spare":
+    if work == "spare":  # without a snapshot, the member would just apply its log again
+        await fill(replace(settings, retention=Retention(snapshot_count=2)))
         database.unlink()
         monkeypatch.setattr(spare_database, "_can_replay", lambda *_: False)
+    elif work != "bootstrap":
+        await fill(settings)
     if work == "rebuild":
         database.write_bytes(b"junk")
     with images_of_steps(drive, writeback, drive.path) as images:
