@@ -568,8 +568,8 @@ class Client:
         again a second later.  It never does so while the function is still running.
 
         `is_lost` also becomes true when you stop the job or close the client, which asks the
-        function to return.  The process leads until it has returned.  A client that closes waits
-        `grace` seconds for that, and then treats the function as `run_on_schedule` does.
+        function to return.  The process leads until it has returned.  After `grace` seconds, the
+        function is treated as that of `run_on_schedule` is when its client closes.
 
         Raises:
             ValueError: `ttl` or `grace` is invalid.

@@ -138,7 +138,9 @@ class ThreadCaller(JobCaller):
         if trio.current_time() >= deadline:
             return TimeoutError("the job has exceeded its time limit")
         if self._work.is_cut_off or lease is None:
-            return RuntimeError("the job was cut off, because its client is closed")
+            return RuntimeError(
+                "the job was cut off, because it was stopped or its client is closed"
+            )
         return LeaseLost(lease.id, "the job's claim is gone")
 
     def close(self) -> None:

@@ -83,7 +83,7 @@ async def test_a_stop_asks_the_function_to_return_and_ends_a_campaign(autojump_c
     async with open_node() as node, node.client() as a, node.client() as b, node.client() as c:
         jobs = []
         for client, terms in ((a, first), (b, second), (c, third)):
-            jobs.append(client.run_as_leader("x", terms.lead))
+            jobs.append(client.run_as_leader("x", terms.lead, grace=30))
             await trio.sleep(1)
         for job in jobs[:2]:
             job.stop()
@@ -95,6 +95,17 @@ async def test_a_stop_asks_the_function_to_return_and_ends_a_campaign(autojump_c
         assert [job.is_running for job in jobs] == [False, False, True]
         assert await a.count("x/") == 1
     assert not [one for one in caplog.records if one.name == "trioetcd.client"]
+
+
+async def test_a_function_that_ignores_a_stop_is_cancelled_after_grace(autojump_clock):
+    async with open_node() as node, node.client() as client:
+        job = client.run_as_leader("x", trio.sleep_forever, grace=3)
+        await trio.sleep(1)
+        job.stop()
+        await trio.sleep(2.9)
+        assert await client.count("x/") == 1
+        await trio.sleep(0.2)
+        assert await client.leases() == []
 
 
 async def test_a_function_that_ignores_the_close_is_cancelled_after_grace(autojump_clock, caplog):

@@ -54,7 +54,7 @@ class _Candidate:
 
     async def run(self) -> None:
         async with background_tasks() as nursery:
-            nursery.start_soon(self._end_campaign_at_stop, nursery.cancel_scope)
+            nursery.start_soon(self._end_at_stop, nursery.cancel_scope)
             while not self._work.is_stopping:
                 try:
                     await self._serve_term()
@@ -66,10 +66,12 @@ class _Candidate:
                 with self._work.until_stopped():
                     await trio.sleep(PAUSE_SECONDS)
 
-    async def _end_campaign_at_stop(self, everything: trio.CancelScope) -> None:
+    async def _end_at_stop(self, everything: trio.CancelScope) -> None:
         """`until_stopped` cannot do this, since a term's block outlasts the wait for it."""
         await self._work.stopping.wait()
-        if not self._is_leading:
+        if self._is_leading:
+            self._work.shut_down()  # unlike a worker's, its function may never end by itself
+        else:
             everything.cancel()
 
     async def _serve_term(self) -> None:
