@@ -17,5 +17,6 @@ async def page(scene: Scene):
         else:
             opened = await browser.open(scene.address)
             scene.session = opened.session
+            await opened.until("document.querySelector('main h1')")  # before a test navigates
         yield opened
         assert opened.complaints == []

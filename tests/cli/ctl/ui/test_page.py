@@ -74,8 +74,10 @@ async def place(request: pytest.FixtureRequest, scene: Scene):
 Place = tuple[str, Client]
 
 
-async def test_the_token_leaves_the_address(page: Page):
-    await page.until("document.querySelector('main h1')")
+async def test_the_token_leaves_the_address(page: Page, scene: Scene):
+    await page.run("window.isOld = true")  # another test may have left the page anywhere
+    await page.go(scene.address)
+    await page.until("!window.isOld && document.querySelector('main h1')")
     assert await page.run("location.pathname + location.search") == "/"
     assert await page.run("document.cookie") == ""
     await page.until("document.querySelectorAll('.cluster .charts').length == 2")  # side by side
