@@ -36,6 +36,7 @@ from tests.free_port import free_port  # noqa: E402
 TOOLS = ("twine>=6.1,<8", "readme_renderer[md]>=44,<50")
 SECONDS = 600.0  # for one command
 NEEDED = ("trioetcd/py.typed", "trioetcd/cli/ctl/ui/static/index.html")
+_NOT_FOR_USERS = re.compile(r"(tests|scripts|examples|(trioetcd/)?docs/internals)/")
 PROGRAM = """
 import sys, trioetcd
 with trioetcd.blocking.open_client(*sys.argv[1:]) as client, client.lock("release"):
@@ -164,7 +165,7 @@ def check_contents(package: Path, version: str, tools: Path) -> None:
     for name in NEEDED:
         require(name in names, f"{package.name} lacks {name}")
     require(any(name.endswith("LICENSE") for name in names), f"{package.name} lacks the licence")
-    extra = [name for name in names if re.match(r"(tests|scripts|docs|examples)/", name)]
+    extra = list(filter(_NOT_FOR_USERS.match, names))
     require(not extra, f"{package.name} has files that are not for users: {extra}")
     fields = message_from_string(metadata)
     require(fields["Version"] == version, f"{package.name} has the version {fields['Version']}")
@@ -198,6 +199,7 @@ def check_installation(package: Path, version: str, tools: Path) -> None:
         python, trioetcd = home / "venv/bin/python", home / "venv/bin/trioetcd"
         run(home, tools / "uv", "pip", "install", "-q", "-p", python, package)
         require(version in run(home, trioetcd, "util", "version"), "wire/version.py is outdated")
+        require(run(home, trioetcd, "manual", "recovery").startswith("# "), "the manual is missing")
         with cluster(home, trioetcd) as urls:
             ctl = (trioetcd, "ctl", "--endpoints", urls[0], "--dial-timeout=60s")
             run(home, *ctl, "--command-timeout=60s", "put", "greeting", "hello")

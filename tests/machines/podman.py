@@ -11,7 +11,10 @@ from tests.machines.machine import Machine
 from tests.machines.processes import report
 
 REPOSITORY = "localhost/trioetcd"
-INPUTS = ("pyproject.toml", "trioetcd", "actors", "wire", "deploy/Containerfile", "deploy/*.py")
+INPUTS = (
+    *("pyproject.toml", "trioetcd", "actors", "wire", "docs"),
+    *("deploy/Containerfile", "deploy/*.py"),
+)
 STORAGE = """
 [storage]
 driver = "overlay"
