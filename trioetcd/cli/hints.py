@@ -14,7 +14,7 @@ from trioetcd.cli import ETCD_NAMES
 Path = tuple[str, ...]  # the words after `trioetcd`, such as ("ctl", "member", "add")
 QUESTION = "Did you mean this?"
 MAX_HINTS = 6
-PLAIN_COMMANDS = ("serve", "gateway", "grpc-proxy", "ctl", "util", "version", "help")
+PLAIN_COMMANDS = ("serve", "gateway", "grpc-proxy", "ctl", "util", "manual", "version", "help")
 # Words that people know from other tools, and the words that commands have for the same thing.
 _SYNONYMS = {
     ("del", "delete", "remove", "rm"): ("del", "delete", "remove", "revoke", "discard"),
@@ -25,6 +25,7 @@ _SYNONYMS = {
     ("etcd", "run", "server", "start"): ("serve",),
     ("etcdctl",): ("ctl",),
     ("etcdutl",): ("util",),
+    ("doc", "docs", "documentation"): ("manual",),
     ("password",): ("passwd",),
     ("backup",): ("save",),
 }

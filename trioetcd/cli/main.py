@@ -1,4 +1,4 @@
-"""`trioetcd COMMAND`: runs serve, gateway, grpc-proxy, ctl or util.
+"""`trioetcd COMMAND`: runs serve, gateway, grpc-proxy, ctl, util or manual.
 
 Under the names `etcd`, `etcdctl` and `etcdutl` the program acts like those programs.
 Only the program that is asked for is imported, so the others do not delay its start.
@@ -31,11 +31,12 @@ Commands:
   grpc-proxy  forward calls to a cluster and share watches, like `etcd grpc-proxy`
   ctl         query or change a cluster: etcdctl's commands and flags
   util        work on files: snapshots, data directories, logs, certificates
+  manual      list, show or search the pages of the manual
   version     show the version
   help        show this help, or that of a command
 """
 PROXIES = ("gateway", "grpc-proxy")
-PROGRAMS = ("serve", *PROXIES, "ctl", "util")
+PROGRAMS = ("serve", *PROXIES, "ctl", "util", "manual")
 MISUSED = FAILED = 1  # exit status, as in cobra
 
 # For PyPy's compiler.  It counts how often code runs, and lowers the counts with each collection of

@@ -28,6 +28,7 @@ PROGRAMS = {
     "grpc-proxy": "Forwards calls to members, and shares watches",
     "ctl": "Queries a cluster, or changes it",
     "util": "Works on files, without a server",
+    "manual": "Lists, shows or searches the pages of the manual",
     "version": "Shows the version",
     "help": "Lists the commands",
 }

@@ -1,0 +1,205 @@
+"""`trioetcd manual` lists, shows and searches the users' pages."""
+
+from __future__ import annotations
+
+import os
+import pty
+import re
+import shlex
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from tests.architecture.source import ROOT
+from trioetcd.cli.main import main
+from trioetcd.cli.manual import pages
+from trioetcd.cli.manual.layout import for_terminal
+from trioetcd.cli.manual.pages import Manual, marked_lines
+
+DOCS = ROOT / "docs"
+MANUAL = Manual(DOCS)
+
+
+@pytest.fixture
+def manual(capsys):
+    """Runs the command, which must succeed, and returns its output."""
+
+    def run(*words: str) -> str:
+        assert main(["manual", *words]) == 0
+        output, errors = capsys.readouterr()
+        assert errors == ""
+        return output
+
+    return run
+
+
+@pytest.mark.slow
+def test_the_list_leads_to_every_page_for_users_and_to_no_other(manual):
+    names = re.findall(r"^  (\S+)", manual(), re.MULTILINE)
+    files = {*DOCS.rglob("*.md"), DOCS / "reference/etcd.yaml"} - {*DOCS.glob("internals/*")}
+    assert sorted(map(manual, names)) == sorted(file.read_text("utf-8") for file in files)
+
+
+@pytest.mark.parametrize(
+    ("word", "path"),
+    [
+        ("recovery", "operate/recovery.md"),
+        ("Recovery", "operate/recovery.md"),
+        ("docs/operate/recovery.md", "operate/recovery.md"),
+        ("docs\\operate\\recovery.md", "operate/recovery.md"),
+        ("../operate/recovery.md", "operate/recovery.md"),
+        ("ctl", "ctl.md"),
+        ("reference/ctl", "reference/ctl.md"),
+        ("proxies", "operate/proxies.md"),
+        ("testing", "testing.md"),
+        ("docs/README.md", "README.md"),
+    ],
+)
+def test_a_page_has_a_name_and_a_path(manual, word, path):
+    assert manual(word) == (DOCS / path).read_text("utf-8")
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        'recovery "The majority is lost"',
+        "recovery the majority is lost",
+        "recovery the-majority-is-lost",
+        "recovery.md#the-majority-is-lost",
+        r"recovery \"The majority is lost\"",  # from a log in JSON
+        "docs/operate/recovery.md, The majority is lost",  # from an earlier release
+    ],
+)
+def test_a_section_comes_with_its_subsections_and_its_code(manual, words):
+    shown = manual(*shlex.split(words))
+    page = (DOCS / "operate/recovery.md").read_text("utf-8")
+    section = page[page.index("## The majority is lost") : page.index("## Salvage a member")]
+    assert shown == f"{section}This is a section of `trioetcd manual recovery`.\n"
+
+
+@pytest.mark.parametrize(
+    ("words", "best"),
+    [
+        ("lost ROOT password", 'security "A lost root password"'),
+        ("database space exceeded", None),
+        ("backup bucket", 'backup "Back up to a bucket"'),
+        ("--bump-revision", None),
+        ("[", None),
+    ],
+)
+@pytest.mark.quick(1)
+def test_other_words_find_sections_that_contain_them(manual, words, best):
+    found = re.findall(r"^trioetcd manual (.*)", manual(*words.split()), re.MULTILINE)
+    assert found
+    assert best in (None, found[0])
+    for command in found[:3]:
+        text = f"{command} {manual(*shlex.split(command))}".lower()
+        assert all(word in text for word in words.lower().split())
+
+
+@pytest.mark.parametrize("word", ["recovry", "internals/startup", "../pyproject.toml.x", "/etc/x"])
+@pytest.mark.quick(1)
+def test_words_that_match_nothing_lead_to_the_list(capsys, word):
+    assert main(["manual", word]) == 1
+    output, errors = capsys.readouterr()
+    assert output == ""
+    assert "list the pages with `trioetcd manual`" in errors
+    assert ("\ttrioetcd manual recovery\n" in errors) == (word == "recovry")
+
+
+def test_an_installation_without_the_pages_says_so(capsys, monkeypatch, tmp_path):
+    monkeypatch.setattr(pages, "_PACKAGE", tmp_path / "trioetcd")
+    assert main(["manual"]) == 1
+    assert "this installation has no manual" in capsys.readouterr().err
+
+
+def test_the_layout_wraps_prose_and_turns_links_into_commands(tmp_path):
+    (tmp_path / "b.md").write_text("# B\n\n## Step one\n")
+    text = """# A
+
+1. Read [this](b.md#step-one) and
+   [that](../LICENSE), but not `x[0](y)`.
+
+   ```sh fails
+   # a comment that is much longer than the terminal is wide
+   ```
+
+| Message | Cause |
+|---|---|
+| `a \\| b` | See [B](b.md). |
+"""
+    (tmp_path / "a.md").write_text(text)
+    manual = Manual(tmp_path)
+    assert for_terminal(text, manual.by_name["a"], manual, 46).splitlines() == [
+        "# A",
+        "",
+        "1. Read this (`trioetcd manual b step-one`)",
+        "   and that (LICENSE in trioetcd's",
+        "   repository), but not `x[0](y)`.",
+        "",
+        "   ```sh",
+        "   # a comment that is much longer than the terminal is wide",
+        "   ```",
+        "",
+        "- Message: `a | b`",
+        "  Cause: See B (`trioetcd manual b`).",
+    ]
+
+
+@pytest.mark.slow
+def test_the_layout_of_each_page_keeps_its_code_and_its_words():
+    for page in (one for one in MANUAL.by_path.values() if one.is_markdown):
+        text = page.section(page.sections()[0].title)
+        shown = for_terminal(text, page, MANUAL, 79)
+        lines, words = set(shown.splitlines()), set(re.findall(r"\w+", shown))
+        for line, is_code in marked_lines(text):
+            if is_code:
+                assert line in lines or "```" in line, page.path
+            else:
+                prose = re.sub(r"\]\([^()\s]+\)", "]", line)
+                assert set(re.findall(r"\w+", prose)) <= words, (page.path, line)
+        assert ".md#" not in shown, page.path
+
+
+def on_terminal(pager: str, *words: str) -> str:
+    ours, theirs = pty.openpty()
+    command = [sys.executable, "-m", "trioetcd", "manual", *words]
+    with subprocess.Popen(command, stdout=theirs, env=os.environ | {"PAGER": pager}) as process:
+        os.close(theirs)
+        shown = b""
+        with open(ours, "rb", buffering=0) as terminal, suppress(OSError):  # EIO at its end
+            while data := terminal.read(65536):
+                shown += data
+    assert process.returncode == 0
+    return shown.decode()
+
+
+@pytest.mark.slow
+def test_a_terminal_gets_the_page_through_the_pager():
+    lines = on_terminal("sed 's/^/paged /'", "recovery").splitlines()
+    assert lines[0] == "paged # Recover from lost or damaged data"
+    assert all(line.startswith("paged ") for line in lines)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("pager", ["", "no-such-pager"])
+def test_without_a_working_pager_the_page_is_printed(pager):
+    assert on_terminal(pager, "recovery").count("## The majority is lost") == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("pager", ["head -1", "read line; kill -INT $PPID; echo $line"])
+def test_a_pager_may_exit_early_and_gets_interrupts_alone(pager):
+    assert on_terminal(pager, "trioetcd.client").count("\n") == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("words", [[], ["recovery"], ["quorum", "lost"], ["xyzzy"], ["--help"]])
+def test_the_command_imports_neither_trio_nor_the_server(words, tmp_path: Path):
+    command = [sys.executable, "-X", "importtime", "-m", "trioetcd", "manual", *words]
+    imports = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stderr
+    assert "trioetcd.cli.manual.pages" in imports
+    assert not re.findall(r"\| +(trio|google|trioetcd\.(?:server|client|actors))\b", imports)
