@@ -53,6 +53,8 @@ install_python() {
     rm -rf "$home/python" "$home/trioetcd.made-from"
     micromamba create -q -y -p "$home/python" --platform win-64 -c conda-forge "python=$RELEASE"
     rm -rf "${home:?}/python/lib" # Windows could not tell it from Lib
+    # `platform` works without WMI, whose queries can hang under Wine on a busy machine.
+    rm "$home/python/DLLs/_wmi.pyd"
     "$root/.venv/bin/uv" pip install -q --python "$root/.venv" --target "$packages" --link-mode copy \
         --python-platform windows --python-version $RELEASE --only-binary :all: \
         -r "$root/pyproject.toml" --extra s3 --extra tracing -c <(cat "$LOCK") "${TOOLS[@]}"
