@@ -20,10 +20,10 @@ Usage:
   trioetcd manual [PAGE [SECTION] | WORDS...]
 
 Examples:
-  trioetcd manual                                  list the pages
-  trioetcd manual recovery                         show a page
-  trioetcd manual recovery "The majority is lost"  show one of its sections
-  trioetcd manual database space exceeded          search for any other words
+  trioetcd manual                           list the pages
+  trioetcd manual recovery                  show a page
+  trioetcd manual recovery "A damaged log"  show one of its sections
+  trioetcd manual database space exceeded   search for any other words
 
 On a terminal, the text goes through $PAGER, less or more. Elsewhere, a page is plain Markdown.
 """
