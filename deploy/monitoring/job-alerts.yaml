@@ -14,6 +14,7 @@ groups:
         annotations:
           summary: "an item of the queue {{ $labels.prefix }}{{ $labels.queue }} has waited for more than 15 minutes"
           remedy: "trioetcd ctl queue list shows whether items are running; start, restart or add workers"
+          manual: "trioetcd manual troubleshooting 'A queue does not drain'"
 
       # The time counts from when the job was due, so the rule suits any period.
       - alert: EtcdJobNotSucceeded
@@ -25,6 +26,7 @@ groups:
         annotations:
           summary: "the job {{ $labels.prefix }}{{ $labels.schedule }} has been due for {{ $value | humanizeDuration }} without a success"
           remedy: "trioetcd ctl schedule list shows its errors; fix the cause, and start the job with trioetcd ctl schedule run"
+          manual: "trioetcd manual troubleshooting 'A scheduled job does not run'"
 
       - alert: EtcdJobMetricsMissing
         expr: up{job="etcd-jobs"} == 0 or absent(up{job="etcd-jobs"})
@@ -33,3 +35,4 @@ groups:
         annotations:
           summary: "queues and schedules are not monitored"
           remedy: "start trioetcd ctl job-metrics, or look at the errors that it prints"
+          manual: "trioetcd manual monitoring 'Queues and schedules'"

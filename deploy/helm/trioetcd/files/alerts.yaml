@@ -10,6 +10,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           remedy: "look at its log, and start it; if its data are lost, replace the member"
+          manual: "trioetcd manual troubleshooting 'A member does not start'"
 
       # A pod that stays Pending has no target, so only the other members can report it.
       - alert: EtcdMemberUnreachable
@@ -21,6 +22,7 @@ groups:
         annotations:
           summary: "no other member is connected to the member {{ $labels.Remote }}"
           remedy: "trioetcd ctl member list shows its name; check that its pod or process runs, and that its peer URL is reachable"
+          manual: "trioetcd manual troubleshooting 'Find out why a member is unreachable'"
 
       # Dead members export nothing, and service discovery may drop their targets.  Replicas and
       # other learners do not vote; a dead one is recognized by the last value that it has exported.
@@ -33,6 +35,7 @@ groups:
         annotations:
           summary: "at least half of the voters do not answer"
           remedy: "look at their logs, and start voters until more than half of them run"
+          manual: "trioetcd manual troubleshooting 'The cluster does not respond'"
 
       - alert: EtcdCorruptAlarm
         expr: max(etcd_debugging_server_alarms{job="etcd", alarm_type="CORRUPT"}) > 0
@@ -40,6 +43,7 @@ groups:
         annotations:
           summary: "members hold different data, and the cluster refuses requests"
           remedy: "keep the data of all members; trioetcd ctl doctor compares them"
+          manual: "trioetcd manual recovery 'Members with different data'"
 
       # Only the leader reports, so the range bridges an election.
       - alert: EtcdDifferentData
@@ -48,6 +52,7 @@ groups:
         annotations:
           summary: "members hold different data, and keep serving clients"
           remedy: "stop the writers, and save a snapshot of every member before you replace any; trioetcd ctl doctor shows the next steps"
+          manual: "trioetcd manual recovery 'Members with different data'"
 
       - alert: EtcdDatabaseDamaged
         expr: trioetcd_database_damaged{job="etcd"} > 0
@@ -56,6 +61,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a damaged database, and has not received a copy from a peer yet"
           remedy: "its log says why no member sends one; keep its data directory"
+          manual: "trioetcd manual recovery 'A damaged database'"
 
       # No increase(): a repair at startup is over before the first scrape.
       - alert: EtcdDatabaseRepaired
@@ -64,6 +70,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has repaired a damaged database since it started"
           remedy: "check its disk and its memory, then restart it"
+          manual: "trioetcd manual recovery 'A damaged database'"
 
       - alert: EtcdLogIncomplete
         expr: trioetcd_log_incomplete{job="etcd"} > 0
@@ -72,6 +79,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has lost log entries, and has not recovered them from a leader yet"
           remedy: "start all other members; its /health says for which it waits"
+          manual: "trioetcd manual recovery 'A damaged log'"
 
       - alert: EtcdTwoHistories
         expr: max(trioetcd_foreign_member{job="etcd"}) > 0
@@ -79,6 +87,7 @@ groups:
         annotations:
           summary: "members were bootstrapped or restored separately, and reject each other"
           remedy: "keep the data of all members; trioetcd ctl doctor shows their origins"
+          manual: "trioetcd manual copies 'Two histories'"
 
       # Two histories refuse each other, so a side without a leader is no witness against the other.
       - alert: EtcdRefusedPeer
@@ -92,6 +101,7 @@ groups:
         annotations:
           summary: "members refuse the machine at {{ $labels.urls }}, which runs with old or copied data"
           remedy: "stop that machine if it was started by mistake; trioetcd ctl doctor says what is wrong with it"
+          manual: "trioetcd manual copies"
 
       - alert: EtcdNoSpaceAlarm
         expr: max(etcd_debugging_server_alarms{job="etcd", alarm_type="NOSPACE", server_id!="d15c"}) > 0
@@ -100,6 +110,7 @@ groups:
         annotations:
           summary: "a database has reached its quota, and writes are refused until NOSPACE is disarmed"
           remedy: "trioetcd ctl doctor says whether old revisions or live keys fill it"
+          manual: "trioetcd manual capacity 'Writes are refused'"
 
       - alert: EtcdDisksFull
         expr: max(etcd_debugging_server_alarms{job="etcd", alarm_type="NOSPACE", server_id="d15c"}) > 0
@@ -108,6 +119,7 @@ groups:
         annotations:
           summary: "too few members have disk space to form a quorum, and writes are refused"
           remedy: "free space on the disks or enlarge them; the alarm then ends by itself"
+          manual: "trioetcd manual capacity 'A disk fills up'"
 
       - alert: EtcdMemberDiskFull
         expr: trioetcd_disk_aside{job="etcd"} > 0
@@ -116,6 +128,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has stopped writing and serving, for lack of disk space"
           remedy: "free space on its disk or enlarge it; it then catches up by itself"
+          manual: "trioetcd manual capacity 'A disk fills up'"
 
       # Then not even the alarm can be raised.
       - alert: EtcdNoMajorityWrites
@@ -128,6 +141,7 @@ groups:
         annotations:
           summary: "too many voters are down or out of disk space; not even deletions work"
           remedy: "start the members that are down, or enlarge the full disks; trioetcd ctl doctor names them"
+          manual: "trioetcd manual capacity 'A disk fills up'"
 
       # The histograms of EtcdSlowLog count a sync only when it returns.
       - alert: EtcdDiskStalled
@@ -137,6 +151,7 @@ groups:
         annotations:
           summary: "a disk of {{ $labels.instance }} hangs or fails"
           remedy: "check its disk or volume, and stop no other member until it responds"
+          manual: "trioetcd manual capacity 'A slow disk'"
 
       # The others' index is from a while ago, because members are not scraped at the same moment.
       # Only logs of the same origin are compared.  etcd reports none, so a cluster with members of
@@ -166,6 +181,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} knows a leader, but does not apply what the others have applied"
           remedy: "trioetcd ctl doctor; stop no other member until it has caught up"
+          manual: "trioetcd manual troubleshooting 'The cluster is slow or overloaded'"
 
       - alert: EtcdDiskNotMeasured
         expr: trioetcd_disk_check_failed{job="etcd"} > 0
@@ -174,6 +190,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot measure its free disk space"
           remedy: "its log has the error; check that its data directory is mounted"
+          manual: "trioetcd manual capacity 'A disk fills up'"
 
       - alert: EtcdCertificateReloadFailed
         expr: trioetcd_tls_reload_failed{job="etcd"} > 0
@@ -182,6 +199,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot load {{ $labels.files }}, and would not start again"
           remedy: "do not restart it; its log has the cause; copy a certificate together with its key"
+          manual: "trioetcd manual security 'Renew certificates'"
 
       # cert-manager renews its default certificates 30 days before they expire.
       - alert: EtcdCertificateExpiresSoon
@@ -191,6 +209,7 @@ groups:
         annotations:
           summary: "{{ $labels.file }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           remedy: "renew the certificate, or replace the CA; members load new files without a restart"
+          manual: "trioetcd manual security 'Renew certificates'"
 
       - alert: EtcdCertificateExpiring
         expr: trioetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time() < 3 * 86400
@@ -199,6 +218,7 @@ groups:
         annotations:
           summary: "{{ $labels.file }} of {{ $labels.instance }} has expired, or expires within three days"
           remedy: "renew the certificate, or replace the CA; after the expiry, new connections fail"
+          manual: "trioetcd manual security 'Renew certificates'"
 
       - alert: EtcdNoLeader
         expr: etcd_server_has_leader{job="etcd"} == 0
@@ -207,6 +227,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} knows of no leader, and writes wait"
           remedy: "start members until more than half of them run and reach each other"
+          manual: "trioetcd manual troubleshooting 'The cluster does not respond'"
 
       - alert: EtcdManyLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total{job="etcd"}[15m]) >= 4
@@ -215,6 +236,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has seen {{ $value }} changes of leader in 15 minutes"
           remedy: "look at disks and network; raise the election timeout if they cannot be better"
+          manual: "trioetcd manual capacity 'A slow disk'"
 
       - alert: EtcdSlowLog
         expr: |
@@ -225,6 +247,7 @@ groups:
         annotations:
           summary: "the log of {{ $labels.instance }} takes {{ $value }} s to sync"
           remedy: "give the member a faster disk, or its log a disk of its own"
+          manual: "trioetcd manual capacity 'A slow disk'"
 
       - alert: EtcdSlowDatabase
         expr: |
@@ -235,6 +258,7 @@ groups:
         annotations:
           summary: "commits of {{ $labels.instance }} take {{ $value }} s"
           remedy: "give the member a faster disk"
+          manual: "trioetcd manual capacity 'A slow disk'"
 
       # The database of a replica does not count towards the quota.
       - alert: EtcdDatabaseNearlyFull
@@ -247,6 +271,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its quota"
           remedy: "trioetcd ctl doctor says whether old revisions or live keys fill it"
+          manual: "trioetcd manual capacity 'What fills the database'"
 
       - alert: EtcdDiskNearlyFull
         expr: |
@@ -257,6 +282,7 @@ groups:
         annotations:
           summary: "the {{ $labels.directory }} disk of {{ $labels.instance }} has room for {{ $value | humanize1024 }}B of writes"
           remedy: "free space on that disk or enlarge it; trioetcd ctl doctor"
+          manual: "trioetcd manual capacity 'A disk fills up'"
 
       - alert: EtcdNoSpaceToDefragment
         expr: |
@@ -267,6 +293,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no disk space for a defragmentation or a snapshot from the leader"
           remedy: "free space on its disk or enlarge it, until a second copy of the database fits"
+          manual: "trioetcd manual capacity 'What a member needs'"
 
       - alert: EtcdDiskFillingUp
         expr: predict_linear(trioetcd_disk_room_bytes{job="etcd"}[1h], 4 * 3600) < 0
@@ -275,6 +302,7 @@ groups:
         annotations:
           summary: "at this rate the {{ $labels.directory }} disk of {{ $labels.instance }} stops writes within four hours"
           remedy: "find what fills it; trioetcd ctl doctor"
+          manual: "trioetcd manual capacity 'A disk fills up'"
 
       - alert: EtcdDatabaseMostlyFree
         expr: |
@@ -286,6 +314,7 @@ groups:
         annotations:
           summary: "less than half of the database file of {{ $labels.instance }} is in use"
           remedy: "trioetcd ctl defrag"
+          manual: "trioetcd manual capacity 'Keep it from filling'"
 
       - alert: EtcdBackupStopped
         expr: |
@@ -301,6 +330,7 @@ groups:
             {{ with query `trioetcd_backup_lag_seconds{job="etcd"}` }}the continuous backup of
             {{ . | first | label "instance" }} is more than a minute behind{{ else }}no leader writes the continuous backup{{ end }}
           remedy: "trioetcd ctl doctor"
+          manual: "trioetcd manual backup 'Notice when it stops'"
 
       # A voter fails its own check, or has another destination or key than the leader, or has
       # listed the destination without finding the leader's archive.
@@ -322,6 +352,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not continue the backup if it became the leader"
           remedy: "trioetcd ctl doctor"
+          manual: "trioetcd manual backup 'Notice when it stops'"
 
       - alert: EtcdBackupFailing
         expr: increase(trioetcd_backup_failures_total{job="etcd"}[5m]) > 0
@@ -330,6 +361,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps failing to reach the backup's destination or to remove old files"
           remedy: "trioetcd ctl doctor"
+          manual: "trioetcd manual backup 'Notice when it stops'"
 
       - alert: EtcdSlowNetwork
         expr: |
@@ -340,6 +372,7 @@ groups:
         annotations:
           summary: "a round trip from {{ $labels.instance }} to member {{ $labels.To }} takes {{ $value }} s"
           remedy: "look at the network, or raise heartbeat interval and election timeout on all members"
+          manual: "trioetcd manual capacity 'A slow network'"
 
       - alert: EtcdFailedProposals
         expr: rate(etcd_server_proposals_failed_total{job="etcd"}[15m]) * 900 > 5
@@ -348,6 +381,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has failed {{ $value }} writes in 15 minutes"
           remedy: "trioetcd ctl doctor"
+          manual: "trioetcd manual troubleshooting 'The cluster does not respond'"
 
       - alert: EtcdLongSteps
         expr: sum by (instance) (rate(trioetcd_long_steps_total{job="etcd"}[5m])) > 1
@@ -356,6 +390,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} often blocks all its clients for more than 20 ms"
           remedy: "trioetcd ctl doctor says which work does it"
+          manual: "trioetcd manual monitoring 'Slow requests'"
 
       - alert: EtcdMoveUnfinished
         expr: trioetcd_cluster_etcd_members{job="etcd"} > 0
@@ -364,3 +399,4 @@ groups:
         annotations:
           summary: "{{ $value }} members of the cluster still run Go's etcd"
           remedy: "finish the move, or go back"
+          manual: "trioetcd manual migration"

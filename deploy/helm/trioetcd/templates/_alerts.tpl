@@ -18,4 +18,5 @@ labels: {severity: warning}
 annotations:
   summary: "{{ `{{ $value }}` }} of the {{ .pods }} pods in replicaCount have not joined the cluster"
   remedy: "kubectl describe says why a pod is Pending, or why the StatefulSet has not created it"
+  manual: "trioetcd manual kubernetes 'Change the number of members'"
 {{- end }}
