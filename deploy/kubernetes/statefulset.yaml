@@ -1,5 +1,5 @@
 # Three members without TLS, which clients in the namespace reach at http://etcd-client:2379.
-# Replace the image with yours.  Before you lower `replicas`, see docs/operate/kubernetes.md.
+# Replace the image with yours.  Before you lower `replicas`, see `trioetcd manual kubernetes`.
 apiVersion: v1
 kind: Service
 metadata:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import subprocess
 import sys
+import venv
 import zipfile
 from pathlib import Path
 
 import pytest
 
+from tests.architecture.manual_references import references
 from tests.architecture.source import PACKAGES, ROOT, module_name, sources
 
 pytestmark = pytest.mark.slow
@@ -37,3 +39,28 @@ def test_a_wheel_has_every_module(wheel: Path):
     modules = {module_name(path).replace(".", "/") for path in sources(*PACKAGES)}
     assert {m for m in modules if not names & {f"{m}.py", f"{m}/__init__.py"}} == set()
     assert "trioetcd/py.typed" in names
+
+
+def test_a_wheel_has_the_pages_for_users_and_nothing_else_of_the_manual(wheel: Path):
+    docs = ROOT / "docs"
+    pages = {*docs.rglob("*.md"), docs / "reference/etcd.yaml"} - {*docs.glob("internals/*")}
+    with zipfile.ZipFile(wheel) as archive:
+        names = [name for name in archive.namelist() if name.startswith("trioetcd/docs/")]
+        shipped = {name.removeprefix("trioetcd/"): archive.read(name) for name in names}
+    assert shipped == {page.relative_to(ROOT).as_posix(): page.read_bytes() for page in pages}
+
+
+def test_an_installed_wheel_shows_each_page_and_section_that_is_named(wheel: Path, tmp_path: Path):
+    """Without the dependencies, since the command needs none of them."""
+    venv.create(tmp_path / "venv", symlinks=True)
+    programs = tmp_path / "venv/bin"
+    install = [sys.executable, "-m", "uv", "pip", "install", "-q", "--no-deps", "--no-cache"]
+    subprocess.run([*install, "-p", programs / "python", wheel], check=True)
+    named = references()
+    assert len(named) > 25
+    for page, title in sorted(named):
+        command = [programs / "trioetcd", "manual", page, *([title] if title else [])]
+        shown = subprocess.check_output(command, cwd=tmp_path, env={}, encoding="utf-8")
+        heading = shown.partition("\n")[0]  # the result of a search begins with a command
+        assert heading.startswith("#"), (page, title)
+        assert heading.lstrip("# ") == title or not title, (page, title)

@@ -1,4 +1,4 @@
-# docs/operate/kubernetes.md explains how to use these values.
+# `trioetcd manual kubernetes` explains how to use these values.
 
 # No image is published.  Build deploy/Containerfile, and push it to your own registry.
 image:

@@ -6,7 +6,7 @@
     value, metadata = client.get("greeting")
 
 Modules, classes and parameters have python-etcd3's names, because programs use them.
-docs/reference/compat.md lists the differences.
+`trioetcd manual compat` lists the differences.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""torchrun's rendezvous backend `etcd-v3`.  docs/reference/torchrun.md is its guide.
+"""torchrun's rendezvous backend `etcd-v3`.  `trioetcd manual torchrun` shows its guide.
 
 torchrun runs one *agent* on each machine.  In a *round* of the rendezvous, the agents agree on
 their ranks, and then start their workers.  A *run* is one use of a job's id, with all its rounds.

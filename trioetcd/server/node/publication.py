@@ -31,8 +31,8 @@ NO_LEADER_YET = (
     "its peer URLs"
 )
 _OTHER_CLUSTER = (
-    "a voter belongs to another cluster, so see docs/operate/copies.md before you start further "
-    "members, or both clusters could serve"
+    "a voter belongs to another cluster, so see `trioetcd manual copies` before you start "
+    "further members, or both clusters could serve"
 )
 
 

@@ -223,8 +223,8 @@ class Twin(Refused):
             f"{self.text}, or has done so, and this data directory may lack its writes: if this is "
             "the old machine of a member that has moved, stop it; if it is the new machine, list "
             "its URL with `trioetcd ctl member update`, and then stop the old one; if it is any "
-            "other copy, stop it, and to make it a clone, see docs/operate/copies.md, "
-            "Clone a data directory",
+            "other copy, stop it, and to make it a clone, see "
+            "`trioetcd manual copies 'Clone a data directory'`",
         )
 
 

@@ -37,7 +37,7 @@ _BEFORE_A_COPY = (
 )
 _OUTGROWN = (
     "its data are an earlier copy, from before its cluster grew (see "
-    "docs/operate/copies.md, A copy from before the cluster grew)"
+    "`trioetcd manual copies 'A copy from before the cluster grew'`)"
 )
 
 

@@ -62,7 +62,7 @@
 {{- end }}
 {{- end }}
 {{- if and $foreign (not $running) }}
-{{- fail (printf "This release runs the StatefulSet %s from another chart, whose data an upgrade would leave behind. Restore a snapshot into a new release; see docs/migration.md." $foreign) }}
+{{- fail (printf "This release runs the StatefulSet %s from another chart, whose data an upgrade would leave behind. Restore a snapshot into a new release; see `trioetcd manual migration`." $foreign) }}
 {{- end }}
 
 {{- if and $running .Values.auth.enabled (not .Values.auth.alreadyEnabled) }}

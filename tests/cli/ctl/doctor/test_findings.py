@@ -49,6 +49,7 @@ def test_findings_of_other_severities_or_words_stay_apart():
     [
         ["", "trioetcd ctl reclaim", ""],
         ["stop it, and wait"],
+        ["see ", "trioetcd manual copies 'Two histories'", ", and wait"],
         ["delete some (", "trioetcd ctl del PREFIX --prefix", "), or wait"],
         ["first: ", "trioetcd util certs init", ", then: ", "trioetcd ctl defrag", "; done"],
         [
@@ -63,6 +64,7 @@ def test_the_commands_in_a_comment_are_found(pieces):
     step = shell.runnable(f"#   {''.join(pieces)}")
     assert shell.pieces(step) == [shell.runnable(piece) for piece in pieces]
     assert shell.pieces("ls; ls") == ["", "ls; ls", ""]
+    assert " trioetcd " not in step
 
 
 def test_no_new_cluster_is_advised_while_a_member_leads():

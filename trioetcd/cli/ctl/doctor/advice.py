@@ -55,7 +55,9 @@ class Shell:
     def runnable(self, step: str) -> str:
         """Return the step with the user's program, variables and flags in each of its commands."""
         ctl = f"{self.variables}{self.program} ctl{self.flags} "
-        return step.replace(f"{NAME} util ", f"{self.program} util ").replace(f"{NAME} ctl ", ctl)
+        for command in ("util", "manual"):
+            step = step.replace(f"{NAME} {command} ", f"{self.program} {command} ")
+        return step.replace(f"{NAME} ctl ", ctl)
 
     def pieces(self, step: str) -> list[str]:
         """Split a result of `runnable` into prose and commands, which the web page shows as code.
@@ -65,7 +67,8 @@ class Shell:
         """
         if not step.startswith("#"):
             return ["", step, ""]
-        starts = (*map(self.runnable, (f"{NAME} ctl ", f"{NAME} util ")), "timedatectl ")
+        ours = (f"{NAME} ctl ", f"{NAME} util ", f"{NAME} manual ")
+        starts = (*map(self.runnable, ours), "timedatectl ")
         command = f"((?:{'|'.join(map(re.escape, starts))}|{NAME} serve ){_ARGUMENTS})"
         return re.split(command, step.lstrip("# "))
 

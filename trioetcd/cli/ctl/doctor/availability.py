@@ -45,7 +45,7 @@ _START_EMPTY = (
 )
 _IF_QUORUM_IS_LOST = (
     "# if the quorum is lost for good, recover with --force-new-cluster, which can lose writes; "
-    "see docs/operate/recovery.md, The majority is lost"
+    "see trioetcd manual recovery 'The majority is lost'"
 )
 # Errors with which a member refuses clients.  Other modules report them.
 _REFUSALS = {error.text for error in (MemberDamaged, LogIncomplete, OtherHistory, MemberDiskFull)}

@@ -48,14 +48,14 @@ _KEEP_ALL_DATA = (
 )
 _SAVE_EACH = (
     "# each member may have acknowledged writes that the others lack: stop the writers, and save "
-    "a snapshot of every member; see docs/operate/recovery.md, Members with different data"
+    "a snapshot of every member; see trioetcd manual recovery 'Members with different data'"
 )
 _MERGE = "# then choose the data to keep, replace the members that differ, and add what is missing"
 _STOP_ALL = "# a new member copies the leader, so stop all members that differ before replacing one"
 _CHOOSE = (
     "# if all members respond, then choose the member whose data is right, and restore its "
     "snapshot on every member, which gives up all writes that this snapshot lacks; see "
-    "docs/operate/backup.md, Restore a snapshot"
+    "trioetcd manual backup 'Restore a snapshot'"
 )
 _VERIFY = "# first restart the other members one at a time, to verify their own checksums"
 _STOP = "# if this member still differs, stop it and move its data away; then:"
@@ -346,8 +346,8 @@ def _access(facts: ClusterFacts) -> Iterator[Finding]:
             f"any client that reaches {', '.join(is_open)} has full access",
             "neither TLS nor authentication is enabled",
             (
-                "# require certificates with --client-cert-auth; see docs/operate/install.md",
-                "# or require passwords; see docs/operate/security.md, Enable authentication",
+                "# require certificates with --client-cert-auth; see trioetcd manual install",
+                "# or require passwords; see trioetcd manual security 'Enable authentication'",
             ),
         )
 
@@ -355,7 +355,7 @@ def _access(facts: ClusterFacts) -> Iterator[Finding]:
 def _certificates(certificates: list[Certificate], now: datetime.datetime) -> Iterator[Finding]:
     for one in certificates:
         if one.deprecation:
-            fix = "# replace it; for a new CA, see docs/operate/security.md, Replace the CA"
+            fix = "# replace it; for a new CA, see trioetcd manual security 'Replace the CA'"
             yield one.finding(Severity.WARNING, "is deprecated", one.deprecation, fix)
         left = (one.ends - now).days
         if left < CERTIFICATE_DAYS:
@@ -394,7 +394,7 @@ def _replace_steps(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
         return availability.etcd_replacement(one)
     return (
         "#   start it with an empty data directory, --join and --replace; see "
-        "docs/operate/members.md, Replace a member",
+        "trioetcd manual members 'Replace a member'",
     )
 
 

@@ -91,7 +91,7 @@ def _certificates(invocation: Invocation, facts: ClusterFacts) -> list[Certifica
         found += [describe("this client", chain, _here(file))] if chain else []
     if file := tls.trusted_ca_file:
         for ca in certificates_in(read_file(RealDisk(), file)):
-            renew = "# create a new CA in time; see docs/operate/security.md, Replace the CA"
+            renew = "# create a new CA in time; see trioetcd manual security 'Replace the CA'"
             found.append(describe(f"the CA in {file}", [ca], renew, is_root=True))
     return found
 

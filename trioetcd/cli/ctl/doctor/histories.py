@@ -19,22 +19,22 @@ CHOOSE_A_HISTORY = (
     "# keep the data of every member, and remove none: the old data may exist only once",
     "# a member that is not listed here is shown if --endpoints names it",
     "# to see what a member holds, stop it and run: trioetcd util salvage DATA_DIR --output FILE",
-    "# then choose a history; see docs/operate/copies.md, Two histories",
+    "# then choose a history; see trioetcd manual copies 'Two histories'",
 )
 _WAIT = (
     "# start all other members; its log and /health name the members that it waits for",
     "# keep the data of every member until then",
 )
 _IF_LOST = (
-    "# if there are none, or they are lost: see docs/operate/recovery.md, The majority is lost"
+    "# if there are none, or they are lost: see trioetcd manual recovery 'The majority is lost'"
 )
 _BEGIN_AGAIN = (
     "# too few members have an intact log to elect a leader: keep the data of every member",
-    "# an incomplete log may still have the latest writes; see docs/operate/recovery.md, "
-    "The majority is lost",
+    "# an incomplete log may still have the latest writes; see "
+    "trioetcd manual recovery 'The majority is lost'",
 )
 _RESTORE_GIVEN_UP = (
-    "# to get them back, see docs/operate/copies.md, A copy from before the cluster grew",
+    "# to get them back, see trioetcd manual copies 'A copy from before the cluster grew'",
     "# delete the file when you no longer need it",
 )
 

@@ -33,7 +33,7 @@ _SEPARATE = (
     "# if no cluster needs that machine, stop it, and move its data directory away, which gives up "
     "the writes that only it has",
     "# otherwise correct the peer URLs in its cluster, and restart its members; "
-    "see docs/operate/copies.md",
+    "see trioetcd manual copies",
 )
 # For each rule of docs/internals/peers.md, what is wrong with the machine, and the remedy.
 _RULES = {
@@ -52,11 +52,11 @@ _RULES = {
         "# to continue with the later data and give up this member's writes:",
         _EMPTY_COPIES,
         "# if there are none, or they are lost, make that machine the survivor, whatever its "
-        "term: see docs/operate/recovery.md, The majority is lost",
+        "term: see trioetcd manual recovery 'The majority is lost'",
     ),
     "twin": (
         "runs as a second process of a member",
-        "# stop that process; to make it a clone, see docs/operate/copies.md",
+        "# stop that process; to make it a clone, see trioetcd manual copies",
         "# if the member has moved there, list it, and then stop the old machine: trioetcd ctl "
         "member update {id} --peer-urls={urls}",
     ),
@@ -65,8 +65,8 @@ _RULES = {
         _STOP,
         "# if the member has not moved, keep it running instead: trioetcd ctl member update "
         "{id} --peer-urls={urls}",
-        "# if that fails without a quorum, see docs/operate/members.md, Move a member to another "
-        "address",
+        "# if that fails without a quorum, see "
+        "trioetcd manual members 'Move a member to another address'",
     ),
     "outdated": (
         "has later data than this cluster, but no leader",

@@ -11,7 +11,7 @@ from trioetcd.wire.errors import OtherHistory
 
 BEHIND_ENTRIES, BEHIND_SECONDS = 5_000, 2.0
 _OLD_DATA = "# it serves stale data to serializable reads"
-_LAST_COPY = "# keep its data, in case the voters are lost; see docs/operate/recovery.md"
+_LAST_COPY = "# keep its data, in case the voters are lost; see trioetcd manual recovery"
 
 
 def findings(facts: ClusterFacts) -> Iterator[Finding]:

@@ -27,7 +27,7 @@ _OUTDATED = "another process was healed under the caller's name, or its disk is 
 _TWIN_REFUSED = (
     "refused a second process that runs under the ID of another member: if the member has moved "
     "there, run `trioetcd ctl member update`, and then stop its old machine; otherwise stop that "
-    "process, and to make it a clone, see docs/operate/copies.md, Clone a data directory"
+    "process, and to make it a clone, see `trioetcd manual copies 'Clone a data directory'`"
 )
 _TWIN_NEEDS_LEADER = (
     "this data directory has run as a second process of its member, and may lack that member's "

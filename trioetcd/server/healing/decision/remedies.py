@@ -15,7 +15,7 @@ if TYPE_CHECKING:  # `doctor` needs only the texts
     from trioetcd.server.healing.decision.facts import Own
 
 IF_MAJORITY_IS_LOST = (
-    "if most voters are lost for good, see docs/operate/recovery.md, The majority is lost"
+    "if most voters are lost for good, see `trioetcd manual recovery 'The majority is lost'`"
 )
 FORCE_LATEST = (
     "stop all members, restart the member with the latest data with --force-new-cluster, and let "

@@ -29,7 +29,7 @@ REMINDER_SECONDS = 300.0  # between log lines about the same differences
 REMEDY = (
     "each member may have acknowledged writes that the others lack, so stop the writers and save a "
     "snapshot of every member before you replace any; then run `trioetcd ctl doctor`, and see "
-    "docs/operate/recovery.md, Members with different data"
+    "`trioetcd manual recovery 'Members with different data'`"
 )
 
 

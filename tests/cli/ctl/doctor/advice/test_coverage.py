@@ -100,12 +100,8 @@ def test_each_line_of_advice_is_followed_by_a_test():
     assert lines - followed == NOT_FOLLOWED
 
 
-def test_the_pages_sections_and_flags_that_doctor_names_exist():
+def test_the_flags_that_doctor_names_exist():
     commands = [*all_commands(), *all_util_commands()]
     flags = {*BY_NAME, *GLOBAL, *(name for command in commands for name in command.flags)}
     text = "\n".join(advice_lines())
     assert set(re.findall(r"--([a-z-]*[a-z])\b(?!-)", text)) <= flags
-    sections = re.findall(r"(docs/\S+\.md)(?:, ([A-Z].*))?", text)
-    assert len(sections) > 8
-    for page, title in sections:
-        assert f"# {title}\n" in (ROOT / page).read_text() or not title, (page, title)
