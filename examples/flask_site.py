@@ -45,6 +45,5 @@ def refresh_front_page(leader: trioetcd.blocking.Hold) -> None:
 
 def post_worker_init(worker: object) -> None:
     """gunicorn calls it in each worker: background work stays with the process that starts it."""
-    settings.on_change(set_log_level)
-    set_log_level(settings.current)
+    settings.on_change(set_log_level, with_current=True)
     client.run_as_leader("site/leader", refresh_front_page, value=os.getpid(), ttl=TTL)

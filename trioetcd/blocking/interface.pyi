@@ -1500,6 +1500,7 @@ class Settings(Generic[T]):
         self,
         function: Callable[[T], object] | Callable[[], object],
         *,
+        with_current: bool = False,
         grace: float | timedelta = 0,
     ) -> BackgroundJob:
         """Call a function in the background with each new valid settings object.
@@ -1513,9 +1514,10 @@ class Settings(Generic[T]):
             config = client.settings("config/", Config).start()
             config.on_change(lambda new: print("the timeout is", new.timeout))
 
-        The call returns at once.  The function is not called for the current object.  Its calls
-        come one at a time and in order, and a slow function skips to the latest object.  They end
-        with the settings, or when you stop the job.  The function may leave out its parameter.
+        The call returns at once.  Only `with_current` makes the function get the current object
+        first.  Its calls come one at a time and in order, and a slow function skips to the latest
+        object.  They end with the settings, or when you stop the job.  The function may leave out
+        its parameter.
 
         Threads, exceptions, `grace` and forks are handled as by `Client.run_on_schedule`.
 

@@ -52,6 +52,20 @@ async def test_a_slow_function_skips_to_the_newest_valid_settings(autojump_clock
     assert seen == [Config(1), Config(3)]
 
 
+async def test_the_current_settings_can_come_first_and_no_later_call_overtakes_them(
+    autojump_clock, local
+):
+    seen = []
+    async with local.settings("app/", Config) as config:
+        config.on_change(slow_recorder(seen), with_current=True)
+        await trio.sleep(1)
+        await local.put("app/limit", 1)
+        await trio.sleep(1)
+        assert seen == [Config(0)]
+        await trio.sleep(30)
+    assert seen == [Config(0), Config(1)]
+
+
 async def test_merged_changes_of_a_cache_keep_the_order_of_their_revisions(autojump_clock, local):
     seen = []
     await local.put("c", "old")

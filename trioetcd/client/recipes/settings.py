@@ -107,6 +107,7 @@ class Settings(Stoppable, Generic[T]):
         self,
         function: Callable[[T], object] | Callable[[], object],
         *,
+        with_current: bool = False,
         grace: float | timedelta = 0,
     ) -> BackgroundJob:
         """Call a function in the background with each new valid settings object.
@@ -120,16 +121,17 @@ class Settings(Stoppable, Generic[T]):
             config = await client.settings("config/", Config).start()
             config.on_change(lambda new: print("the timeout is", new.timeout))
 
-        The call returns at once.  The function is not called for the current object.  Its calls
-        come one at a time and in order, and a slow function skips to the latest object.  They end
-        with the settings, or when you stop the job.  The function may leave out its parameter.
+        The call returns at once.  Only `with_current` makes the function get the current object
+        first.  Its calls come one at a time and in order, and a slow function skips to the latest
+        object.  They end with the settings, or when you stop the job.  The function may leave out
+        its parameter.
 
         Threads, exceptions, `grace` and forks are handled as by `Client.run_on_schedule`.
 
         Raises:
             trio.ClosedResourceError: the block has ended.
         """
-        return self._cache._start_job(self.changes(), function, grace)
+        return self._cache._start_job(_Reader(self, with_current), function, grace)
 
     def _parse(self) -> T:
         prefix = self._cache.prefix
@@ -155,9 +157,9 @@ class Settings(Stoppable, Generic[T]):
 class _Reader(Generic[T]):
     """The iterator of `changes`.  It has no queue, and compares `current` with its last result."""
 
-    def __init__(self, settings: Settings[T]) -> None:
+    def __init__(self, settings: Settings[T], with_current: bool = False) -> None:
         self._settings = settings
-        self._seen = settings.current
+        self._seen: object = None if with_current else settings.current
 
     def __aiter__(self) -> Self:
         return self
@@ -173,7 +175,7 @@ class _Reader(Generic[T]):
             cache._check()  # raises the error that has ended the watch, if there is one
             await cache._moved.park()  # until the cache's next update
         self._seen = settings._current
-        return self._seen
+        return settings._current
 
 
 @asynccontextmanager
