@@ -236,7 +236,7 @@ class Shown:
         rows = [
             f"| `{name}` | {self._type(name, kind)} | {self._meaning(name, lines, line)} |"
             for name, kind, line in self._assigned()
-            if name not in PARTS.get(self.kind.__name__, ())
+            if name not in PARTS.get(self.kind.__qualname__, ())
         ]
         if rows:
             yield "\n".join(["| Attribute | Type | Description |", "|---|---|---|", *rows])
@@ -272,7 +272,7 @@ class Shown:
                 yield from _set_by(one)
 
     def _members(self) -> Iterator[str]:
-        left_out = PARTS.get(self.kind.__name__, set())
+        left_out = PARTS.get(self.kind.__qualname__, set())
         sibling = SIBLINGS.get(self.name)
         if sibling:
             yield f"It also has all other methods of [`{sibling}`](#{sibling.lower()})."

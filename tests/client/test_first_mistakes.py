@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import re
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
@@ -56,8 +57,9 @@ def check_common_mistakes(client, keyword: str) -> None:
 async def check_async_block(block, statement: str) -> None:
     with advises(AttributeError, f"`async with {statement}"):
         block.put("a", "1")
-    with advises(TypeError, f"`async with {statement}"):
+    with advises(TypeError, "use `async with`"):
         await block
+    assert not inspect.isawaitable(block)
     with pytest.raises(TypeError, match="async with"), block:  # from 3.14 on, Python says so
         pass
     assert not isinstance(block, AbstractContextManager)
@@ -87,6 +89,8 @@ def test_a_blocking_block_that_is_not_entered_shows_the_statement():
         check_common_mistakes(client, "with")
         with advises(TypeError, "not a lease: use `with client.lease(…) as lease`"):
             client.put("a", "1", lease=client.lease(10))
+        with advises(TypeError, "Client.lock() got an unexpected keyword argument 'timeout'"):
+            client.lock("a", timeout=10)
 
 
 @pytest.mark.parametrize("face", [trioetcd, aio, blocking], ids=["trio", "asyncio", "blocking"])

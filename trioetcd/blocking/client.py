@@ -276,6 +276,9 @@ def _client_method(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 Client: Any = proxy_class(trio_client.Client, Opened, _client_method, blocking_doc)
+for _name, _function in inspect.getmembers(Opened, inspect.isfunction):
+    if _function.__qualname__ == f"Opened.{_name}":
+        _function.__qualname__ = f"Client.{_name}"  # for Python's errors about wrong arguments
 
 
 def open_client(*urls: str, allow_plain: bool = False, **options: Any) -> Any:

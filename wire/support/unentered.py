@@ -55,10 +55,15 @@ class Unentered:
 class AsyncUnentered(Unentered):
     """The same for Trio and asyncio, where `await` and a plain `with` are mistakes too."""
 
-    if not TYPE_CHECKING:
+    def __init_subclass__(cls, **options: Any) -> None:
+        """Python's error for `await` shows only this name.
 
-        def __await__(self) -> NoReturn:
-            raise TypeError(self._advice("cannot be awaited"))
+        With an `__await__` that raises, programs that await whatever is awaitable would fail.
+        """
+        super().__init_subclass__(**options)
+        cls.__name__ = "context manager (use `async with`)"
+
+    if not TYPE_CHECKING:
 
         @property
         def __enter__(self) -> NoReturn:

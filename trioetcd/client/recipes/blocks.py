@@ -24,7 +24,7 @@ ENTERED_TWICE = (
     "this context manager cannot be reused: call the client's method again for each `with`"
 )
 NEVER_ENTERED = "%s was never entered, so it had no effect: use `with` on it"
-OR_START = "To keep it for as long as the client, call its `start()`"
+OR_START = "To keep it for as long as the client, use the result of its `start()`"
 CACHE = Usage.of_call("client.cache(…)", "cache", OR_START)
 PRESENCE = Usage.of_call("client.presence(…)", "presence", OR_START)
 SETTINGS = Usage.of_call("client.settings(…)", "settings", OR_START)

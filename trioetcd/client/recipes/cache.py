@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 # Seconds without events before `wait_revision` polls the store's revision; doubled each time.
 FIRST_POLL, MAX_POLL = 0.1, 10.0
 FORK_WAIT = 1.0  # seconds for which a forked child waits for the keys, before it uses its parent's
-CLOSED = "the cache is closed: its `with` block has exited"
+CLOSED = "the cache is closed: its `with` block has exited, or it was stopped"
 T = TypeVar("T")
 # Reads the keys that changed since a revision, and their count.
 ReadChanged = Callable[[int], Awaitable[Listing]]

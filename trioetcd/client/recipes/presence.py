@@ -93,7 +93,7 @@ class Presence(Stoppable):
         while not self.is_there:
             if self._is_closed:
                 raise trio.ClosedResourceError(
-                    "the presence is closed: its `with` block has exited"
+                    "the presence is closed: its `with` block has exited, or it was stopped"
                 )
             await self._changed.park()
 
