@@ -287,9 +287,7 @@ class LiteralOperator:
     async def join_survivor(self) -> None:
         await self._join([one for one in self._own if one is not self._survivor])
 
-    @_on(
-        "see `trioetcd manual recovery 'The majority is lost'`", "recover with --force-new-cluster"
-    )
+    @_on("trioetcd manual recovery 'The majority is lost'", "recover with --force-new-cluster")
     async def recover_from_quorum_loss(self) -> None:
         await self.stop_own_side()
         await self._force(self._own[0])
