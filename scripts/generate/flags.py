@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Write the reference pages of the command line from the code: docs/reference/.
+"""Write the command line's reference in docs/reference/, and its help, from the code.
 
     .venv/bin/python scripts/generate/flags.py
 
@@ -17,7 +17,8 @@ import yaml
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
-from trioetcd.cli import pflag  # noqa: E402
+from scripts.generate.help_pages import help_file  # noqa: E402
+from trioetcd.cli import help_pages, pflag  # noqa: E402
 from trioetcd.cli.command import Catalog, Command, Run  # noqa: E402
 from trioetcd.cli.console import ABORTED  # noqa: E402
 from trioetcd.cli.ctl import command as ctl  # noqa: E402
@@ -312,6 +313,7 @@ def pages() -> dict[Path, str]:
         FOLDER / "serve.md": serve_page(),
         FOLDER / "commands.md": commands_page(),
         FOLDER / "etcd.yaml": file_page(),
+        ROOT / "trioetcd" / "cli" / help_pages.FILE: help_file(),
     }
 
 

@@ -64,10 +64,10 @@ def test_every_command_of_a_module_has_an_entry_in_its_catalog():
 
 async def test_the_help_lists_every_command_once_under_its_task():
     text = await say(Terminal(None), "--help")
-    listing = text.partition("COMMANDS:\n")[2].partition("OPTIONS:")[0]
+    listing = text.partition("[flags]\n")[2].partition("Global Flags:")[0]
     tasks = {
-        title: re.findall(r"^\t([^\t]+)\t", rows, re.MULTILINE)
-        for title, rows in re.findall(r"^  (.+):\n((?:\t.+\n)+)", listing, re.MULTILINE)
+        title: re.findall(r"^  (.+?)  ", rows, re.MULTILINE)
+        for title, rows in re.findall(r"^(.+):\n((?:  .+\n)+)", listing, re.MULTILINE)
     }
     assert tasks["Read and write keys"][:3] == ["get", "put", "del"]
     assert [name for names in tasks.values() for name in names] == [

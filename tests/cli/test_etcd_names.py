@@ -48,8 +48,9 @@ def test_pip_installs_none_of_the_names():
 @pytest.mark.parametrize(
     ("name", "line", "usage"),
     [
-        ("etcdctl", "get -h", "\tetcdctl get "),
-        ("etcdctl-3.6.0", "options", '--layout="3.6"'),
+        ("etcdctl", "get -h", "  etcdctl get "),
+        ("etcdctl-3.6.0", "help", "  etcdctl COMMAND "),
+        ("etcd", "-h", "  etcd [flags]"),
         ("etcdutl", "defrag -h", "  etcdutl defrag "),
         ("etcd", "gateway start -h", "  etcd gateway start "),
     ],

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -55,10 +56,9 @@ def test_an_unknown_command_is_named(capsys: pytest.CaptureFixture[str]):
 def test_serve_helps_on_standard_output(word: str, capsys: pytest.CaptureFixture[str]):
     assert main(["serve", word]) == 0
     out, err = capsys.readouterr()
-    assert out.startswith("Usage:\n\n  trioetcd serve [flags]\n")
-    assert "\nMember:\n  --name 'default'\n" in out
-    assert "  --data-dir '${name}.etcd'\n" in out
-    assert "  --watch-progress-notify-interval '10m0s'\n" in out
+    assert "\nUsage:\n  trioetcd serve [flags]\n" in out
+    assert re.search(r'\nMember:\n      --name string +Human.* \(default "default"\)\n', out)
+    assert re.search(r" --watch-progress-notify-interval duration .* \(default 10m0s\)\n", out)
     assert err == ""
 
 

@@ -52,6 +52,11 @@ INTERNAL = {
 }
 # Wrong results, and the tests that expect them.  The changelog announces each correction.
 CORRECTED: dict[str, list[str]] = {
+    "the help of `serve` and of `ctl` each had a layout of its own": [
+        "tests/cli/test_catalog.py::test_the_help_lists_every_command_once_under_its_task",
+        "tests/cli/test_etcd_names.py::test_help_uses_the_name[etcdctl",
+        "tests/cli/test_main.py::test_serve_helps_on_standard_output",
+    ],
     "the first line of doctor did not name a wrong password": [
         "tests/cli/ctl/doctor/test_command.py::test_missing_or_wrong_credentials_are_reported",
     ],

@@ -192,6 +192,13 @@ class Resolution(Generic[Run]):
     within: list[Command[Run]]  # the commands of the group
     arguments: list[str]  # without the words that name the command or group
 
+    @property
+    def path(self) -> tuple[str, ...]:
+        """The words that name the command or group, in full."""
+        if self.command is not None:
+            return self.command.path
+        return self.within[0].path[:1] if self.within else ()
+
 
 def _complete(word: str, names: Mapping[str, Release]) -> str:
     """The only name that begins with this word; the word itself if there is none or several.

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from importlib import import_module
 
-from trioetcd.cli import ETCD_NAMES, hints
+from trioetcd.cli import ETCD_NAMES, help_pages, hints
 from trioetcd.cli.standard_streams import (
     OutputLost,
     discard_output,
@@ -86,7 +86,7 @@ def _run(arguments: Sequence[str], name: str) -> int:
         case [command, *words] if command in PROGRAMS:
             return _start(command, words, f"trioetcd {command}")
         case ["version" | "--version"]:
-            from trioetcd.cli.serve.startup import version_text
+            from trioetcd.cli.version import version_text
 
             say(version_text())
             return 0
@@ -119,6 +119,9 @@ def _program_of_flag(word: str) -> str:
 
 def _start(command: str, arguments: Sequence[str], program: str) -> int:
     """Import one of PROGRAMS and run it; `program` is its name in help texts and errors."""
+    if page := help_pages.asked_for(command, arguments, program):
+        say(page)
+        return 0
     if command == "serve":
         with loading():
             from trioetcd.cli.serve.main import serve

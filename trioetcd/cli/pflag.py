@@ -230,14 +230,16 @@ def label(name: str, flag: Flag) -> str:
     return f"  -{flag.short}, --{name}" if flag.short else f"      --{name}"
 
 
-def usage(flags: Flags, *, all_defaults: bool = False) -> str:
-    """One line for each flag, sorted by name, as cobra prints them.
+def usage(flags: Flags) -> str:
+    """One line for each flag, sorted by name, as cobra prints them."""
+    return flag_lines(dict(sorted(flags.items())))
 
-    Without `all_defaults`, only the defaults of strings are shown, as in etcdctl.
-    """
+
+def flag_lines(flags: Flags) -> str:
+    """Like `usage`, in the given order."""
     lines = []
-    for name, flag in sorted(flags.items()):
-        is_shown = flag.default and (all_defaults or flag.type == "string")
+    for name, flag in flags.items():
+        is_shown = flag.default and "(default: " not in flag.help
         default = f" (default {flag.shown_default})" if is_shown else ""
         lines.append((f"{label(name, flag)} {flag.type}".rstrip(), flag.help + default))
     width = max(len(start) for start, _ in lines) + 3

@@ -230,7 +230,7 @@ async def test_sizes_have_the_units_of_doctor_and_the_page():
 def test_no_command_imports_sqlite_before_it_needs_it():
     program = (
         "import sys; sys.modules['_sqlite3'] = None; from trioetcd.cli.main import main; "
-        "sys.exit(main(['ctl', '--help'], 'trioetcd') or main(['util', '--help'], 'trioetcd'))"
+        "sys.exit(main(['ctl', 'completion', 'bash'], 'trioetcd'))"  # it imports every command
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (0, "")

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from trioetcd.actors.cluster.initial_cluster import parse_initial_cluster
-from trioetcd.server.config.flags import BY_NAME, FLAGS, full_help
+from trioetcd.cli import help_pages
+from trioetcd.server.config.flags import BY_NAME, FLAGS
 from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import (
     ConfigError,
@@ -146,7 +147,7 @@ def test_invalid_settings_get_etcds_message(arguments: list[str], words: str):
 def test_help_names_every_flag_that_does_something():
     with pytest.raises(HelpAsked):
         read_command_line(["-h"])
-    text = full_help()
+    text = help_pages.page(["serve"], "trioetcd serve")
     assert all(f"--{flag.name} " in text for flag in FLAGS if flag.section != "Ignored")
 
 

@@ -42,7 +42,11 @@ GLOBAL = {
     "write-out": Flag(
         "simple", "set the output format (fields, json, protobuf, simple, table)", "w"
     ),
-    "layout": Flag("3.5", f"print what this release of etcdctl prints ({', '.join(LAYOUTS)})"),
+    "layout": Flag(
+        "3.5",
+        f"print what this release of etcdctl prints: {', '.join(LAYOUTS)} "
+        "(default: 3.5, or 3.6 under the name etcdctl)",
+    ),
     "hex": Flag(False, "print byte strings as hex encoded strings"),
     "dial-timeout": Flag(2.0, "dial timeout for client connections"),
     "command-timeout": Flag(

@@ -7,10 +7,10 @@ from contextlib import AsyncExitStack
 
 import trio
 
+from trioetcd.cli import help_pages
 from trioetcd.cli.command import Resolution
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.command import CATALOG, PROGRAM, Command, Invocation, Run
-from trioetcd.cli.ctl.commands.help import command_help, group_help, root_help
 from trioetcd.cli.ctl.endpoints import endpoints_of
 from trioetcd.cli.ctl.flags import GLOBAL, global_flags, variable, with_environment, with_profile
 from trioetcd.cli.ctl.session import TIMED_OUT, UNCONNECTED, Session, check_style, error_text
@@ -47,10 +47,10 @@ async def run_ctl(
     try:
         parsed = parse_flags({**shared, **command.inherited, **command.flags}, found.arguments)
     except HelpAsked:
-        console.print(command_help(command, program))
+        console.print(_page(found, program))
         return Exit.OK
     except BadFlags as error:
-        console.complain(f"Error: {error.with_help(command_help(command, program))}")
+        console.complain(f"Error: {error.with_help(_page(found, program))}")
         return Exit.ERROR
     try:
         return await _run(command, parsed, console, network, program)
@@ -67,11 +67,12 @@ def _help(found: Resolution[Run], console: Console, program: str) -> int:
         if console.environ.get("ETCDCTL_API") == "2":
             console.complain("ETCDCTL_API=2 has no effect: etcd 3.6 has removed the v2 API.")
         return failure.status
-    if found.command is None:
-        console.print(root_help(CATALOG.by_task(), program))
-    else:
-        console.print(group_help(found.command, found.within, program))
+    console.print(_page(found, program))
     return Exit.OK
+
+
+def _page(found: Resolution[Run], program: str) -> str:
+    return help_pages.page(("ctl", *found.path), program)
 
 
 def _complain(failure: CommandFailed | EtcdError | UnicodeEncodeError, console: Console) -> int:

@@ -10,10 +10,11 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import trio
 
+from trioetcd.cli import help_pages
 from trioetcd.cli.ctl.endpoints import discover
 from trioetcd.cli.ctl.session import endpoint_url
 from trioetcd.cli.errors import CommandFailed, Exit
-from trioetcd.cli.pflag import BadFlags, Flags, HelpAsked, Parsed, parse_flags, usage
+from trioetcd.cli.pflag import BadFlags, Flags, HelpAsked, Parsed, parse_flags
 from trioetcd.cli.proxies.tcp_proxy import CONNECT_SECONDS, Remote
 from trioetcd.cli.serve.process import ProcessClock
 from trioetcd.cli.standard_streams import say
@@ -40,7 +41,7 @@ def run_start(
     flags: Flags, start: Callable[[Parsed], Awaitable[None]], arguments: Sequence[str], program: str
 ) -> int:
     """Run a program whose only command is `start`, and return its exit status."""
-    text = f"Usage:\n  {program} start [flags]\n\nFlags:\n{usage(flags, all_defaults=True)}"
+    text = help_pages.page(program.split()[-1:], program)
     try:
         parsed = parse_flags(flags, arguments)
         if parsed.all_arguments != ["start"]:

@@ -24,7 +24,7 @@ from trioetcd.actors.cluster.initial_cluster import (
 )
 from trioetcd.actors.kernel import ThreadExecutor, describe
 from trioetcd.actors.wal.disk import RealDisk
-from trioetcd.cli import hints
+from trioetcd.cli import help_pages, hints
 from trioetcd.cli.log_output import BadOutput, LineLog, open_log
 from trioetcd.cli.serve.process import ProcessClock, notify_systemd
 from trioetcd.cli.serve.startup import (
@@ -32,11 +32,11 @@ from trioetcd.cli.serve.startup import (
     check_data_dir,
     log_command_line,
     log_settings,
-    version_text,
 )
 from trioetcd.cli.standard_streams import say
 from trioetcd.cli.text_lines import read_configuration
-from trioetcd.server.config.flags import BY_NAME, USAGE, full_help
+from trioetcd.cli.version import version_text
+from trioetcd.server.config.flags import BY_NAME
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.config.root_password import check_may_bootstrap
 from trioetcd.server.config.server import ServerConfig, load
@@ -76,14 +76,15 @@ def serve(arguments: Sequence[str], program: str = "trioetcd serve") -> int:
         config = load(arguments, os.environ, read_configuration)
         log = open_log(config.log, json_on_terminal=program == "etcd")
     except HelpAsked:
-        say(full_help())
+        say(help_pages.page(["serve"], program))
         return 0
-    except VersionAsked:
+    except VersionAsked:  # only after all imports: installers use it to check the dependencies
         say(version_text())
         return 0
     except UsageError as error:
         notes = "".join(f"\n{note}\n" for note in getattr(error, "__notes__", ()))
-        sys.stderr.write(f"{error}{_flag_hint(error)}\n{USAGE}{notes}")
+        usage = f"Usage:\n  {program} [flags]\n\n--help lists all flags.\n"
+        sys.stderr.write(f"{error}{_flag_hint(error)}\n{usage}{notes}")
         return MISUSED
     except (ConfigError, BadOutput) as error:
         hint = {"hint": error.__notes__[0]} if hasattr(error, "__notes__") else {}

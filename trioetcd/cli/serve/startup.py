@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from platform import machine, python_implementation, python_version
+from platform import python_implementation, python_version
 
 from trioetcd.actors.cluster.initial_cluster import format_initial_cluster
 from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
@@ -15,18 +15,8 @@ from trioetcd.cli.log_output import LineLog
 from trioetcd.server.config.server import ServerConfig
 from trioetcd.wire.go import show_duration
 from trioetcd.wire.net.network import reason
-from trioetcd.wire.support import portability
 from trioetcd.wire.support.log import Log, without_secrets
-from trioetcd.wire.version import ETCD_VERSION, RELEASE
-
-
-def version_text() -> str:
-    """The output of `--version`, in etcd's form, which scripts parse."""
-    return (
-        f"etcd Version: {ETCD_VERSION}\nGit SHA: trioetcd {RELEASE}\n"
-        f"Go Version: none (Python {python_version()})\n"
-        f"Go OS/Arch: {portability.NAME}/{machine()}\n"
-    )
+from trioetcd.wire.version import RELEASE
 
 
 def log_command_line(config: ServerConfig, log: LineLog, arguments: Sequence[str]) -> None:

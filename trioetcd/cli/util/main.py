@@ -7,12 +7,13 @@ Source: etcd etcdutl/ctl.go.
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
 from trioetcd.actors.wal.disk import RealDisk
+from trioetcd.cli import help_pages
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import FORMATS, printable
-from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, parse_flags, usage
+from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, parse_flags
 from trioetcd.cli.standard_streams import say
 from trioetcd.cli.util.command import CATALOG, Command, Invocation, require_right_checksums
 from trioetcd.wire.net.network import reason
@@ -36,9 +37,7 @@ def util(arguments: Sequence[str], program: str = PROGRAM) -> int:
         CATALOG.check_help(found, GLOBAL, program)
     except CommandFailed as error:
         return _fail(error.text, error.status)
-    group = f" {found.within[0].path[0]}" if found.within else ""
-    tasks = {"Available Commands": found.within} if found.within else CATALOG.by_task()
-    say(_listing(f"{program}{group} [command]", tasks))
+    say(help_pages.page(("util", *found.path), program))
     return Exit.OK
 
 
@@ -47,20 +46,9 @@ def _fail(text: str, status: int = Exit.ERROR) -> int:
     return status
 
 
-def _listing(how: str, tasks: Mapping[str, Sequence[Command]]) -> str:
-    width = max(len(command.name) for commands in tasks.values() for command in commands) + 2
-    listed = "".join(
-        f"{task}:\n" + "".join(f"  {one.name:<{width}}{one.short}\n" for one in commands) + "\n"
-        for task, commands in tasks.items()
-    )
-    return f"Usage:\n  {how}\n\n{listed}Global Flags:\n{usage(GLOBAL)}"
-
-
 def _run(command: Command, arguments: Sequence[str], program: str) -> int:
     """Run the command with its own arguments and return the exit status."""
-    own = f"Flags:\n{usage(command.flags)}\n" if command.flags else ""
-    how = f"{command.name} {command.usage}".rstrip()
-    text = f"Usage:\n  {program} {how} [flags]\n\n{own}Global Flags:\n{usage(GLOBAL)}"
+    text = help_pages.page(("util", *command.path), program)
     assert command.run is not None
     try:
         parsed = parse_flags({**GLOBAL, **command.flags}, arguments)
@@ -70,7 +58,7 @@ def _run(command: Command, arguments: Sequence[str], program: str) -> int:
             require_right_checksums()
         command.run(Invocation(parsed, program, RealDisk()))
     except HelpAsked:
-        say(f"{command.short}\n\n{text}")
+        say(text)
         return Exit.OK
     except BadFlags as error:
         return _fail(error.with_help(text))

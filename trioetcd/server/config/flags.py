@@ -1,4 +1,4 @@
-"""All flags of `trioetcd serve`, and the text of `--help`.
+"""All flags of `trioetcd serve`.
 
 A flag whose value is one setting is declared at that field, with `set_by`.  It is listed here only
 if it needs a particular position in the help.  All other flags are declared here.
@@ -26,7 +26,6 @@ from trioetcd.server.config.flag import (
     parse_text,
     seconds,
     section,
-    show_value,
     switch,
     text,
     words,
@@ -473,42 +472,3 @@ FLAGS = _with_unlisted(
 BY_NAME: dict[str, Flag] = {flag.name: flag for flag in FLAGS} | {
     alias: flag for flag in FLAGS for alias in flag.aliases
 }
-
-
-# -- Help
-
-USAGE = """Usage:
-
-  trioetcd serve [flags]
-    Start an etcd server.
-
-  trioetcd serve --version
-    Show the version of etcd.
-
-  trioetcd serve -h | --help
-    Show the help information about etcd.
-
-  trioetcd serve --config-file PATH
-    Read the configuration from a YAML or JSON file, ignoring other flags and
-    environment variables.  Write durations with their unit, such as 10s.
-"""
-
-
-def full_help() -> str:
-    """All flags, section by section, with their defaults."""
-    lines = [USAGE.rstrip()]
-    section = ""
-    for flag in FLAGS:
-        if flag.section == "Ignored":
-            break
-        if flag.section != section:
-            section = flag.section
-            lines.append(f"\n{section}:")
-        lines.append(f"  --{flag.name} '{_default(flag)}'\n    {flag.meaning}")
-    return "\n".join(lines) + "\n"
-
-
-def _default(flag: Flag) -> str:
-    if flag.name == "data-dir":
-        return "${name}.etcd"
-    return "" if flag.default == {} else show_value(flag.default)
