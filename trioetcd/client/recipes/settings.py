@@ -131,7 +131,8 @@ class Settings(Stoppable, Generic[T]):
         Raises:
             trio.ClosedResourceError: the block has ended.
         """
-        return self._cache._start_job(_Reader(self, with_current), function, grace)
+        changes = _Reader(self, with_current)
+        return self._cache._start_job(changes, function, grace)
 
     def _parse(self) -> T:
         prefix = self._cache.prefix
