@@ -122,7 +122,9 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
         evidence = [f"member {refusal.id}"]
         evidence += [f"it calls from {refusal.host}"] if refusal.host else []
         evidence += [f"refused by {', '.join(names)}"]
-        evidence += ["clients are refused until you choose a side"] if stops_clients else []
+        if stops_clients:
+            evidence += [f'"this member" is {" or ".join(names)}']
+            evidence += ["clients are refused until you choose a side"]
         yield Finding(
             Severity.CRITICAL if stops_clients else Severity.WARNING,
             f"the machine at {refusal.urls} {what}",
