@@ -97,7 +97,8 @@ def opened(
 def spare_hint(disk: Disk, snap: str) -> str:
     """The end of a message about an unusable `db.lmdb`; empty if there is no other database."""
     with suppress(OSError):  # the first error is the one to report
-        return "".join(f"; {spare} holds a database: {HOW_TO_USE}" for spare in spares(disk, snap))
+        if found := [f"{spare} holds a database: {HOW_TO_USE}" for spare in spares(disk, snap)]:
+            return "; ".join(["", "first start the member, which may recover by itself", *found])
     return ""
 
 

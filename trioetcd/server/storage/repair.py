@@ -173,7 +173,7 @@ class Repair:
                 self._rebuild_at = trio.current_time() + REBUILD_PAUSE
                 self._log.warning("the database cannot be rebuilt from the log", reason=str(error))
         reasons = failures or "no peer has connected to this member"
-        self._log.warning("no member has sent its database yet", reasons=reasons)
+        self._log.warning("no member has sent its database yet", reasons=reasons, error=self.damage)
         return None
 
     async def _rebuild(self) -> Snapshot:
