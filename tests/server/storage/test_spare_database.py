@@ -31,11 +31,11 @@ STEP = r"rename it to db\.lmdb.*would undo acknowledged writes"
 DROPPED_LINKS = {
     "missing": "rm db.lmdb",
     "empty": "rm db.lmdb && touch db.lmdb",  # as `kubectl cp` extracts a hard link
+    "missing after an earlier repair": "rm db.lmdb && echo junk >db.lmdb.damaged",
 }
 SEPARATED = "cp db saved && echo junk >db && mv saved db"
 OTHER_ACCIDENTS = {
     "overwritten": SEPARATED,
-    "quarantined": f"{SEPARATED} && mv db.lmdb db.lmdb.damaged",
     "set aside": f"mv db db.unused && rm db.lmdb && printf '{PLACEHOLDER.decode()}' >db",
 }
 ACCIDENTS = DROPPED_LINKS | OTHER_ACCIDENTS
@@ -257,6 +257,33 @@ async def test_refused_puts_neither_exclude_a_spare_nor_admit_a_twin(restored, t
         node.client(user="user", password="secret") as client,
     ):
         assert await client.text("key") == "own"
+
+
+OTHER_CHANGES = {
+    "password": lambda client, name: client.auth.change_password("user", name),
+    "user": lambda client, name: client.auth.add_user(name, "secret"),
+    "permission": lambda client, name: client.auth.grant("role", prefix=name, access="read"),
+    "lease": lambda client, name: client.grant_lease(600),
+}
+
+
+@pytest.mark.parametrize("change", OTHER_CHANGES)
+async def test_a_twin_with_the_same_puts_differs_in_its_other_changes(restored, change, tmp_path):
+    settings = NodeSettings(data_dir=restored, bcrypt_cost=4)
+    async with open_node(settings) as node, node.client() as client:
+        await client.auth.add_user("user", "secret")
+        await client.auth.add_role("role")
+    twin = shutil.copytree(restored, tmp_path / "twin")
+    for directory in (restored, twin):
+        settings = NodeSettings(data_dir=directory, bcrypt_cost=4)
+        async with open_node(settings) as node, node.client() as client:
+            await client.put("key", "the same")
+            await OTHER_CHANGES[change](client, directory.name)
+        shell("rm db.lmdb", snap_of(directory))
+    shutil.copy(snap_of(restored) / "db", snap_of(twin) / "db")
+    with pytest.raises(StartError, match="the log has other writes"):
+        await value_in(twin)
+    assert await value_in(restored) == b"the same"
 
 
 async def test_the_named_step_works_where_repairs_are_off(restored):

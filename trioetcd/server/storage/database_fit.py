@@ -7,6 +7,7 @@ A foreign database would undo acknowledged writes, so a spare needs all of this:
 - It passes the checks of `db.lmdb`: its checksums hold, it lists the log's member, and the log has
   its last entry with the same term.  A restored twin passes these, too.
 - Its keys are the result of the log's writes; see `write_proof.py`.
+- Its users, roles and leases stay the same if the log's requests about them are applied again.
 
 Everything blocks, and no file changes.
 """
@@ -20,14 +21,14 @@ from pathlib import Path
 
 from google.protobuf.message import DecodeError
 
-from trioetcd.actors.auth.store import AuthStore
+from trioetcd.actors.auth.store import ROOT, AuthStore
 from trioetcd.actors.auth.tokens import NoTokens, Principal
 from trioetcd.actors.backend import buckets
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.database_link import FILE_NAME, LINK_NAME
 from trioetcd.actors.backend.engine import MemoryEngine, Row
 from trioetcd.actors.backend.errors import UnusableDatabase
-from trioetcd.actors.backend.lmdb_files import DAMAGED_SUFFIX, reading_rows
+from trioetcd.actors.backend.lmdb_files import reading_rows
 from trioetcd.actors.cluster.member import format_id
 from trioetcd.actors.mvcc.rows import is_tombstone, key_of, parse_row
 from trioetcd.actors.raft.types import Entry
@@ -35,10 +36,14 @@ from trioetcd.actors.snapshot.recovery import recover
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken, segments
 from trioetcd.actors.wal.tail import committed_entries
+from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.server.storage.write_proof import LoggedWrites, Proof
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 
+_OTHER_REQUESTS = "auth_", "lease_grant", "lease_revoke"  # the beginnings of their fields' names
+
+_Request = etcdserverpb.InternalRaftRequest
 Rows = Callable[[str], Iterator[Row]]  # of a bucket, in no particular order
 
 
@@ -49,7 +54,7 @@ def why_unfit(disk: Disk, spare: str, wal: str) -> str:
         return "the member has set it aside earlier"
     try:
         if not _is_missing_or_empty(path.with_name(FILE_NAME)):
-            return f"{FILE_NAME} was a different file, and was neither missing nor empty"
+            return f"{FILE_NAME} is a different file, and is not empty"
         with reading_rows(path) as rows:
             return _compare(rows, disk, wal, str(path.parent))
     except (UnusableDatabase, LogCorrupt, SegmentsBroken, DecodeError, OSError) as error:
@@ -57,10 +62,8 @@ def why_unfit(disk: Disk, spare: str, wal: str) -> str:
 
 
 def _is_missing_or_empty(database: Path) -> bool:
-    """A quarantined database is not missing.  A failed startup leaves one without any entry."""
-    if not database.exists():
-        return not database.with_name(FILE_NAME + DAMAGED_SUFFIX).exists()
-    if not database.stat().st_size:
+    """A failed startup leaves a database without any entry."""
+    if not (database.exists() and database.stat().st_size):
         return True
     try:
         with reading_rows(database) as rows:
@@ -101,15 +104,19 @@ def _prove(rows: Rows, entries: Iterator[Entry], last_index: int) -> Proof:
     puts = (row for row in rows(buckets.KEY) if not is_tombstone(row[0]))
     newest = max(puts, default=None)
     newest_put = None if newest is None else parse_row(newest[1])
-    begin = partial(LoggedWrites, newest_put, partial(_is_denied, _auth_store(rows)))
-    writes, index = begin(), 0
+    is_denied = partial(_is_denied, _state_without_keys(rows).auth)
+    writes, others, index = LoggedWrites(newest_put, is_denied), list[_Request](), 0
     for entry in entries:
         if entry.index != index + 1:  # a leader's snapshot has replaced the entries in between
-            writes = begin()
-        index = entry.index
-        writes.add(_request(entry))
+            writes, others = LoggedWrites(newest_put, is_denied), []
+        index, request = entry.index, _request(entry)
+        writes.add(request)
+        if any(field.name.startswith(_OTHER_REQUESTS) for field, _ in request.ListFields()):
+            others.append(request)
     if index != last_index:
         return Proof.UNKNOWN
+    if _would_change(_state_without_keys(rows), others):
+        return Proof.DIFFERS
     keys = _live_keys(rows)
     wanted = {keys[key] for key in writes.named_keys() if key in keys}
     found = (parse_row(value) for row, value in rows(buckets.KEY) if row in wanted)
@@ -125,15 +132,30 @@ def _live_keys(rows: Rows) -> dict[bytes, bytes]:
     return {key: row for key, row in newest.items() if not is_tombstone(row)}
 
 
-def _auth_store(rows: Rows) -> AuthStore:
+def _state_without_keys(rows: Rows) -> ReplicatedState:
     copy = Backend(MemoryEngine())
-    for bucket in (buckets.AUTH, buckets.AUTH_USERS, buckets.AUTH_ROLES):
+    for bucket in (buckets.AUTH, buckets.AUTH_USERS, buckets.AUTH_ROLES, buckets.LEASE):
         for key, value in rows(bucket):
             copy.put(bucket, key, value)
-    return AuthStore(copy, NoTokens())
+    return ReplicatedState(copy, 0, NoTokens())
 
 
-def _is_denied(auth: AuthStore, request: etcdserverpb.InternalRaftRequest, key: bytes) -> bool:
+def _would_change(state: ReplicatedState, requests: list[_Request]) -> bool:
+    """Whether users, roles or leases lack the effect of any of these requests."""
+
+    def contents() -> list[object]:
+        scan = state.rows.scan
+        users, roles = list(scan(buckets.AUTH_USERS)), list(scan(buckets.AUTH_ROLES))
+        return [state.auth.enabled, users, roles, [lease for lease, _ in scan(buckets.LEASE)]]
+
+    before = contents()
+    for request in requests:
+        request.header.username, request.header.auth_revision = ROOT, state.auth.revision
+        state.applier.apply(request.SerializeToString(), 0)
+    return contents() != before
+
+
+def _is_denied(auth: AuthStore, request: _Request, key: bytes) -> bool:
     try:
         auth.require_write(Principal(request.header.username, auth.revision), key)
     except EtcdError:
@@ -141,9 +163,9 @@ def _is_denied(auth: AuthStore, request: etcdserverpb.InternalRaftRequest, key: 
     return False
 
 
-def _request(entry: Entry) -> etcdserverpb.InternalRaftRequest:
+def _request(entry: Entry) -> _Request:
     """The request of an entry; an empty one for a change of the members, or etcd's v2 API."""
     try:
-        return etcdserverpb.InternalRaftRequest.FromString(b"" if entry.type else entry.data)
+        return _Request.FromString(b"" if entry.type else entry.data)
     except DecodeError:
-        return etcdserverpb.InternalRaftRequest()
+        return _Request()
