@@ -20,6 +20,7 @@ import pytest
 import yaml
 from cryptography import x509
 
+from tests.architecture.source import ROOT
 from tests.deploy.api_server import CHART, Release, api_server
 from tests.deploy.commands import Failed, background, run
 from tests.deploy.containers import Container, Runtime
@@ -94,6 +95,11 @@ def test_the_image_runs_a_secured_member_as_an_ordinary_user(image, runtime, tmp
     assert run("ps", "-o", "uid=,args=", runtime.process_id("etcd")).split() == ["10001", "etcd"]
     runtime.stop("etcd")
     assert "s3cret" not in (tmp_path / "etcd.log").read_text()
+
+
+def test_the_image_has_the_manual(runtime):
+    shown = run(*runtime.command_line(Container("etcd", ["trioetcd", "manual", "recovery"])))
+    assert shown == (ROOT / "docs/operate/recovery.md").read_text(encoding="utf-8")
 
 
 def test_the_life_of_a_release(release, runtime):

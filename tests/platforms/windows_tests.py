@@ -245,6 +245,14 @@ def test_text_that_is_typed_in_a_console_is_stored_as_utf8(store):
     assert session["escape codes"] == {"before": False, "during": True, "after": False}
 
 
+def test_the_manual_is_installed_and_goes_through_a_pager():
+    page = (ROOT / "docs/operate/recovery.md").read_text(encoding="utf-8")
+    assert run("manual", "recovery").decode() == page
+    assert b'trioetcd manual recovery "A damaged log"' in run("manual", "damaged", "log")
+    words = ("recovery", "'Two", "histories'")  # cmd.exe does not know single quotes
+    assert "This is a section of" in in_console("", "manual", *words)["screen"]
+
+
 def test_a_typed_password_is_hidden(store):
     screen = in_console("secret\rsecret\r", "ctl", "user", "add", "u")["screen"]
     assert "User u created" in screen
