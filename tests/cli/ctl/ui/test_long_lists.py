@@ -64,8 +64,13 @@ async def test_the_next_keys_of_a_long_folder_replace_the_first(page: Page, clie
         await client.txn(then=[op.put(f"long/{start + one:04}", "") for one in range(100)])
     await go(page, "/c/default/keys?prefix=long/")
     end = "document.querySelector('.tree').lastChild"
-    await page.until(f"({end}.scrollIntoView(), {end}.innerText == 'Show the next keys')")
-    shown = await count(page, "[role=treeitem]")
+    items = "document.querySelectorAll('[role=treeitem]').length"
+    shown = 0
+    while (
+        shown < ENTRIES
+    ):  # each read has its own time limit, since all take long on a busy machine
+        shown = await page.until(f"{items} > {shown} && ({end}.scrollIntoView(), {items})")
+    assert shown == ENTRIES
     await page.click("button", "Show the next keys")
     await page.until(f"document.querySelector('[role=treeitem]').ariaLabel == '{shown}'")
     await page.click("button", "Show the first keys")
