@@ -18,6 +18,7 @@ from trioetcd.cli.ctl.output.kubernetes import kind_of
 from trioetcd.cli.ctl.output.value_views import compare, piece, readable, views_of
 from trioetcd.cli.ctl.own_access import readable_prefixes
 from trioetcd.cli.ctl.ui.cluster import Cluster
+from trioetcd.cli.ctl.ui.json_layout import formatted, in_stored_layout
 from trioetcd.cli.ctl.ui.protocol import (
     JSONObject,
     Query,
@@ -98,7 +99,8 @@ async def value(cluster: Cluster, query: Query) -> JSONObject:
     if view == "edit":
         if not _is_editable(kv.value):
             raise Refusal(HTTPStatus.BAD_REQUEST, "This value cannot be edited as text.")
-        return {"text": kv.value.decode(), "rest": None}
+        text = kv.value.decode()
+        return {"text": text, "formatted": formatted(text), "rest": None}
     found = piece(kv.value, view, query.number("at"))
     return {"text": found.text, "rest": found.rest}
 
@@ -295,11 +297,14 @@ UNKNOWN = "The connection was lost, so the change may or may not have been appli
 
 
 async def put(cluster: Cluster, body: JSONObject) -> JSONObject:
-    """Write a key, which keeps its lease.  Revision 0: the key must not exist."""
-    name, revision = _key(body), revision_field(body)
-    request = etcdserverpb.PutRequest(
-        key=name, value=key_of(text_field(body, "value")), ignore_lease=revision > 0
-    )
+    """Write a key, which keeps its lease.  Revision 0: the key must not exist.
+
+    `formatted_from` is the stored text, if the user has edited its formatted form.
+    """
+    name, revision, text = _key(body), revision_field(body), text_field(body, "value")
+    if "formatted_from" in body:
+        text = in_stored_layout(text, text_field(body, "formatted_from"))
+    request = etcdserverpb.PutRequest(key=name, value=key_of(text), ignore_lease=revision > 0)
     return await _change(cluster, name, revision, etcdserverpb.RequestOp(request_put=request))
 
 

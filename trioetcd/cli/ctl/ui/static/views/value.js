@@ -53,7 +53,7 @@ export async function showKey(place, isSameKey) {
   }
   const view = told.views.includes(parameters.as) ? parameters.as : told.views[0];
   const views = told.views.map((name) => el("a", { href: to({ revision, as: name }), "aria-current": name === view && "true" }, VIEWS[name]));
-  fill(tools, el("div", { class: "segments", role: "navigation", "aria-label": "View" }, views), !revision && changeButtons(place, told, body));
+  fill(tools, el("div", { class: "segments", role: "navigation", "aria-label": "View" }, views), !revision && changeButtons(place, told, view, body));
   await showPieces(body, place, told, view);
 }
 
@@ -117,26 +117,33 @@ async function showPieces(body, { cluster, parameters, signal }, told, view) {
 
 // -- Changes
 
-function changeButtons(place, told, body) {
+function changeButtons(place, told, view, body) {
   if (!place.write) return null;
-  const edit = el("button", { class: "small", disabled: !told.editable, title: told.editable ? "" : "Use `trioetcd ctl put` to change a value that is binary or larger than 1 MiB" }, "Edit");
+  const edit = el("button", { class: "small", disabled: !told.editable, title: told.editable ? "" : "Use `trioetcd ctl put` to change a value that is binary, has carriage returns, or is larger than 1 MiB" }, "Edit");
   edit.addEventListener("click", async () => {
     if (!mayDiscard()) return;
-    const { text } = await read(place.cluster, "value", { key: told.key, revision: told.revision, view: "edit" }, place.signal);
-    showEditor(place, body, { key: told.key, revision: told.revision, text });
+    const { text, formatted } = await read(place.cluster, "value", { key: told.key, revision: told.revision, view: "edit" }, place.signal);
+    showEditor(place, body, { key: told.key, revision: told.revision, text, formatted: view === "text" ? null : formatted });
   });
   const remove = el("button", { class: "small danger", onclick: () => mayDiscard() && confirmDelete(place, told, body) }, "Delete");
   return [edit, remove];
 }
 
-function showEditor(place, body, { key, revision, text }) {
-  const field = el("textarea", { "aria-label": "New value", spellcheck: "false", value: text });
+/** `formatted` is shown in place of the stored `text`, to whose layout the server returns the edit. */
+function showEditor(place, body, { key, revision, text, formatted }) {
+  const field = el("textarea", { "aria-label": "New value", spellcheck: "false", value: formatted ?? text });
+  const unedited = field.value;
+  const layout = formatted && el("p", { class: "muted" }, "This value is stored on one line, and is saved that way. To change its layout, edit it in the Text view.");
   const said = el("div", { class: "said" });
   let base = revision;
   const save = async () => {
     fill(said);
+    if (field.value === unedited && base === revision) {
+      announce("The value was not edited, so nothing was saved.");
+      return showKey(place, true);
+    }
     try {
-      const done = await change(place.cluster, "put", { key, value: field.value, revision: base });
+      const done = await change(place.cluster, "put", { key, value: field.value, revision: base, formatted_from: formatted ? text : undefined });
       markSaved();
       announce(`Saved at revision ${number(done.revision)}.`);
       showKey(place, true);
@@ -152,7 +159,7 @@ function showEditor(place, body, { key, revision, text }) {
     const anyway = el("button", { class: "small danger", type: "button", onclick: () => ((confirmed = asked), check()) }, "Save anyway");
     fill(said, notice("error", "The old value is JSON, but the new one is not valid JSON", flaw, anyway));
   };
-  const form = el("form", { class: "editor" }, field, said, el("div", { class: "actions" }, el("button", { class: "primary", type: "submit" }, "Save"), el("button", { type: "button", onclick: () => showKey(place, true) }, "Cancel")));
+  const form = el("form", { class: "editor" }, layout, field, said, el("div", { class: "actions" }, el("button", { class: "primary", type: "submit" }, "Save"), el("button", { type: "button", onclick: () => showKey(place, true) }, "Cancel")));
   form.addEventListener("submit", (event) => (event.preventDefault(), check()));
   const markSaved = protect(form);
   fill(body, form);
