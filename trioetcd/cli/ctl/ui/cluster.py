@@ -49,7 +49,7 @@ async def open_cluster(
     session.is_monitor = True
     client = await session.open()
     invocation = Invocation(parsed, PROGRAM, session)
-    return Cluster(name, invocation, client, Monitor(invocation))
+    return Cluster(name, invocation, client, Monitor(invocation, client))
 
 
 def parsed_of(profile: str, parsed: Parsed, console: Console) -> Parsed:

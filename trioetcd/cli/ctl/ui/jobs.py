@@ -9,10 +9,8 @@ from trioetcd.cli.ctl.jobs.inventory import Inventory, ScheduleAction
 from trioetcd.cli.ctl.jobs.schedule import times_text
 from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, Refusal, key_of, text_field, text_of
+from trioetcd.cli.ctl.ui.schedule_health import has_no_worker, is_failing, unattended_seconds
 from trioetcd.client import DeadLetter, ScheduleStatus
-from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
-from trioetcd.client.recipes.schedule.records import RUNNING
-from trioetcd.client.recipes.schedule.times import Times
 
 SHOWN_LETTERS = 20
 SHOWN_VALUE_BYTES = 400
@@ -21,6 +19,8 @@ SHOWN_VALUE_BYTES = 400
 async def queues(cluster: Cluster, query: Query) -> JSONObject:
     inventory, name = _inventory(cluster, query.text("namespace")), query.key("name")
     found = [await inventory.queue_status(name)] if name else await inventory.queues()
+    if found:
+        cluster.monitor.include(inventory.namespace)
     return {"queues": [asdict(one) for one in found]}
 
 
@@ -56,33 +56,19 @@ def _id(text: str) -> str:
 async def schedules(cluster: Cluster, query: Query) -> JSONObject:
     inventory, name = _inventory(cluster, query.text("namespace")), query.key("name")
     found = [await inventory.schedule_status(name)] if name else await inventory.schedules()
+    if found:
+        cluster.monitor.include(inventory.namespace)
     return {"schedules": list(map(_schedule, found))}
 
 
 def _schedule(status: ScheduleStatus) -> JSONObject:
-    return {**asdict(status), "times": times_text(status), "unattended": _unattended(status)}
-
-
-def _unattended(status: ScheduleStatus) -> float:
-    """For how many seconds a run has been due that no worker has started.
-
-    Idle workers store nothing, so this is the only sign that there are none.  Unlike `overdue`, it
-    also starts anew with a run that fails.
-    """
-    if status.next_run is None or not status.overdue:
-        return 0.0
-    if not status.runs:
-        return status.overdue
-    last = status.runs[0]
-    if last.outcome == RUNNING:
-        return 0.0
-    ended = (last.started or last.due) + (last.duration or 0.0)
-    try:
-        table = Times(status.every, status.offset, status.cron, status.timezone).timetable()
-        due = table.following(round(ended * MILLISECONDS)) / MILLISECONDS
-    except (ValueError, OverflowError):  # from a worker's clock that is far off
-        return 0.0
-    return min(max(0.0, wall_clock() - due), status.overdue)
+    return {
+        **asdict(status),
+        "times": times_text(status),
+        "is_failing": is_failing(status),
+        "has_no_worker": has_no_worker(status),
+        "unattended": unattended_seconds(status),
+    }
 
 
 async def steer(action: ScheduleAction, cluster: Cluster, body: JSONObject) -> JSONObject:

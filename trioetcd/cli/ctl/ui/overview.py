@@ -1,6 +1,7 @@
 """Monitors a cluster for the page: members, findings of `doctor`, and time series for charts.
 
-One task polls the cluster for all open pages, and rarely while no page is open.
+One task polls the cluster for all open pages, and rarely while no page is open.  Another checks the
+applications, whose reads wait for a quorum and must not delay the news that it is lost.
 """
 
 from __future__ import annotations
@@ -8,6 +9,7 @@ from __future__ import annotations
 from collections import deque
 from contextlib import suppress
 from dataclasses import asdict
+from math import inf
 from typing import TYPE_CHECKING
 
 import trio
@@ -25,8 +27,11 @@ from trioetcd.cli.ctl.monitor.cluster_facts import (
     gather_facts,
 )
 from trioetcd.cli.ctl.monitor.member_stats import MemberStats, heaviest_clients, stats_of
+from trioetcd.cli.ctl.ui.applications import MAX_NAMESPACES, Report, check_applications
 from trioetcd.cli.ctl.ui.protocol import JSONObject
 from trioetcd.cli.errors import CommandFailed
+from trioetcd.client import Client
+from trioetcd.wire.support.tasks import background_tasks
 
 if TYPE_CHECKING:
     from trioetcd.cli.ctl.command import Invocation
@@ -38,13 +43,23 @@ OPEN_SECONDS = 10.0  # a page counts as open for this long after its last reques
 WAKE_SECONDS = 1.0  # pause after a page was opened, since the browser needs the CPU first
 CLIENTS = 10  # that the page lists
 SAMPLES = 120  # polls of ten minutes
+LINKS = 5  # of one finding about applications
+# The pause after a check of the applications is this many times as long as the check, but
+# between SECONDS and IDLE_SECONDS.
+PAUSE_FACTOR = 10
+_NOT_YET = "Queues, schedules and quotas have not been checked yet."
+_NO_LEADER = "Queues, schedules and quotas cannot be checked without a leader."
 
 
 class Monitor:
     """Polls a cluster in `run`; `latest` returns the last result, and waits for the first."""
 
-    def __init__(self, invocation: Invocation) -> None:
+    def __init__(self, invocation: Invocation, client: Client) -> None:
         self._invocation = invocation
+        self._client = client
+        self._applications = Report(unchecked=[_NOT_YET])
+        self._namespaces: deque[bytes] = deque(maxlen=MAX_NAMESPACES)  # that pages have opened
+        self._has_leader = False
         self._samples: deque[JSONObject] = deque(maxlen=SAMPLES)
         self._event_json: JSONObject = {}
         self._has_looked = trio.Event()
@@ -65,7 +80,13 @@ class Monitor:
         self._asked_at = now
         if not self._event_json:
             return {}
-        return {**self._event_json, "samples": list(self._samples), "now": now}
+        overview = _with_applications(self._event_json, self._applications)
+        return {**overview, "samples": list(self._samples), "now": now}
+
+    def include(self, namespace: bytes) -> None:
+        """Check the jobs of this namespace too, even if the search does not find it."""
+        if namespace not in self._namespaces:
+            self._namespaces.append(namespace)
 
     @property
     def actor_endpoints(self) -> list[str]:
@@ -73,6 +94,29 @@ class Monitor:
         return [endpoint for endpoint, has_actors in self._has_actors.items() if has_actors]
 
     async def run(self) -> None:
+        async with background_tasks(self._poll_applications):
+            await self._poll_members()
+
+    @property
+    def _is_open(self) -> bool:
+        return trio.current_time() - self._asked_at < OPEN_SECONDS
+
+    async def _poll_applications(self) -> None:
+        session, due = self._invocation.session, -inf
+        while True:
+            began = trio.current_time()
+            if not (self._is_open and self._has_leader):
+                is_leaderless = self._has_looked.is_set() and not self._has_leader
+                self._applications = Report(unchecked=[_NO_LEADER if is_leaderless else _NOT_YET])
+                due = -inf
+            elif began >= due:
+                opened = list(self._namespaces)
+                self._applications = await check_applications(session, self._client, opened)
+                now = trio.current_time()
+                due = now + min(max(SECONDS, PAUSE_FACTOR * (now - began)), IDLE_SECONDS)
+            await trio.sleep(WAKE_SECONDS)
+
+    async def _poll_members(self) -> None:
         before: ClusterFacts | None = None
         looked = trio.current_time()
         while True:
@@ -99,8 +143,7 @@ class Monitor:
                 }
             self._has_looked.set()
             with trio.CancelScope() as self._pause:
-                is_open = trio.current_time() - self._asked_at < OPEN_SECONDS
-                await trio.sleep(SECONDS if is_open else IDLE_SECONDS)
+                await trio.sleep(SECONDS if self._is_open else IDLE_SECONDS)
 
     async def _take(self, facts: ClusterFacts, before: ClusterFacts | None, seconds: float) -> None:
         asked = (*before.members, *before.replicas) if before else ()
@@ -111,6 +154,7 @@ class Monitor:
             facts.compare_with(before)
         found, shell = await examine(self._invocation, facts)
         await self._check_actors(facts)
+        self._has_leader = facts.has_leader
         by_name = {one.name or one.endpoint: one for one in facts.members}
         self._samples.append(_sample(rows, trio.current_time()))
         self._event_json = {
@@ -164,6 +208,20 @@ def _ms(seconds: float | None) -> float | None:
 
 def _finding(one: Finding, shell: Shell) -> JSONObject:
     return {**finding_json(one), "steps": [shell.pieces(step) for step in one.fix]}
+
+
+def _with_applications(overview: JSONObject, report: Report) -> JSONObject:
+    """Add the findings about applications, behind the cluster's own of the same severity."""
+    added = [
+        {**_finding(one, Shell()), "links": links[:LINKS], "more_links": len(links[LINKS:])}
+        for one, links in report.links.items()
+        if links
+    ]
+    findings = sorted(
+        [*overview["findings"], *added], key=lambda one: -Severity[one["severity"].upper()]
+    )
+    health = "warning" if added and overview["health"] == "good" else overview["health"]
+    return {**overview, "findings": findings, "health": health, "unchecked": report.unchecked}
 
 
 def _health(facts: ClusterFacts, found: list[Finding]) -> str:

@@ -7,7 +7,6 @@ import { address } from "../places.js";
 import { duration, milliseconds } from "../text.js";
 
 const LISTED_RUNS = 3; // of each schedule, unless it is selected
-const START_SECONDS = 2; // that a worker may take to start a run that is due
 const TAGS = { succeeded: "created", failed: "critical", interrupted: "warning", running: "advice" };
 
 export function schedules(place) {
@@ -34,10 +33,9 @@ function card(one, { cluster, parameters, write }, button) {
 
 function tags(one) {
   const isOverdue = one.overdue >= 1 && !one.is_paused && one.runs[0]?.outcome !== "running";
-  const lastResult = one.runs.find((run) => !["running", "skipped"].includes(run.outcome))?.outcome;
   return [
-    ["failed", "interrupted"].includes(lastResult) && el("span", { class: "tag critical" }, "failing"),
-    one.unattended >= START_SECONDS && el("span", { class: "tag critical" }, `no worker for ${duration(one.unattended)}`),
+    one.is_failing && el("span", { class: "tag critical" }, "failing"),
+    one.has_no_worker && el("span", { class: "tag critical" }, `no worker for ${duration(one.unattended)}`),
     one.is_paused && el("span", { class: "tag warning" }, "paused"),
     one.is_requested && el("span", { class: "tag advice" }, "run requested"),
     isOverdue && el("span", { class: "tag critical" }, `overdue for ${duration(one.overdue)}`),
@@ -52,5 +50,5 @@ const row = (run) => [
   run.duration === null ? "–" : run.duration < 10 ? milliseconds(run.duration * 1000) : duration(run.duration),
   el("span", { class: `tag ${TAGS[run.outcome] ?? ""}` }, run.outcome),
   quoted(run.worker || "–"),
-  errorText(run.error),
+  run.error ? errorText(run.error) : null,
 ];
