@@ -446,3 +446,20 @@ async def test_a_quota_is_set_and_removed(scene: Scene, page: Page):
     await page.shows(MARKUP)
     await page.click("button", "Remove")
     await page.shows("No prefix has a quota")
+
+
+async def test_a_lost_quorum_and_its_remedy_come_first(page: Page, scene: Scene):
+    await go(page, "/c/three/overview")
+    for member in scene.members[1:]:
+        member.kill()
+    first = "document.querySelector('.overview > :first-child > .critical:first-child')"
+    try:
+        await page.until(f"/no quorum[^]*What to do[^]*start it again/.test({first}.innerText)")
+        await page.shows("cannot be checked without a leader")
+        for width in (390, 1280):
+            await page.resize(width, 800)
+            assert await page.run(f"{first}.getBoundingClientRect().bottom <= main.clientHeight")
+    finally:
+        for member in scene.members[1:]:
+            member.start()
+    await page.shows("3 of 3")

@@ -109,6 +109,8 @@ export const since = (seconds) => duration(Date.now() / 1000 - seconds);
 
 export const moment = (seconds) => new Date(seconds * 1000).toLocaleString([], { timeZoneName: "short" });
 
+export const timeOfDay = (seconds) => new Date(seconds * 1000).toLocaleTimeString([], { hourCycle: "h23", timeZoneName: "short" });
+
 export const milliseconds = (value) =>
   value === null || value === undefined ? "–" : value >= 10_000 ? `${number(value / 1000)} s` : `${value < 10 ? value.toFixed(1) : Math.round(value)} ms`;
 

@@ -22,8 +22,8 @@ export async function access({ cluster, main, signal }) {
 }
 
 function users(all) {
-  const tags = (names) => names.map((role) => el("span", { class: "tag" }, visible(role)));
-  const row = ({ name, roles: has }) => el("li", {}, el("strong", {}, el("bdi", {}, visible(name))), has.length ? bounded(has, MAX_NESTED, "user get", tags) : el("span", { class: "muted" }, "no role"));
+  const tags = (names) => names.map((role) => [el("span", { class: "tag" }, visible(role)), " "]);
+  const row = ({ name, roles: has }) => el("li", {}, el("strong", {}, el("bdi", {}, visible(name))), " ", has.length ? bounded(has, MAX_NESTED, "user get", tags) : el("span", { class: "muted" }, "no role"));
   return el("section", { class: "card" }, el("h2", {}, "Users"), all.length ? bounded(all, MAX_ROWS, "user list", (some) => el("ul", { class: "plain" }, some.map(row))) : el("p", { class: "muted" }, "There are none."));
 }
 

@@ -1,6 +1,7 @@
 // Small charts of the last ten minutes: a line for each series, and what it is at.
 
 import { el } from "../dom.js";
+import { timeOfDay } from "../text.js";
 
 const SECONDS = 600; // at most
 const LEAST_SECONDS = 60;
@@ -29,7 +30,7 @@ export function chart(title, { samples, now }, series, show) {
 }
 
 /** The time of day so many seconds ago. */
-const clock = (ago) => new Date(Date.now() - ago * 1000).toLocaleTimeString([], { hourCycle: "h23", timeZoneName: "short" });
+const clock = (ago) => timeOfDay(Date.now() / 1000 - ago);
 
 function path(samples, take, end, seconds, most) {
   let isDrawing = false;

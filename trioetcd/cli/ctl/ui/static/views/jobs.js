@@ -71,6 +71,6 @@ export const time = (seconds, otherwise = "–") => (seconds === null ? otherwis
 /** `keys` identify the rows from one refresh to the next. */
 export function table(columns, rows, keys) {
   const head = el("tr", {}, columns.map((name) => el("th", { scope: "col" }, name)));
-  const body = rows.map((cells, at) => el("tr", { "data-key": keys[at] }, cells.map((cell) => el("td", {}, cell))));
-  return el("div", { class: "scroll" }, el("table", {}, el("thead", {}, head), el("tbody", {}, body)));
+  const body = rows.map((cells, at) => el("tr", { "data-key": keys[at] }, cells.map((cell, column) => el("td", { "data-label": columns[column] }, cell))));
+  return el("div", { class: "scroll" }, el("table", { class: "stacked" }, el("thead", {}, head), el("tbody", {}, body)));
 }

@@ -1,10 +1,10 @@
-// How clusters are: members, what to do about what is wrong, and the last ten minutes.
+// How clusters are: what is wrong and what to do about it, the members, and the last ten minutes.
 
 import { Refused, isAbort, read } from "../api.js";
 import { chart } from "./charts.js";
 import { copyable, el, fill, notice, patch } from "../dom.js";
 import { address } from "../places.js";
-import { milliseconds, number, size, visible } from "../text.js";
+import { brief as briefName, milliseconds, number, size, visible } from "../text.js";
 
 const LOOK_MS = 2500; // the server looks every 5 s
 const HEALTH_MS = 5000;
@@ -71,14 +71,14 @@ export async function follow(signal, milliseconds_, look, isKnown = false) {
 export function overview({ cluster, main, signal }) {
   const body = el("div", { class: "overview" }, notice("loading", "Asking the members…"));
   fill(main, el("h1", {}, "Overview"), body);
-  followCluster(cluster, signal, body, (told) => [summary(told), members(told), findings(told), charts(told), ...clients(told)]);
+  followCluster(cluster, signal, body, (told) => [trouble(told, cluster), summary(told), members(told), remarks(told, cluster), charts(told), ...clients(told)]);
 }
 
 /** Several clusters side by side. */
 export function allClusters({ main, signal, clusters }) {
   const cards = clusters.map((cluster) => {
     const body = el("div", {}, notice("loading", "Asking the members…"));
-    followCluster(cluster, signal, body, (told) => [summary(told), brief(told), findings(told, 2), charts(told)]);
+    followCluster(cluster, signal, body, (told) => [trouble(told, cluster, 2), summary(told), brief(told), remarks(told, cluster, 2), charts(told)]);
     const title = el("a", { href: address(cluster, "overview") }, el("span", { class: "dot", "data-health": cluster }), cluster);
     return el("section", { class: "card cluster", "aria-label": cluster }, el("h2", {}, title), body);
   });
@@ -122,21 +122,39 @@ function backupDetail(backup) {
   return backup.lag_seconds === undefined ? "" : `for ${number(Math.round(backup.lag_seconds))} s`;
 }
 
-function findings(told, most = 99) {
-  if (!told.findings.length) return el("p", { class: "fine" }, el("span", { class: "dot good" }), "Nothing is wrong.");
-  const rest = told.findings.length - most;
+/** The findings that need action, the worst first.  They stand above all else. */
+function trouble(told, cluster, most) {
+  const urgent = told.findings.filter((one) => one.severity !== "advice");
+  return urgent.length > 0 && findings(urgent, "What is wrong, and what to do", cluster, most);
+}
+
+/** What is not urgent: advice, and the checks that could not run. */
+function remarks(told, cluster, most) {
+  const advice = told.findings.filter((one) => one.severity === "advice");
+  const isFine = !told.findings.length && told.health === "good";
+  const lines = [
+    isFine && el("p", { class: "fine" }, el("span", { class: "dot good" }), told.unchecked.length ? "Nothing is wrong with the members." : "Nothing is wrong."),
+    advice.length > 0 && findings(advice, "Advice", cluster, most),
+    ...told.unchecked.map((text) => el("p", { class: "unchecked muted" }, visible(text))),
+  ];
+  return lines.some(Boolean) && el("div", { class: "remarks" }, lines);
+}
+
+function findings(all, label, cluster, most = 99) {
+  const rest = all.length - most;
+  return el("ul", { class: "findings", "aria-label": label }, all.slice(0, most).map((one) => finding(one, cluster)), rest > 0 && el("li", { class: "muted" }, `and ${rest} more`));
+}
+
+function finding(one, cluster) {
+  const link = ({ name, detail, view, parameters }) => el("li", {}, el("a", { href: address(cluster, view, parameters) }, el("bdi", {}, briefName(name))), `: ${detail}`);
+  const more = one.more_links > 0 && el("li", {}, el("a", { href: address(cluster, one.links[0].view, { namespace: one.links.at(-1).parameters.namespace }) }, `and ${number(one.more_links)} more`));
   return el(
-    "ul",
-    { class: "findings", "aria-label": "What is wrong, and what to do" },
-    told.findings.slice(0, most).map((one) =>
-      el(
-        "li",
-        { class: one.severity },
-        el("span", { class: `tag ${one.severity}` }, one.severity),
-        el("div", {}, el("strong", {}, one.what), " ", el("span", { class: "muted" }, one.evidence), one.steps.map(step)),
-      ),
-    ),
-    rest > 0 && el("li", { class: "muted" }, `and ${rest} more`),
+    "li",
+    { class: one.severity, "data-key": one.what },
+    el("p", { class: "what" }, el("span", { class: `tag ${one.severity}` }, one.severity), " ", el("strong", {}, one.what)),
+    one.evidence && el("p", { class: "muted" }, one.evidence),
+    one.links && el("ul", { class: "concerned" }, one.links.map(link), more),
+    one.steps.length > 0 && el("div", { class: "remedy" }, el("h3", {}, "What to do"), el("div", {}, one.steps.map(step))),
   );
 }
 
@@ -172,8 +190,8 @@ function clients(told) {
     ...[milliseconds(one.used_seconds * 1000), milliseconds(one.waited_seconds * 1000), number(one.refused)],
   ];
   const head = el("tr", {}, columns.map((name, at) => el("th", { scope: "col", class: at > 2 && "right" }, name)));
-  const rows = told.clients.map((one) => el("tr", {}, cells(one).map((text, at) => el("td", { class: at > 2 && "right" }, text))));
-  const table = el("table", { class: "clients" }, el("thead", {}, head), el("tbody", {}, rows));
+  const rows = told.clients.map((one) => el("tr", {}, cells(one).map((text, at) => el("td", { class: at > 2 && "right", "data-label": columns[at] }, text))));
+  const table = el("table", { class: "clients stacked" }, el("thead", {}, head), el("tbody", {}, rows));
   return [el("section", { "aria-labelledby": "clients" }, el("h2", { id: "clients" }, "Heaviest clients"), el("div", { class: "scroll" }, table))];
 }
 

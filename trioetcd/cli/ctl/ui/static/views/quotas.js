@@ -43,20 +43,20 @@ function table(supported, all, cluster, submit) {
     el(
       "tr",
       { "data-key": one.prefix },
-      el("td", {}, el("a", { href: address(cluster, "keys", { prefix: one.prefix }) }, el("bdi", {}, one.prefix ? visible(one.prefix) : "all keys"))),
-      use(one.used_bytes, one.max_bytes, size),
-      use(one.used_keys, one.max_keys, number),
+      el("td", { "data-label": "Prefix" }, el("a", { class: "quoted", href: address(cluster, "keys", { prefix: one.prefix }) }, el("bdi", {}, one.prefix ? visible(one.prefix) : "all keys"))),
+      el("td", { "data-label": "Bytes" }, use(one.used_bytes, one.max_bytes, size)),
+      el("td", { "data-label": "Keys" }, use(one.used_keys, one.max_keys, number)),
       submit && el("td", {}, el("button", { class: "small", "data-focus": `remove ${one.prefix}`, onclick: () => submit("remove-quota", { prefix: one.prefix }) }, "Remove")),
     ),
   );
-  return el("div", { class: "scroll" }, el("table", {}, el("thead", {}, el("tr", {}, columns.map((name) => el("th", { scope: "col" }, name)))), el("tbody", {}, rows)));
+  return el("div", { class: "scroll" }, el("table", { class: "stacked" }, el("thead", {}, el("tr", {}, columns.map((name) => el("th", { scope: "col" }, name)))), el("tbody", {}, rows)));
 }
 
 function use(used, limit, format) {
-  if (limit === null) return el("td", {}, format(used), el("span", { class: "muted" }, ", no limit"));
+  if (limit === null) return [format(used), el("span", { class: "muted" }, ", no limit")];
   const bar = el("span", { class: used > 0.8 * limit ? "bar tight" : "bar", "aria-hidden": "true" }, el("span", {}));
   bar.firstChild.style.width = `${limit ? Math.min(100, (100 * used) / limit) : 100}%`;
-  return el("td", {}, el("span", { class: "room" }, bar, el("span", {}, `${format(used)} of ${format(limit)}`)));
+  return el("span", { class: "room" }, bar, el("span", {}, `${format(used)} of ${format(limit)}`));
 }
 
 function form(submit) {

@@ -5,7 +5,7 @@ import { el, fill, icon, notice, patch } from "../dom.js";
 import { follow } from "../live.js";
 import { markButton } from "../marks.js";
 import { address, go } from "../places.js";
-import { brief, number, plural, size } from "../text.js";
+import { brief, moment, number, plural, size, timeOfDay } from "../text.js";
 
 const MAX_ROWS = 1000;
 let rowCount = 0;
@@ -44,7 +44,7 @@ function showStream(list, cluster, prefix, signal) {
   const clear = el("button", { class: "small" }, "Clear");
   const words = el("span", { class: "muted", role: "status" }, "Connecting…");
   const rows = el("tbody", {});
-  const table = el("table", { class: "events" }, el("thead", {}, el("tr", {}, ["Revision", "Change", "Key", "Value"].map((name) => el("th", { scope: "col" }, name)))), rows);
+  const table = el("table", { class: "events stacked" }, el("thead", {}, el("tr", {}, ["Received", "Revision", "Change", "Key", "Value"].map((name) => el("th", { scope: "col" }, name)))), rows);
   const empty = notice("empty", "Nothing has changed yet", "Changes appear here as they are made.");
   fill(list, el("div", { class: "bar-line" }, filter, pause, save, clear, markButton(cluster, "prefix", prefix), words), el("div", { class: "scroll" }, table), empty);
 
@@ -79,7 +79,8 @@ function showStream(list, cluster, prefix, signal) {
 
   const hear = (told) => {
     if (told.failure) return patch(list, notice("error", "These keys cannot be watched", told.failure));
-    const fresh = told.gap ? [{ gap: told.gap }] : (told.events ?? []);
+    const received = Date.now() / 1000; // an event does not say when it was made
+    const fresh = (told.gap ? [{ gap: told.gap }] : (told.events ?? [])).map((event) => ({ ...event, received }));
     if (isPaused) waiting = [...waiting, ...fresh].slice(-MAX_ROWS);
     else take(fresh);
     say();
@@ -88,13 +89,15 @@ function showStream(list, cluster, prefix, signal) {
 }
 
 function row(event, cluster, prefix) {
-  if (event.gap) return el("tr", { "data-key": ++rowCount }, el("td", {}, number(event.gap)), el("td", { colspan: 3, class: "muted" }, "Earlier changes were compacted, so they are not shown."));
+  const time = el("td", {}, el("time", { title: moment(event.received), datetime: new Date(event.received * 1000).toISOString() }, timeOfDay(event.received)));
+  if (event.gap) return el("tr", { "data-key": ++rowCount }, time, el("td", {}, number(event.gap)), el("td", { colspan: 3, class: "muted" }, "Earlier changes were compacted, so they are not shown."));
   const kind = event.kind === "delete" ? "deleted" : event.version === 1 ? "created" : "changed";
   const to = event.kind === "delete" ? { prefix, key: event.key, tab: "history" } : { prefix, key: event.key, revision: event.revision };
   return el(
     "tr",
     { class: kind, "data-key": ++rowCount },
-    el("td", {}, number(event.revision)),
+    time,
+    el("td", { "data-label": "Revision" }, number(event.revision)),
     el("td", {}, el("span", { class: `tag ${kind}` }, kind)),
     el("td", { class: "key" }, el("a", { href: address(cluster, "keys", to) }, el("bdi", {}, brief(event.key)))),
     el("td", { class: "excerpt" }, event.text && [el("bdi", {}, event.text), event.size > 1000 && el("span", { class: "muted" }, ` ${size(event.size)}`)]),
