@@ -13,7 +13,7 @@ from itertools import chain
 
 from trioetcd.actors.backend.buckets import KEY, META, STORAGE_VERSION
 from trioetcd.actors.backend.engine import Snapshot
-from trioetcd.actors.bolt.pages import Row
+from trioetcd.actors.bolt.pages import META_BYTES, Row, decode_meta
 from trioetcd.actors.bolt.reader import BoltReader, ByteSource
 from trioetcd.actors.bolt.snapshot_contents import buckets_of, check_keys
 from trioetcd.actors.bolt.writer import BoltWriter
@@ -83,16 +83,39 @@ def check_digest(source: ByteSource) -> None:
         SnapshotRefused: the file has no digest, or its contents have changed.
     """
     if not has_digest(source):
-        raise SnapshotRefused("snapshot missing hash but --skip-hash-check=false")
+        raise _refusal("snapshot missing hash but --skip-hash-check=false", source)
     size = database_size(source)
     found = sha256()
     for offset in range(0, size, READ_BYTES):
         found.update(source.read(offset, min(READ_BYTES, size - offset)))
     expected = source.read(size, DIGEST_BYTES)
     if expected != found.digest():
-        raise SnapshotRefused(
-            f"expected sha256 {_go_format(expected)}, got {_go_format(found.digest())}"
-        )
+        text = f"expected sha256 {_go_format(expected)}, got {_go_format(found.digest())}"
+        raise _refusal(text, source)
+
+
+def _refusal(text: str, source: ByteSource) -> SnapshotRefused:
+    """etcdutl's message, followed by the cause if the file is truncated."""
+    return SnapshotRefused("; ".join(filter(None, (text, truncation(source)))))
+
+
+def truncation(source: ByteSource) -> str:
+    """Describe a file that lacks its end; empty for any other file.
+
+    A file that lacks exactly its digest cannot be told from a copy of a member's database.
+    """
+    meta = decode_meta(source.read(0, META_BYTES))
+    if source.size < META_BYTES:
+        why = f"or is no snapshot: it has only {source.size} bytes"
+    elif meta is None:
+        return ""
+    elif source.size < (needed := meta.pages * meta.page_bytes):
+        why = f"at {source.size} of at least {needed} bytes"
+    elif 0 < source.size % SECTOR_BYTES < DIGEST_BYTES:
+        why = "within its hash"
+    else:
+        return ""
+    return f"the file is truncated {why}, so copy it again or use another snapshot"
 
 
 def _go_format(digest: bytes) -> str:

@@ -10,7 +10,7 @@ from contextlib import closing
 import trio
 
 from trioetcd.actors.bolt.reader import BoltCorrupt
-from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, Status, status_of
+from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, Status
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli.console import ProgressBar
 from trioetcd.cli.ctl.command import Command, Invocation
@@ -22,7 +22,7 @@ from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import Table
 from trioetcd.cli.util.command import Invocation as OfflineInvocation
 from trioetcd.cli.util.command import require_right_checksums
-from trioetcd.cli.util.commands.snapshot import RESTORE, restore_snapshot
+from trioetcd.cli.util.commands.snapshot import RESTORE, checked_status, restore_snapshot
 from trioetcd.cli.util.data_dir import as_snapshot
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.go import show_size
@@ -85,7 +85,7 @@ async def status(invocation: Invocation) -> None:
     require_right_checksums()
     try:
         with as_snapshot(path) as file, closing(RealDisk().open(file)) as source:
-            found = status_of(source)
+            found = checked_status(source, invocation.session.console.complain)
     except (BoltCorrupt, SnapshotRefused) as error:
         raise CommandFailed(str(error)) from error
     except OSError as error:

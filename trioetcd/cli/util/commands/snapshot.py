@@ -11,10 +11,11 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
+from functools import partial
 
 from trioetcd.actors.backend.lmdb_engine import NewDatabase
-from trioetcd.actors.bolt.reader import BoltCorrupt
-from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, Status, status_of
+from trioetcd.actors.bolt.reader import BoltCorrupt, ByteSource
+from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, Status, status_of, truncation
 from trioetcd.actors.cluster.initial_cluster import BadInitialCluster
 from trioetcd.actors.cluster.urls import DEFAULT_PEER_URL
 from trioetcd.cli.errors import CommandFailed, Exit
@@ -61,7 +62,7 @@ def status(invocation: Invocation) -> None:
     path = invocation.only_argument("snapshot status requires exactly one argument")
     try:
         with as_snapshot(path) as file, closing(invocation.disk.open(file)) as source:
-            found = status_of(source)
+            found = checked_status(source, partial(print, file=sys.stderr))
         invocation.print(show_status(found, invocation.format))
     except UnsupportedFormat as error:
         raise CommandFailed(str(error), Exit.BAD_FEATURE) from error
@@ -69,6 +70,20 @@ def status(invocation: Invocation) -> None:
         raise CommandFailed(str(error)) from error
     except OSError as error:
         raise CommandFailed(f"stat {path}: {reason(error)}") from error
+
+
+def checked_status(source: ByteSource, warn: Callable[[str], None]) -> Status:
+    """Like `status_of`, but say so if the file is truncated, even if its database is whole."""
+    truncated = truncation(source)
+    try:
+        found = status_of(source)
+    except BoltCorrupt as error:
+        if not truncated or "truncated" in str(error):
+            raise
+        raise BoltCorrupt(f"{error}; {truncated}") from error
+    if truncated:
+        warn(f"warning: {truncated}")
+    return found
 
 
 def restore_here(invocation: Invocation) -> None:
