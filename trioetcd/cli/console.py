@@ -26,6 +26,7 @@ from trioetcd.wire.support import portability
 from trioetcd.wire.support.tasks import background_tasks
 
 PASSWORD_BYTES = 64 << 10
+END_OF_INPUT = "Ctrl-Z and Enter" if portability.NAME == "win32" else "Ctrl-D"
 ABORTED = 255  # exit status when a signal comes while a password is typed
 
 
@@ -132,6 +133,11 @@ class Console:
                 "--new-user-password keep them"
             )
         return line.strip()
+
+    def announce_input(self, text: str) -> None:
+        """Say what to type, if a command is about to wait for a terminal."""
+        if self.stdin.isatty():
+            self.complain(text)
 
     def read(self) -> bytes:
         """The rest of standard input.  Raises CommandFailed if it exceeds INPUT_BYTES."""

@@ -138,6 +138,7 @@ def _ask_password(invocation: Invocation, name: str) -> str:
 
 def _piped_password(console: Console) -> str:
     """The first word of standard input, as in etcdctl, with a warning if that is not the line."""
+    console.announce_input("Reading the password from standard input, without hiding it.")
     line = console.line()
     password = next(iter(line.split()), "")
     if not password:

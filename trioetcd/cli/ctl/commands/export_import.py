@@ -613,6 +613,10 @@ class _Lines:
                 self._kept.seek(0)
                 yield from self._kept
             elif self._path == "-":
+                self._console.announce_input(
+                    "Reading an export from standard input; press Ctrl-C, and run `import FILE` "
+                    "to read a file."
+                )
                 self._console.text.read_ahead()
                 yield from self._keep(self._console.text)
             else:

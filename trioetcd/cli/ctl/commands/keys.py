@@ -11,7 +11,7 @@ from math import inf
 
 from trio import sleep
 
-from trioetcd.cli.console import Console
+from trioetcd.cli.console import END_OF_INPUT, Console
 from trioetcd.cli.ctl.arguments import BadNumber, parse_hex, parse_signed
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.long_work import elapsed_time, long_call, long_work
@@ -75,7 +75,7 @@ def put_request(
         raise Misused("put command needs only 1 argument when 'ignore-value' is set")
     if not request.ignore_value:
         arguments = without_surplus(arguments, console)
-        request.value = encoded(arguments[1]) if len(arguments) > 1 else console.read()
+        request.value = encoded(arguments[1]) if len(arguments) > 1 else _read_value(console)
         if len(arguments) == 1 and not request.value:
             raise Misused(need)
     try:
@@ -83,6 +83,14 @@ def put_request(
     except BadNumber as error:
         raise Misused(f"bad lease ID ({error}), expecting ID in Hex") from error
     return request
+
+
+def _read_value(console: Console) -> bytes:
+    console.announce_input(
+        f"Reading the value from standard input; end it with {END_OF_INPUT}, "
+        "or press Ctrl-C and run `put KEY VALUE`."
+    )
+    return console.read()
 
 
 async def put(invocation: Invocation) -> None:

@@ -174,6 +174,11 @@ async def txn(invocation: Invocation) -> None:
     invocation.no_arguments("txn command does not accept argument")
     session, console = invocation.session, invocation.session.console
     await session.client()  # report a wrong certificate before the user types the transaction
+    if not invocation.parsed.is_on("interactive"):
+        console.announce_input(
+            "Reading the comparisons, the success requests and the failure requests from standard "
+            "input; end each part with an empty line, or press Ctrl-C and run `txn -i`."
+        )
     lines = _lines(console)
 
     def section(title: str, parse: Callable[[str], T]) -> Sequence[T]:

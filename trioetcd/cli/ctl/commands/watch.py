@@ -199,6 +199,7 @@ class Prompt:
     async def run(self) -> None:
         """Raises CommandFailed or OutputLost."""
         await self._session.client()
+        self._session.console.announce_input("Type one request on each line, such as `watch KEY`.")
         self._session.console.text.read_ahead()
         failures: list[Exception] = []
         async with trio.open_nursery() as nursery:
