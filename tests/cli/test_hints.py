@@ -6,9 +6,14 @@ import re
 
 import pytest
 
+from trioetcd.cli import hints
 from trioetcd.cli.main import main
+from trioetcd.server.config.flags import BY_NAME
+from trioetcd.server.config.server import load
 
 LIST_KEYS = "trioetcd ctl get --prefix --keys-only PREFIX"
+LISTEN = "--listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379"
+WRITE_OUT = "--write-out FORMAT, or -w FORMAT"
 HINTS = {
     "trioetcd doctor": ["trioetcd ctl doctor"],
     "trioetcd doctro": ["trioetcd ctl doctor"],
@@ -47,6 +52,23 @@ HINTS = {
     "trioetcd serve --listen-client-url a": ["--listen-client-urls"],
     "trioetcd serve --quota 1": ["--quota-backend-bytes"],
     "trioetcd serve --xyzzy": [],
+    "trioetcd serve --port 1": [LISTEN],
+    "trioetcd serve -p 1": [LISTEN],
+    "trioetcd serve --host=a": [LISTEN],
+    "trioetcd serve --cacert a": ["--trusted-ca-file"],
+    "trioetcd serve --key a": ["--key-file"],
+    "trioetcd gateway start --port 1": ["--listen-addr HOST:PORT"],
+    "trioetcd ctl get a --port 1": ["--endpoints HOST:PORT"],
+    "trioetcd ctl --ca-file a get b": ["--cacert"],
+    "trioetcd ctl get a --cert-file b": ["--cert"],
+    "trioetcd ctl get a -u root": ["--user"],
+    "trioetcd ctl -o json get a": [WRITE_OUT],
+    "trioetcd ctl get a -ojson": [WRITE_OUT],
+    "trioetcd ctl get a --format=json": [WRITE_OUT],
+    "trioetcd ctl get a -prefix": ["--prefix"],
+    "trioetcd ctl get a -endpoints=b": ["--endpoints"],
+    "trioetcd ctl get a -z": [],
+    "trioetcd util snapshot status a -o json": [WRITE_OUT],
     "trioetcd ctl get a --prefx": ["--prefix"],
     "trioetcd ctl put a 1 --ttl 60": ["--lease ID, with the ID that `lease grant SECONDS` prints"],
     "trioetcd ctl get a --ttl": [],
@@ -86,3 +108,10 @@ def test_a_compaction_without_a_number_says_where_to_find_one(capsys):
 def test_an_unknown_flag_without_a_hint_gets_the_help(capsys):
     assert main(["ctl", "put", "--xyzzy"], "trioetcd") == 1
     assert "--prev-kv" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("name", ["port", "peer-port", "verbose", "json"])
+def test_serve_accepts_the_flags_that_it_suggests(name: str):
+    suggested = hints.flag(name, BY_NAME).partition("\t")[2].split()
+    assert suggested
+    load(suggested, {}, str)

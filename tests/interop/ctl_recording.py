@@ -112,7 +112,8 @@ def outputs(run: Run) -> dict[str, list[object]]:
 
         for line in LINES:
             status, out, err = run(["--endpoints", address, *line.split()])
-            found[line] = [status, text(out), text(err)]
+            without_hint = re.sub(rb"(?<=\n)Hint: .*\n", b"", err)  # ours, after etcdctl's error
+            found[line] = [status, text(out), text(without_hint)]
     return found
 
 

@@ -52,6 +52,7 @@ MASKS = (
     _mask("3.7's borders, which ctl_recording.py compares", "│".encode(), b"|"),
     _mask("3.7's borders, which ctl_recording.py compares", "─".encode(), b"-"),
     _mask("what Go's client logs of calls that fail", rb'\{"level":"warn"[^\n]*\n', b""),
+    _mask("our hint, in a line after etcdctl's error", rb"(?<=\n)Hint: [^\n]*\n", b""),
     _mask("a lease's remaining time", rb"remaining\(\d+s\)", b"remaining(N)"),
     _mask("a lease's remaining time", rb'"ttl":\d+', b'"ttl":N'),
     _mask("a lease's remaining time", rb'"TTL" : \d+', b'"TTL" : N'),

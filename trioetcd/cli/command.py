@@ -9,7 +9,8 @@ from typing import Generic, TypeVar
 
 from trioetcd.cli import ETCD_NAMES, hints
 from trioetcd.cli.errors import CommandFailed, Misused
-from trioetcd.cli.pflag import HELP, BadFlags, Flag, Flags, Parsed, parse_flags
+from trioetcd.cli.pflag import HELP, BadFlags, Flag, Flags, Parsed, detached_value, parse_flags
+from trioetcd.cli.value_hints import with_hint
 from trioetcd.wire.version import RELEASE
 
 Run = TypeVar("Run")  # the type of the functions that a program's commands call
@@ -171,8 +172,10 @@ class Catalog(Generic[Run]):
         caller = f"{program} {group}".rstrip()
         hint = f"Run '{caller} --help' for usage."
         if words:
-            meant = hints.command(words[0], program, group)
-            raise CommandFailed(f'unknown command "{words[0]}" for "{caller}"{meant}\n{hint}')
+            unknown = f'unknown command "{words[0]}" for "{caller}"'
+            if detached := detached_value(flags, found.arguments):
+                raise CommandFailed(with_hint(unknown, detached))
+            raise CommandFailed(f"{unknown}{hints.command(words[0], program, group)}\n{hint}")
         try:
             asked = parse_flags(flags, found.arguments).is_on("help")
         except BadFlags as error:

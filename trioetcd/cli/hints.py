@@ -38,12 +38,38 @@ _TASKS: dict[str, Path] = {
     "backup": ("ctl", "snapshot", "save"),
 }
 
-# Flags that people know from other tools, each with a flag that commands have for the same task,
-# and what to type instead.
-_WITH_LEASE = ("lease", "--lease ID, with the ID that `lease grant SECONDS` prints")
+_LISTEN = "--listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379"
+_LISTEN_PEERS = (
+    "--listen-peer-urls http://127.0.0.1:2380 --initial-advertise-peer-urls http://127.0.0.1:2380"
+)
+_ADDRESS = (_LISTEN, "--listen-addr HOST:PORT", "--endpoints HOST:PORT")
+# Flags that people know from other tools, and what to type instead.  The first suggestion counts
+# whose flag the command has.
 _OTHER_FLAGS = {
-    **dict.fromkeys(("ttl", "expire", "ex"), _WITH_LEASE),
-    **dict.fromkeys(("recursive", "recurse", "r"), ("prefix", "--prefix")),
+    ("ttl", "expire", "ex"): ("--lease ID, with the ID that `lease grant SECONDS` prints",),
+    ("recursive", "recurse", "r"): ("--prefix",),
+    ("port", "client-port", "host", "bind", "bind-addr", "listen", "addr", "address"): _ADDRESS,
+    ("p",): (_LISTEN,),
+    ("peer-port", "peer-addr", "peer-bind-addr"): (_LISTEN_PEERS,),
+    ("server", "servers", "url", "urls", "e"): ("--endpoints HOST:PORT",),
+    ("peers",): ("--initial-cluster", "--endpoints"),
+    ("ca", "ca-file", "cafile", "ca-cert", "cacert", "trusted-ca-file"): (
+        "--cacert",
+        "--trusted-ca-file",
+    ),
+    ("cert", "cert-file", "tls-cert"): ("--cert-file", "--cert"),
+    ("key", "key-file", "tls-key"): ("--key-file", "--key"),
+    ("insecure", "k"): ("--insecure-skip-tls-verify",),
+    ("username", "u"): ("--user",),
+    ("o", "out", "output"): ("--output", "--write-out FORMAT, or -w FORMAT"),
+    ("format", "output-format"): ("--write-out FORMAT, or -w FORMAT", "--log-format"),
+    ("json",): ("--write-out json", "--log-format json"),
+    ("revision",): ("--rev",),
+    ("n",): ("--limit", "--name"),
+    ("verbose", "v"): ("--log-level debug", "--debug"),
+    ("log-file", "logfile"): ("--log-outputs",),
+    ("d", "dir", "data", "path"): ("--dir", "--data-dir"),
+    ("c", "conf"): ("--config-file",),
 }
 
 
@@ -59,19 +85,25 @@ def command(word: str, program: str = "trioetcd", group: str = "") -> str:
 def flag(name: str, known: Iterable[str]) -> str:
     """The hint for the name of a flag that is not one of the `known` ones."""
     name, names = name.lower().replace("_", "-"), sorted(known)
-    if hint := other_tools_flag(name, names):
-        return hint
-    words = set(name.split("-"))
-    longer = [one for one in names if one.startswith(name) or words <= set(one.split("-"))]
     if name in names:
         return did_you_mean([f"--{name}"])
+    if typed := _other_tools_flag(name, names):
+        return did_you_mean([typed])
+    words = set(name.split("-"))
+    longer = [one for one in names if one.startswith(name) or words <= set(one.split("-"))]
     return did_you_mean([f"--{one}" for one in _nearest(name, names) or longer])
 
 
-def other_tools_flag(name: str, known: Iterable[str]) -> str:
-    """The hint for a flag or a shorthand that means something in other tools."""
-    ours, typed = _OTHER_FLAGS.get(name.lower(), ("", ""))
-    return did_you_mean([typed] if ours in known else [])
+def shorthand(letters: str, known: Iterable[str]) -> str:
+    """The hint for `-o`, for `-ojson`, or for a long flag with one dash, such as `-prefix`."""
+    name, names = letters.partition("=")[0], list(known)
+    typed = _other_tools_flag(name[:1], names)
+    return flag(name, names) or did_you_mean([typed] if typed else [])
+
+
+def _other_tools_flag(name: str, known: Sequence[str]) -> str:
+    suggestions = (one for names, ours in _OTHER_FLAGS.items() if name in names for one in ours)
+    return next((one for one in suggestions if one.split()[0][2:] in known), "")
 
 
 def did_you_mean(names: Sequence[str]) -> str:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from trioetcd.cli import hints
+from trioetcd.cli import hints, value_hints
 from trioetcd.wire.go import (
     BadValue,
     parse_bool,
@@ -27,7 +27,9 @@ class BadFlags(Exception):
 
     def with_help(self, text: str) -> str:
         """The message and the help, unless the help would push a hint off the screen."""
-        return f"{self}\n" + ("--help lists all flags.\n" if hints.QUESTION in str(self) else text)
+        message = value_hints.with_hint(str(self))
+        has_hint = hints.QUESTION in message or message != str(self)
+        return f"{message}\n" + ("--help lists all flags.\n" if has_hint else text)
 
 
 class HelpAsked(Exception):
@@ -203,7 +205,7 @@ def _short(flags: Flags, word: str, rest: list[str]) -> Named:
     while letters:
         found = [name for name, flag in flags.items() if flag.short == letters[0]]
         if not found:
-            hint = hints.other_tools_flag(letters, flags)
+            hint = hints.shorthand(word[1:], flags)
             raise BadFlags(f"unknown shorthand flag: '{letters[0]}' in -{letters}{hint}")
         name, text = found[0], letters[1:]
         if text[:1] == "=" and len(text) > 1:
@@ -223,6 +225,11 @@ def _next_word(flag: Flag, rest: list[str], shown: str) -> str:
     if not rest:
         raise BadFlags(f"flag needs an argument: {shown}")
     return rest.pop(0)
+
+
+def detached_value(flags: Flags, words: Sequence[str]) -> str:
+    """The hint for `--switch false` in a command line that has failed; empty if there is none."""
+    return value_hints.detached_value(words, [name for name in flags if not flags[name].type])
 
 
 def label(name: str, flag: Flag) -> str:

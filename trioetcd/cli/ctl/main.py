@@ -15,7 +15,8 @@ from trioetcd.cli.ctl.endpoints import endpoints_of
 from trioetcd.cli.ctl.flags import GLOBAL, global_flags, variable, with_environment, with_profile
 from trioetcd.cli.ctl.session import TIMED_OUT, UNCONNECTED, Session, check_style, error_text
 from trioetcd.cli.errors import CommandFailed, Exit
-from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, Parsed, parse_flags
+from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, Parsed, detached_value, parse_flags
+from trioetcd.cli.value_hints import PREFIX, with_hint
 from trioetcd.client.transport.urls import without_password
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.go import go_quote
@@ -44,8 +45,9 @@ async def run_ctl(
     command = found.command
     if command is None or command.run is None:
         return _help(found, console, program)
+    flags = {**shared, **command.inherited, **command.flags}
     try:
-        parsed = parse_flags({**shared, **command.inherited, **command.flags}, found.arguments)
+        parsed = parse_flags(flags, found.arguments)
     except HelpAsked:
         console.print(_page(found, program))
         return Exit.OK
@@ -53,9 +55,12 @@ async def run_ctl(
         console.complain(f"Error: {error.with_help(_page(found, program))}")
         return Exit.ERROR
     try:
-        return await _run(command, parsed, console, network, program)
+        status = await _run(command, parsed, console, network, program)
     except CommandFailed as failure:
-        return _complain(failure, console)
+        status = _complain(failure, console)
+    if status == Exit.BAD_ARGUMENTS and (hint := detached_value(flags, found.arguments)):
+        console.complain(PREFIX + hint)
+    return status
 
 
 def _help(found: Resolution[Run], console: Console, program: str) -> int:
@@ -80,10 +85,10 @@ def _complain(failure: CommandFailed | EtcdError | UnicodeEncodeError, console: 
     match failure:
         case CommandFailed():
             if failure.text:
-                console.complain(f"Error: {failure.text}")
+                console.complain(f"Error: {with_hint(failure.text)}")
             return failure.status
         case EtcdError():
-            console.complain(f"Error: {error_text(failure)}")
+            console.complain(f"Error: {with_hint(error_text(failure))}")
         case UnicodeEncodeError():  # from protobuf: only keys and values may be invalid UTF-8
             console.complain(f"Error: {go_quote(failure.object)} is not valid UTF-8")
     return Exit.ERROR

@@ -18,6 +18,7 @@ from trioetcd.cli.pflag import BadFlags, Flags, HelpAsked, Parsed, parse_flags
 from trioetcd.cli.proxies.tcp_proxy import CONNECT_SECONDS, Remote
 from trioetcd.cli.serve.process import ProcessClock
 from trioetcd.cli.standard_streams import say
+from trioetcd.cli.value_hints import with_hint
 from trioetcd.client.transport.urls import without_password
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.net.network import (
@@ -53,7 +54,7 @@ def run_start(
         sys.stderr.write(f"Error: {error.with_help(text)}")
         return Exit.ERROR
     except (CommandFailed, BadURL, NetworkError, TLSError) as error:
-        sys.stderr.write(f"Error: {error}\n")
+        sys.stderr.write(f"Error: {with_hint(str(error))}\n")
         return Exit.ERROR
     return Exit.OK
 

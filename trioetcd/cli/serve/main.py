@@ -24,8 +24,9 @@ from trioetcd.actors.cluster.initial_cluster import (
 )
 from trioetcd.actors.kernel import ThreadExecutor, describe
 from trioetcd.actors.wal.disk import RealDisk
-from trioetcd.cli import help_pages, hints
+from trioetcd.cli import help_pages
 from trioetcd.cli.log_output import BadOutput, LineLog, open_log
+from trioetcd.cli.serve.mistakes import report_settings, report_usage
 from trioetcd.cli.serve.process import ProcessClock, notify_systemd
 from trioetcd.cli.serve.startup import (
     BadDataDir,
@@ -36,7 +37,6 @@ from trioetcd.cli.serve.startup import (
 from trioetcd.cli.standard_streams import say
 from trioetcd.cli.text_lines import read_configuration
 from trioetcd.cli.version import version_text
-from trioetcd.server.config.flags import BY_NAME
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.config.root_password import check_may_bootstrap
 from trioetcd.server.config.server import ServerConfig, load
@@ -82,13 +82,10 @@ def serve(arguments: Sequence[str], program: str = "trioetcd serve") -> int:
         say(version_text())
         return 0
     except UsageError as error:
-        notes = "".join(f"\n{note}\n" for note in getattr(error, "__notes__", ()))
-        usage = f"Usage:\n  {program} [flags]\n\n--help lists all flags.\n"
-        sys.stderr.write(f"{error}{_flag_hint(error)}\n{usage}{notes}")
+        report_usage(error, program)
         return MISUSED
     except (ConfigError, BadOutput) as error:
-        hint = {"hint": error.__notes__[0]} if hasattr(error, "__notes__") else {}
-        LineLog([sys.stderr]).warning("failed to verify flags", error=str(error), **hint)
+        report_settings(error, arguments, program)
         return FATAL
     try:
         portability.check_data_directory_support()
@@ -109,12 +106,6 @@ def serve(arguments: Sequence[str], program: str = "trioetcd serve") -> int:
         return FATAL
     log_settings(config, log, is_new)
     return run(config, log, is_new)
-
-
-def _flag_hint(error: UsageError) -> str:
-    _, is_unknown, name = str(error).partition("flag provided but not defined: -")
-    current = {one.name for one in BY_NAME.values()}
-    return hints.flag(name, current) if is_unknown else ""
 
 
 def check_initial_cluster(config: ServerConfig) -> None:

@@ -13,9 +13,10 @@ from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli import help_pages
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import FORMATS, printable
-from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, parse_flags
+from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, detached_value, parse_flags
 from trioetcd.cli.standard_streams import say
 from trioetcd.cli.util.command import CATALOG, Command, Invocation, require_right_checksums
+from trioetcd.cli.value_hints import with_hint
 from trioetcd.wire.net.network import reason
 
 GLOBAL = {
@@ -63,7 +64,9 @@ def _run(command: Command, arguments: Sequence[str], program: str) -> int:
     except BadFlags as error:
         return _fail(error.with_help(text))
     except CommandFailed as error:
-        return _fail(error.text, error.status)
+        is_misused = error.status == Exit.BAD_ARGUMENTS
+        hint = detached_value(command.flags, arguments) if is_misused else ""
+        return _fail(with_hint(error.text, hint), error.status)
     except OSError as error:  # the disk is full or broken
         return _fail(f"{error.filename}: {reason(error)}" if error.filename else reason(error))
     return Exit.OK

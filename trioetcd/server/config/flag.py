@@ -147,7 +147,9 @@ def parse_choice(*allowed: str) -> Parser:
 
     def parse(text: str) -> str:
         if text not in allowed:
-            raise BadValue("invalid value")
+            error = BadValue("invalid value")
+            error.add_note(f"give one of {', '.join(allowed)}")
+            raise error
         return text
 
     return parse

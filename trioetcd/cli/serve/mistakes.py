@@ -1,0 +1,60 @@
+"""Reports mistakes in the settings of `serve`, with what to type instead."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Sequence
+
+from trioetcd.cli import hints, value_hints
+from trioetcd.cli.formatting import printable
+from trioetcd.cli.log_output import LineLog
+from trioetcd.server.config.flags import BY_NAME
+from trioetcd.server.config.sources import UsageError
+
+
+def report_usage(error: UsageError, program: str) -> None:
+    """Report a command line that cannot be parsed."""
+    _, is_unknown, name = str(error).partition("flag provided but not defined: -")
+    meant = hints.flag(name, {one.name for one in BY_NAME.values()}) if is_unknown else ""
+    text = f"{error}{meant}\nUsage:\n  {program} [flags]\n\n--help lists all flags.\n"
+    hint = _value_hint(error)
+    sys.stderr.write(printable(f"{text}\n{value_hints.PREFIX}{hint}\n" if hint else text))
+
+
+def report_settings(error: Exception, arguments: Sequence[str], program: str) -> None:
+    """Report a wrong setting: in etcd's line of JSON, or as text where the log would be text."""
+    hint = _stray_word_hint(error, arguments, program) or _value_hint(error)
+    if sys.stderr.isatty() and program != "etcd":
+        text = value_hints.with_hint(f"Error: failed to verify flags: {error}", hint)
+        sys.stderr.write(f"{printable(text)}\n")
+    else:
+        fields = {"hint": hint} if hint else {}
+        LineLog([sys.stderr]).warning("failed to verify flags", error=str(error), **fields)
+
+
+def _value_hint(error: BaseException) -> str:
+    """The note that the flag's parser has added, or else the hint for the message."""
+    notes = [note for one in (error, error.__cause__) for note in getattr(one, "__notes__", ())]
+    return notes[0] if notes else value_hints.for_message(str(error))
+
+
+def _stray_word_hint(error: Exception, arguments: Sequence[str], program: str) -> str:
+    """The hint for a word that is neither a flag nor a flag's value."""
+    found = re.fullmatch(r"'(.*)' is not a valid flag", str(error))
+    if found is None:
+        return ""
+    word = found[1]
+    switches = [name for name, flag in BY_NAME.items() if flag.is_bool]
+    if hint := value_hints.detached_value(arguments, switches):
+        return hint
+    if word.endswith((".yaml", ".yml", ".json", ".conf")):
+        return f"give a configuration file as --config-file {word}"
+    if word in ("help", "version"):
+        return f"run {program} --{word}"
+    if (name := word.partition("=")[0]) in BY_NAME:
+        return f"a flag begins with two dashes: --{name}"
+    return (
+        f"{program} takes only flags, such as --data-dir PATH; check that the flags before this "
+        "word have their values, and separate the items of a list by commas, without blanks"
+    )
