@@ -21,6 +21,7 @@ from trioetcd.cli.errors import CommandFailed
 from trioetcd.client import Client, Quota
 from trioetcd.client.values import prefix_range
 from trioetcd.wire.errors import EtcdError, PermissionDenied, Status
+from trioetcd.wire.support.tasks import split
 
 PAGE_KEYS = 1_000  # in one read of the search for namespaces
 SEARCHED_KEYS = 10_000  # after which that search stops
@@ -73,12 +74,15 @@ class Report:
         """
         try:
             yield
-        except* (EtcdError, CommandFailed, OSError, ValueError) as errors:
-            self.unchecked.append(f"{what} could not be checked: {_reason(errors)}")
+        except Exception as error:
+            failures, rest = split(error, (EtcdError, CommandFailed, OSError, ValueError))
+            if failures is None or rest is not None:
+                raise
+            self.unchecked.append(f"{what} could not be checked: {_reason(failures)}")
 
 
-def _reason(error: Exception) -> str:
-    while isinstance(error, ExceptionGroup):
+def _reason(error: BaseException) -> str:
+    while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return str(refusal_of(error) if isinstance(error, EtcdError | CommandFailed) else error)
 
