@@ -12,13 +12,13 @@
 UNFINISHED=.venv/.unfinished
 
 provide_venv() {
-    if is_half_created || ! is_suitable .venv/bin/python || ! provide_pip || has_moved; then
+    if is_half_created || ! is_usable .venv/bin/python || ! provide_pip || has_moved; then
         create_venv
     fi
 }
 
 needs_repair() {
-    was_interrupted || ! is_suitable .venv/bin/python || has_moved
+    was_interrupted || ! is_usable .venv/bin/python || has_moved
 }
 
 was_interrupted() {
@@ -48,7 +48,7 @@ is_new_enough() {
 
 # `venv` keeps the program of an existing environment, and gives it the library of another Python.
 # The compiled modules of that library then fail to load, as they do after an update of Python.
-is_suitable() {
+is_usable() {
     is_new_enough "$1" && "$1" -c 'import hashlib, socket, ssl, zlib' 2>/dev/null
 }
 
@@ -59,7 +59,7 @@ has_moved() {
 
 # Debian has ensurepip in a separate package, without which venv fails halfway.
 can_create_venv() {
-    is_suitable "$1" && "$1" -c 'import ensurepip, venv' 2>/dev/null
+    is_usable "$1" && "$1" -c 'import ensurepip, venv' 2>/dev/null
 }
 
 find_uv() {
