@@ -41,8 +41,12 @@ def examples(texts: dict[str, str]) -> list:
     ]
 
 
-OF_TRIO = docstrings({kind.__name__: kind for kind in KINDS})  # which the asyncio client shows too
-OF_BLOCKING = docstrings({kind.__name__: getattr(blocking, kind.__name__) for kind in KINDS})
+OF_TRIO = docstrings(
+    {kind.__qualname__: kind for kind in KINDS}
+)  # which the asyncio client shows too
+OF_BLOCKING = docstrings(
+    {kind.__qualname__: getattr(blocking, kind.__qualname__) for kind in KINDS}
+)
 
 
 def test_no_blocking_docstring_speaks_of_tasks_or_their_cancellation():
