@@ -122,3 +122,12 @@ async def test_a_user_sees_the_trouble_in_their_own_prefixes():
             await enable_users(client, {"ann": ["mine/"]})
         async with open_pages(network=network, flags=["--user=ann:secret"]) as browser:
             assert [name for _, name in links_of(await checked(browser))] == ["job in mine/"]
+
+
+async def test_a_page_that_opens_after_a_pause_gets_no_old_overview(autojump_clock, monkeypatch):
+    monkeypatch.setattr(overview, "IDLE_SECONDS", 1000)
+    async with open_pages() as browser:
+        await browser.read("overview")
+        await trio.sleep(60)
+        await browser.client.maintenance._alarm("ACTIVATE", 1, "NOSPACE")
+        assert (await browser.read("overview"))["health"] == "critical"

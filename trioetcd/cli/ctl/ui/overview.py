@@ -63,6 +63,7 @@ class Monitor:
         self._samples: deque[JSONObject] = deque(maxlen=SAMPLES)
         self._event_json: JSONObject = {}
         self._has_looked = trio.Event()
+        self._looked_at = -inf
         self._asked_at = -OPEN_SECONDS
         self._pause = trio.CancelScope()
         self._has_actors: dict[str, bool] = {}  # by endpoint: whether trioetcd answers there
@@ -73,10 +74,12 @@ class Monitor:
         return found
 
     def cached(self) -> JSONObject:
-        """The last result, without waiting; empty before the first poll."""
+        """The last result, without waiting; empty until there is a recent one."""
         now = trio.current_time()
-        if now - self._asked_at > OPEN_SECONDS:  # the last result may be old
+        if not self._is_open:
             self._pause.deadline = min(self._pause.deadline, now + WAKE_SECONDS)
+            if self._event_json and now - self._looked_at > SECONDS:  # an old "good" would mislead
+                self._event_json, self._has_looked = {}, trio.Event()
         self._asked_at = now
         if not self._event_json:
             return {}
@@ -141,6 +144,7 @@ class Monitor:
                     "findings": [_finding(what, Shell())],
                     "health": "critical",
                 }
+            self._looked_at = trio.current_time()
             self._has_looked.set()
             with trio.CancelScope() as self._pause:
                 await trio.sleep(SECONDS if self._is_open else IDLE_SECONDS)
