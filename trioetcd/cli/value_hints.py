@@ -82,6 +82,8 @@ _HINTS: dict[str, str | Callable[[str], str]] = {
     r"URL must not contain a path: (\S*)": _url,
     r"^expected IP in URL for binding": "listen on an IP address, or on 0.0.0.0 for all of them, "
     "and give the host's name in --advertise-client-urls or --initial-advertise-peer-urls",
+    r"^--advertise-client-urls is required": "add --advertise-client-urls with the URL at which "
+    "clients reach this member, which is the listen URL unless that has 0.0.0.0",
     r"^unsupported output format": f"-w takes one of {', '.join(FORMATS)}",
     r"^json not supported as output format": "leave out -w",
     r"^\w+ not supported as output format": "leave out -w; most commands also have -w json",

@@ -82,7 +82,7 @@ def serve(arguments: Sequence[str], program: str = "trioetcd serve") -> int:
         say(version_text())
         return 0
     except UsageError as error:
-        report_usage(error, program)
+        report_usage(error, arguments, program)
         return MISUSED
     except (ConfigError, BadOutput) as error:
         report_settings(error, arguments, program)

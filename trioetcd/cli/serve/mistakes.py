@@ -13,10 +13,12 @@ from trioetcd.server.config.flags import BY_NAME
 from trioetcd.server.config.sources import UsageError
 
 
-def report_usage(error: UsageError, program: str) -> None:
+def report_usage(error: UsageError, arguments: Sequence[str], program: str) -> None:
     """Report a command line that cannot be parsed."""
     _, is_unknown, name = str(error).partition("flag provided but not defined: -")
     meant = hints.flag(name, {one.name for one in BY_NAME.values()}) if is_unknown else ""
+    if port := re.search(rf"-{re.escape(name)}[= ]([0-9]+)( |$)", " ".join(arguments)):
+        meant = re.sub(r"(?<=127\.0\.0\.1:)[0-9]+", port[1], meant)
     text = f"{error}{meant}\nUsage:\n  {program} [flags]\n\n--help lists all flags.\n"
     hint = _value_hint(error)
     sys.stderr.write(printable(f"{text}\n{value_hints.PREFIX}{hint}\n" if hint else text))
