@@ -86,6 +86,7 @@ def test_a_section_comes_with_its_subsections_and_its_code(manual, words):
         ("lost ROOT password", 'security "A lost root password"'),
         ("database space exceeded", None),
         ("backup bucket", 'backup "Back up to a bucket"'),
+        ("lost quorum", 'recovery "The majority is lost"'),
         ("--bump-revision", None),
         ("[", None),
     ],
