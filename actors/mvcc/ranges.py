@@ -11,6 +11,7 @@ Source: etcd server/etcdserver/txn/range.go.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from enum import Enum, auto
 from operator import attrgetter, itemgetter
 from typing import Any, Protocol, cast
 
@@ -31,6 +32,14 @@ LARGE_ROW_BYTES = 2048  # larger rows are cheaper to send separately than to joi
 
 _Range = etcdserverpb.RangeRequest
 _KEY, _VALUE, _DESCEND = _Range.KEY, _Range.VALUE, _Range.DESCEND  # slow to look up
+
+
+class Reading(Enum):
+    """When a cursor reads its range.  Whatever is left for later steps needs a pin."""
+
+    IN_STEPS = auto()  # only in later steps
+    AT_ONCE_IF_SHORT = auto()  # as it is created, unless its keys or values are too much for a step
+    AT_ONCE = auto()  # as it is created, however long that takes
 
 
 class RowReader(Protocol):
@@ -152,12 +161,13 @@ class RangeCursor:
     """
 
     def __init__(
-        self, request: _Range | RangePlan, store: ReadableStore, immediate_keys: int = -1
+        self,
+        request: _Range | RangePlan,
+        store: ReadableStore,
+        reading: Reading = Reading.IN_STEPS,
+        short_keys: int = SLICE_KEYS,
     ) -> None:
-        """Start a range.
-
-        A range of at most `immediate_keys` keys is read in this step and needs no pin, unless its
-        values are too large for one step.
+        """Start a range, which counts as short if it has at most `short_keys` keys.
 
         Raises:
             Compacted, FutureRevision: the requested revision cannot be read.
@@ -192,11 +202,12 @@ class RangeCursor:
         self._unread: Sequence[tuple[int, ...]] = ()  # found, but too large for the last step
         self._is_searched = False  # all keys of the range have been found
         self._pin: Pin | None = None  # None: the cursor is complete
-        if immediate_keys < 0 or (immediate_keys < NO_LIMIT and self.size > immediate_keys):
+        only_if_short = reading is Reading.AT_ONCE_IF_SHORT
+        if reading is Reading.IN_STEPS or (only_if_short and self.size > short_keys):
             self._pin = store.pins.pin(self.revision)
         else:
             while self._step(SLICE_KEYS):
-                if self._unread and immediate_keys < NO_LIMIT:
+                if self._unread and only_if_short:
                     self._pin = store.pins.pin(self.revision)
                     break
 

@@ -30,7 +30,14 @@ from trioetcd.actors.mvcc.change_feed import (
 )
 from trioetcd.actors.mvcc.index import KeyIndex, Record
 from trioetcd.actors.mvcc.pins import Pins
-from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor, RangePlan, bounds
+from trioetcd.actors.mvcc.ranges import (
+    NO_LIMIT,
+    SLICE_KEYS,
+    RangeCursor,
+    RangePlan,
+    Reading,
+    bounds,
+)
 from trioetcd.actors.mvcc.rows import (
     FIRST_REVISION,
     NEVER_COMPACTED,
@@ -138,7 +145,7 @@ class Store:
     def apply_range(self, request: etcdserverpb.RangeRequest) -> Answer:
         """Answer a range that came through the log, whole and in this step."""
         self.counts.ranges += 1
-        return self.revision, self.cursor(request, NO_LIMIT).body
+        return self.revision, self.cursor(request, Reading.AT_ONCE).body
 
     def apply_delete_range(self, request: etcdserverpb.DeleteRangeRequest) -> Answer:
         """Delete the keys of a range.
@@ -216,10 +223,13 @@ class Store:
     # -- Reading
 
     def cursor(
-        self, request: etcdserverpb.RangeRequest | RangePlan, immediate_keys: int = -1
+        self,
+        request: etcdserverpb.RangeRequest | RangePlan,
+        reading: Reading = Reading.IN_STEPS,
+        short_keys: int = SLICE_KEYS,
     ) -> RangeCursor:
-        """Start a range.  See `RangeCursor` for `immediate_keys`, the exceptions and the pin."""
-        return RangeCursor(request, self, immediate_keys)
+        """Start a range.  See `RangeCursor` for the arguments, the exceptions and the pin."""
+        return RangeCursor(request, self, reading, short_keys)
 
     def read_key(self, key: bytes) -> bytes:
         """Return the body of a RangeResponse for one key at the current revision, without options.

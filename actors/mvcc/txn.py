@@ -22,10 +22,10 @@ from typing import Any
 from trioetcd.actors.mvcc.checks import DEFAULT_MAX_TXN_OPS
 from trioetcd.actors.mvcc.index import Record
 from trioetcd.actors.mvcc.ranges import (
-    NO_LIMIT,
     SLICE_KEYS,
     RangeCursor,
     ReadableStore,
+    Reading,
     bounds,
     keys_to_read,
 )
@@ -267,7 +267,7 @@ class TxnRun:
                 elif request is None:
                     body = store.read_key(key)
                 else:
-                    body = self._cursor(request, NO_LIMIT).body
+                    body = self._cursor(request, Reading.AT_ONCE).body
             elif kind == "request_delete_range":
                 counts.deletes += 1
                 tag = _DELETION
@@ -293,14 +293,14 @@ class TxnRun:
             pieces += _framing(tag, len(header) + len(body)), header, body
         return pieces
 
-    def _cursor(self, request: etcdserverpb.RangeRequest, immediate_keys: int = -1) -> RangeCursor:
+    def _cursor(self, request: etcdserverpb.RangeRequest, reading: Reading) -> RangeCursor:
         """Start a range that sees the earlier operations of its own transaction."""
         store = self._store
         before = store.revision
         if store.changes:
             store.revision += 1
         try:
-            return RangeCursor(request, self._source, immediate_keys)
+            return RangeCursor(request, self._source, reading)
         finally:
             store.revision = before
 
@@ -309,7 +309,7 @@ class TxnRun:
         if self._response_bytes > MAX_RESPONSE_BYTES:
             self.has_skipped = True
             return b""
-        cursor = self._cursor(request)
+        cursor = self._cursor(request, Reading.IN_STEPS)
         self.listed_keys += cursor.size
         self._slice_keys += 1 + cursor.size
         while cursor.step():

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from tests.actors.mvcc.stores import commit, new_store, put
 from trioetcd.actors.backend import row_cache
 from trioetcd.actors.backend.row_cache import RowCache, frame_rows
+from trioetcd.actors.mvcc.ranges import Reading
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.wire.pb import etcdserverpb
@@ -49,9 +50,9 @@ def read_from(store: Store, monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
 
 def values(
-    store: Store, immediate_keys: int = 1000, request: etcdserverpb.RangeRequest = LIST
+    store: Store, short_keys: int = 1000, request: etcdserverpb.RangeRequest = LIST
 ) -> list[bytes]:
-    cursor = store.cursor(request, immediate_keys)
+    cursor = store.cursor(request, Reading.AT_ONCE_IF_SHORT, short_keys)
     while cursor.step():
         pass
     return [kv.value for kv in etcdserverpb.RangeResponse.FromString(cursor.body).kvs]
@@ -76,7 +77,7 @@ def test_a_long_list_is_not_kept_and_leaves_the_others_in_memory(monkeypatch: py
     short = etcdserverpb.RangeRequest(key=b"k", range_end=b"k3")
     assert values(store, request=short) == [b"v"] * 3
     for _ in range(2):
-        assert values(store, immediate_keys=5) == [b"v"] * 10
+        assert values(store, short_keys=5) == [b"v"] * 10
         assert values(store, request=short) == [b"v"] * 3
     assert counts == [3, 10, 10]
 
@@ -110,7 +111,7 @@ def test_a_list_from_memory_has_every_option():
         while long.step():
             pass
         for _ in range(2):
-            assert store.cursor(request, 1000).body == long.body
+            assert store.cursor(request, Reading.AT_ONCE_IF_SHORT).body == long.body
 
 
 def entries(*numbers: int) -> list[tuple[int, ...]]:

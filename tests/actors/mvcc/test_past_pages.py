@@ -96,7 +96,7 @@ def test_pages_equal_the_models_whatever_happens_between_their_steps(seed: int, 
             sort_order=world.rng.choice((0, 0, pb.RangeRequest.DESCEND)),
             min_mod_revision=world.rng.choice((0, 0, world.store.revision // 2)),
         )
-        cursor = world.store.cursor(request, world.rng.choice((-1, 10, ranges.NO_LIMIT)))
+        cursor = world.store.cursor(request, world.rng.choice(tuple(ranges.Reading)), short_keys=10)
         while cursor.step(world.rng.randint(1, 6)):
             world.change()
         world.check(request, cursor.body)
@@ -147,7 +147,7 @@ def test_a_page_examines_neither_later_keys_nor_earlier_deletions(is_restarted: 
     examined, at = [], store.index.at
     monkeypatch.setattr(store.index, "at", lambda *given: examined.append(given) or at(*given))
     request = pb.RangeRequest(key=b"0", range_end=b"9", limit=50, revision=revision)
-    cursor = store.cursor(request, ranges.SLICE_KEYS)
+    cursor = store.cursor(request, ranges.Reading.AT_ONCE_IF_SHORT)
     assert cursor.is_complete
     assert cursor.count == 3000
     assert len(examined) < 100

@@ -11,7 +11,7 @@ from tests.actors.mvcc.stores import commit, delete, new_store, put
 from tests.actors.mvcc.transactions import apply_txn, txn_cursor
 from trioetcd.actors.mvcc.compaction import BackgroundCompaction, CompactionTimes
 from trioetcd.actors.mvcc.pins import Pins
-from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor
+from trioetcd.actors.mvcc.ranges import RangeCursor, Reading
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.mvcc.txn_cursor import Cursor
 from trioetcd.wire.errors import Compacted
@@ -151,14 +151,14 @@ def test_a_cursor_continues_in_a_replaced_store_or_raises_compacted(
 def test_a_range_read_in_one_step_needs_no_pin():
     store = filled()
     store.pins = NoPins()
-    for most in (KEYS, NO_LIMIT):
-        cursor = store.cursor(everything(), most)
+    for reading in (Reading.AT_ONCE_IF_SHORT, Reading.AT_ONCE):
+        cursor = store.cursor(everything(), reading, short_keys=KEYS)
         assert cursor.is_complete
         assert pb.RangeResponse.FromString(cursor.body).count == KEYS
-    assert store.cursor(pb.RangeRequest(key=b"k01"), KEYS).is_complete
+    assert store.cursor(pb.RangeRequest(key=b"k01"), Reading.AT_ONCE_IF_SHORT).is_complete
     apply_txn(store, in_txn(everything(5)))
     with pytest.raises(AssertionError):
-        store.cursor(everything(), KEYS - 1)
+        store.cursor(everything(), Reading.AT_ONCE_IF_SHORT, short_keys=KEYS - 1)
 
 
 class NoPins(Pins):
@@ -190,7 +190,7 @@ def test_every_response_has_the_state_of_its_first_step(seed: int, monkeypatch: 
                     expected = apply_txn(store, in_txn(request))[1]
                     reading.append((txn_cursor(store, in_txn(request)), expected))
                 else:
-                    expected = store.cursor(request, NO_LIMIT).body
+                    expected = store.cursor(request, Reading.AT_ONCE).body
                     reading.append((store.cursor(request), expected))
             case 5 | 6 if reading:
                 cursor, expected = reading[at := rng.randrange(len(reading))]

@@ -144,7 +144,9 @@ def test_one_plan_serves_every_state_of_the_store():
     plan = ranges.RangePlan(etcdserverpb.RangeRequest(key=b"k", range_end=b"l", keys_only=True))
 
     def listed() -> list[tuple[bytes, int, int]]:
-        response = etcdserverpb.RangeResponse.FromString(store.cursor(plan, 100).body)
+        response = etcdserverpb.RangeResponse.FromString(
+            store.cursor(plan, ranges.Reading.AT_ONCE_IF_SHORT).body
+        )
         return [(kv.key, kv.version, kv.lease) for kv in response.kvs]
 
     assert listed() == []

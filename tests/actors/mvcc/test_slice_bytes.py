@@ -10,7 +10,7 @@ from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import MemoryEngine, Row
 from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.actors.mvcc.hash import KVHash
-from trioetcd.actors.mvcc.ranges import RangeCursor
+from trioetcd.actors.mvcc.ranges import RangeCursor, Reading
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, NeedsIncrementalRun
 from trioetcd.actors.mvcc.store import Store, read_state
 from trioetcd.wire.pb import etcdserverpb as pb
@@ -84,18 +84,18 @@ ALL = {"key": b"k", "range_end": b"l"}
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("immediate_keys", [-1, 1000])
+@pytest.mark.parametrize("reading", [Reading.IN_STEPS, Reading.AT_ONCE_IF_SHORT])
 @pytest.mark.parametrize(
     "options",
     [{}, {"revision": KEYS}, {"limit": KEYS - 1}, {"sort_target": pb.RangeRequest.VALUE}],
 )
 def test_a_step_of_a_range_reads_a_limited_number_of_bytes(
-    filled: tuple[Store, CountingEngine], options: dict[str, int], immediate_keys: int
+    filled: tuple[Store, CountingEngine], options: dict[str, int], reading: Reading
 ):
     store, engine = filled
     request = pb.RangeRequest(**ALL, **options)
     engine.read = 0
-    cursor = store.cursor(request, immediate_keys)
+    cursor = store.cursor(request, reading)
     assert engine.read <= MOST
     assert not cursor.is_complete
     assert max(steps(engine, cursor.step)) <= MOST
@@ -113,7 +113,7 @@ def test_a_range_with_scattered_large_values_is_read_in_limited_steps(large_ever
     store, engine = filled_with(values)
     for _ in range(3):  # what the first one has left in memory does not make later steps longer
         engine.read = 0
-        cursor = store.cursor(pb.RangeRequest(**ALL), 1000)
+        cursor = store.cursor(pb.RangeRequest(**ALL), Reading.AT_ONCE_IF_SHORT)
         answered = [sum(map(len, cursor.pieces(b"")))]
         read = [engine.read]
 

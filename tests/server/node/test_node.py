@@ -13,6 +13,7 @@ import trio
 from tests.server.node.caller import Caller
 from trioetcd import open_node
 from trioetcd.actors.kernel import ActorStopped
+from trioetcd.actors.mvcc.ranges import Reading
 from trioetcd.actors.wal.sync_policy import SyncPolicy
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError
@@ -157,7 +158,9 @@ async def test_a_write_whose_fsync_fails_is_never_applied(
     assert store.revision == store.index.last == 2
     assert store.backend.applied_index == applied_index
     assert store.change_feed.drain(store.revision)[1] == []
-    everything = store.cursor(etcdserverpb.RangeRequest(key=b"a", range_end=b"c"), 100).body
+    everything = store.cursor(
+        etcdserverpb.RangeRequest(key=b"a", range_end=b"c"), Reading.AT_ONCE
+    ).body
     found = etcdserverpb.RangeResponse.FromString(everything)
     assert [(kv.key, kv.value) for kv in found.kvs] == [(b"a", b"0")]
 

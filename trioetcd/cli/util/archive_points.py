@@ -16,7 +16,7 @@ from trioetcd.actors.backup.chain import MAX_COVERAGE_INTERVAL, Chain, Stretch, 
 from trioetcd.actors.backup.destination import BackupError
 from trioetcd.actors.backup.layout import ORIGIN, snapshot_at
 from trioetcd.actors.backup.time_search import TimeSearch
-from trioetcd.actors.mvcc.ranges import NO_LIMIT
+from trioetcd.actors.mvcc.ranges import Reading
 from trioetcd.actors.mvcc.revision_times import AmbiguousTime, Answer, Bounds, UnknownTime
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.moments import Ago, At, ambiguous, format_time, in_the_future
@@ -189,7 +189,7 @@ def keys_at(
     with restored(request, note, progress) as (offline, chain, _):
         state = offline.state
         cursor = state.store.cursor(
-            etcdserverpb.RangeRequest(key=key, range_end=range_end), NO_LIMIT
+            etcdserverpb.RangeRequest(key=key, range_end=range_end), Reading.AT_ONCE
         )
         keys = list(etcdserverpb.RangeResponse.FromString(cursor.body).kvs)
         ttls = {lease: ttl for lease, ttl, _ in state.leases.leases()}

@@ -28,7 +28,7 @@ from trioetcd.actors.mvcc.checks import (
     has_filters,
 )
 from trioetcd.actors.mvcc.plain_put import find_put
-from trioetcd.actors.mvcc.ranges import SLICE_KEYS, RangePlan
+from trioetcd.actors.mvcc.ranges import SLICE_KEYS, RangePlan, Reading
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.mvcc.txn import run_txn
@@ -238,11 +238,12 @@ class KVService:
         """Answer a range, unless it is long."""
         if batch.auth_enabled:
             self._permissions.checks.range(batch.user(call), plan.request)
-        cursor = self._store.cursor(plan, -1 if batch.is_spent else SLICE_KEYS)
+        reading = Reading.IN_STEPS if batch.is_spent else Reading.AT_ONCE_IF_SHORT
+        cursor = self._store.cursor(plan, reading, SLICE_KEYS)
         if not cursor.is_complete:
             if self._reads.open_lists >= LONG_READS:  # it may wait long, so it must hold no rows
                 cursor.close()
-                cursor = self._store.cursor(plan, -1)
+                cursor = self._store.cursor(plan, Reading.IN_STEPS)
             return cursor, min(cursor.size, plan.limit)
         batch.sent_bytes += self._send_range(call, cursor)
         return None
