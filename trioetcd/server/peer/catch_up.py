@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Generator, Iterator
 from contextlib import closing, suppress
+from enum import Enum, auto
 
 import trio
 from google.protobuf.message import DecodeError
@@ -30,6 +31,15 @@ WINDOW = 4  # slices of the log that are sent ahead of the acknowledgements
 POLL_SECONDS = 0.01  # between looks at the replica's progress
 
 
+class _Outcome(Enum):
+    """How an attempt with entries has ended.  Only the last one calls for the snapshot."""
+
+    SENT = auto()
+    OUTDATED = auto()  # the replica needs other entries, or this member no longer leads it
+    TOO_SLOW = auto()  # an acknowledgement is overdue; raft will ask again
+    NEEDS_SNAPSHOT = auto()  # the entries are missing or too many, or the replica has no room
+
+
 class _Missing(Exception):
     """The log on disk lacks entries that the replica needs."""
 
@@ -48,19 +58,22 @@ class CatchUp:
 
     async def replaces_snapshot(self, link: PeerLink, term: int, pause: Pause) -> bool:
         """Try entries instead of the snapshot that raft has asked for; False if it is needed."""
+        return await self._attempt(link, term, pause) is not _Outcome.NEEDS_SNAPSHOT
+
+    async def _attempt(self, link: PeerLink, term: int, pause: Pause) -> _Outcome:
         core, log = self._core, self._core.log
         match = self._awaited_after(link, term)
         if match is None:
-            return True  # the request is outdated
+            return _Outcome.OUTDATED
         limit = max(MIN_ENTRIES, core.config.snapshot_bytes() // ENTRY_BYTES)
         if not match or log.applied - match > limit or not core.status().peers[link.peer].has_room:
-            return False
+            return _Outcome.NEEDS_SNAPSHOT
         with (
             suppress(_Missing, LogCorrupt, DecodeError, OSError),  # a segment may vanish meanwhile
             closing(self._appends(link.peer, term, match)) as appends,
         ):
             return await self._send(link, term, match, appends, pause)
-        return False
+        return _Outcome.NEEDS_SNAPSHOT
 
     def _appends(self, replica: NodeID, term: int, match: int) -> Generator[Message]:
         """Read the entries after `match`, a message for each slice of the log.  Blocks.
@@ -84,8 +97,8 @@ class CatchUp:
 
     async def _send(
         self, link: PeerLink, term: int, match: int, appends: Iterator[Message], pause: Pause
-    ) -> bool:
-        """Send the entries after `match`; False if there are none.
+    ) -> _Outcome:
+        """Send the entries after `match`.
 
         One replica is served at a time: with equal shares, none would reach the end of a growing
         log.  It gives up its turn when its window is full, so a slow one delays no other.
@@ -93,14 +106,15 @@ class CatchUp:
         sent = [match] * WINDOW  # the last index of each message
         has_more = True
         while has_more:
-            if not await self._has_acknowledged(link, term, sent, WINDOW):
-                return True
+            outcome = await self._wait_for(link, term, sent, sent[-WINDOW])
+            if outcome is not _Outcome.SENT:
+                return outcome
             async with self._turn:
                 while has_more and self._awaited_after(link, term) in sent[-WINDOW:]:
                     await pause()
                     has_more = await self._send_next(link, appends, sent)
-        await self._has_acknowledged(link, term, sent, 1)  # or they would be sent again
-        return sent[-1] > match
+        outcome = await self._wait_for(link, term, sent, sent[-1])  # or they would be sent again
+        return outcome if sent[-1] > match else _Outcome.NEEDS_SNAPSHOT
 
     async def _send_next(self, link: PeerLink, appends: Iterator[Message], sent: list[int]) -> bool:
         """Send one slice, and leave the disk to the log for a while; False after the last."""
@@ -113,17 +127,16 @@ class CatchUp:
         await trio.sleep(PAUSE_FACTOR * (trio.current_time() - began))
         return True
 
-    async def _has_acknowledged(
-        self, link: PeerLink, term: int, sent: list[int], back: int
-    ) -> bool:
-        """Wait until the replica has `sent[-back]`; False if it is slow, or needs other entries."""
+    async def _wait_for(self, link: PeerLink, term: int, sent: list[int], index: int) -> _Outcome:
+        """Wait until the replica has acknowledged `index`, which is one of `sent`."""
         with trio.move_on_after(link.timeouts.request):
             # With another `match`, it was further than the leader knew, and has ignored them.
             while (match := self._awaited_after(link, term)) is not None and match in sent:
-                if match >= sent[-back]:
-                    return True
+                if match >= index:
+                    return _Outcome.SENT
                 await trio.sleep(POLL_SECONDS)
-        return False
+            return _Outcome.OUTDATED
+        return _Outcome.TOO_SLOW
 
     def _awaited_after(self, link: PeerLink, term: int) -> int | None:
         """The replica's last entry; None unless this leader has dropped the next from memory."""
