@@ -17,6 +17,7 @@ import sys
 import threading
 import weakref
 from collections.abc import Callable
+from enum import Enum, auto
 from functools import partial
 from types import FrameType
 from typing import Any, TypeVar, cast
@@ -26,17 +27,39 @@ F = TypeVar("F", bound=Callable[..., Any])
 _latest = threading.local()  # its `exit` refers to what the thread's latest statement looked up
 
 
+class _State(Enum):
+    """What is known of a statement.  The only change is from RUNNING to ENDED."""
+
+    UNTRACKED = auto()  # no `with` statement has entered the manager, or this is PyPy
+    RUNNING = auto()  # the statement still holds the `__exit__` that it has looked up
+    ENDED = auto()  # that object has been freed
+
+
 class Statement:
-    """The statement that is entering `manager`.  Create it in `__enter__`; any thread may ask."""
+    """The statement that is entering `manager`.  Create it in `__enter__`; any thread may ask.
+
+    Without a manager, it stands for a call outside of any statement, and stays untracked.
+    """
 
     def __init__(self, manager: object = None) -> None:
-        found = vars(_latest).pop("exit", None)
-        is_own = found is not None and getattr(found(), "__self__", self) is manager
-        self._exit = found if is_own else None
+        self._exit = _take_latest_exit(manager)
 
     @property
     def has_ended(self) -> bool:
-        return self._exit is not None and self._exit() is None
+        return self._state is _State.ENDED
+
+    @property
+    def _state(self) -> _State:
+        if self._exit is None:
+            return _State.UNTRACKED
+        return _State.ENDED if self._exit() is None else _State.RUNNING
+
+
+def _take_latest_exit(manager: object) -> weakref.ref[Any] | None:
+    """The `__exit__` that this thread's latest statement has looked up, if it is the manager's."""
+    reference: weakref.ref[Any] | None = vars(_latest).pop("exit", None)
+    method = None if reference is None else reference()
+    return reference if method is not None and method.__self__ is manager else None
 
 
 def tracked_exit(method: F) -> F:
