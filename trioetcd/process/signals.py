@@ -21,10 +21,10 @@ import sys
 from _signal import getsignal  # type: ignore[import-not-found]  # without the slow enums
 from collections.abc import Callable
 from contextvars import ContextVar
-from math import inf
+from enum import Enum, auto
 from threading import current_thread, main_thread
 from types import FrameType
-from typing import Any, Protocol, Self
+from typing import Any, NamedTuple, Protocol, Self
 
 import trio
 
@@ -42,6 +42,23 @@ _FRAGILE_PACKAGES = {"trio", "asyncio", "trioetcd"}
 # Where asyncio waits on Windows.  An exception after its first line could lose a completed read.
 _PROACTORS_WAIT = "IocpProactor.select"
 _ASYNC_CODE = inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
+
+
+class _Route(Enum):
+    """Where a handler's exception is raised, if it would do harm where the signal has arrived."""
+
+    IN_PLACE = auto()  # there anyway: the loop is stuck, or this process is a forked child
+    FROM_TRIO_BLOCK = auto()  # the Trio client's block is cancelled, and raises it at its end
+    FROM_ASYNCIO_BLOCK = auto()  # the same for an asyncio client's block around its callers
+    OUT_OF_LOOP = auto()  # from a callback of asyncio, which lets only `EXITS` escape
+    POSTPONED = auto()  # at the first harmless place, because no block is around the callers
+
+
+class _Scan(NamedTuple):
+    """What decides whether the handlers need an update."""
+
+    has_clients: bool
+    handlers: tuple[Any, ...]  # in the order of `_SIGNALS`
 
 
 class Host(Protocol):
@@ -83,7 +100,7 @@ class SignalReceiver:
         self._call_in_host = call_in_host.get()
         self._encloses_callers = encloses_callers.get()
         self._error: BaseException | None = None
-        self._pending_since = inf  # of an exception that the loop has not taken up yet
+        self._pending_since: float | None = None  # of an exception that the loop has yet to take up
 
     def __enter__(self) -> Self:
         if current_thread() is main_thread() and not is_time_virtual() and not are_left_alone:
@@ -106,26 +123,39 @@ class SignalReceiver:
         """Called in a signal handler.  False if the exception has to be raised in place."""
 
         def deliver() -> None:
-            self._pending_since = inf
-            if ends_host:
+            self._pending_since = None
+            if route is _Route.OUT_OF_LOOP:
                 raise error
             self._interrupt()
 
         now = portability.steady_seconds()
-        if now > self._pending_since + STUCK_SECONDS or not self._process_flag[0]:
+        route = self._route_for(error, now)
+        if route is _Route.IN_PLACE:
             return False
-        # asyncio lets only these two kinds escape from a callback.
-        ends_host = self._call_in_host is not None and isinstance(error, EXITS)
         if self._call_in_host is None:
             self._token.run_sync_soon(deliver)
-        elif not ends_host and not self._encloses_callers():
+        elif route is _Route.POSTPONED:
             return self._postpone(error, self._call_in_host, now)
         elif not self._call_in_host(deliver):
             return False
-        self._pending_since = min(now, self._pending_since)
-        if not ends_host:
+        self._note_pending(now)
+        if route is not _Route.OUT_OF_LOOP:
             self._error = error
         return True
+
+    def _route_for(self, error: BaseException, now: float) -> _Route:
+        is_stuck = self._pending_since is not None and now > self._pending_since + STUCK_SECONDS
+        if is_stuck or not self._process_flag[0]:
+            return _Route.IN_PLACE
+        if self._call_in_host is None:
+            return _Route.FROM_TRIO_BLOCK
+        if isinstance(error, EXITS):
+            return _Route.OUT_OF_LOOP
+        return _Route.FROM_ASYNCIO_BLOCK if self._encloses_callers() else _Route.POSTPONED
+
+    def _note_pending(self, now: float) -> None:
+        if self._pending_since is None:
+            self._pending_since = now
 
     def _postpone(self, error: BaseException, call_in_host: Host, now: float) -> bool:
         """Raise the exception in the program's next coroutine, or where the loop waits for events.
@@ -142,7 +172,7 @@ class SignalReceiver:
 
         def raise_once() -> None:
             if pending:
-                self._pending_since = inf
+                self._pending_since = None
                 if sys.getprofile() is on_event:
                     sys.setprofile(None)
                 raise pending.pop()
@@ -150,7 +180,7 @@ class SignalReceiver:
         pending, can_watch = [error], sys.getprofile() is None
         if not call_in_host(raise_once, STUCK_SECONDS if can_watch else 0):
             return False
-        self._pending_since = min(now, self._pending_since)
+        self._note_pending(now)
         if can_watch:
             sys.setprofile(on_event)
         return True
@@ -202,21 +232,25 @@ def _is_fragile(frame: FrameType | None) -> bool:
 def update_handlers() -> None:
     """Wrap the handlers that are not wrapped yet, or unwrap all of them if no client is open."""
     global _seen
-    state = bool(_receivers), tuple(map(getsignal, _SIGNALS))
-    if state == _seen or current_thread() is not main_thread():
+    scan = _scan()
+    if scan == _seen or current_thread() is not main_thread():
         return
-    for number, handler in zip(_SIGNALS, state[1], strict=True):
+    for number, handler in zip(_SIGNALS, scan.handlers, strict=True):
         if isinstance(handler, _Guard):
             if not _receivers:
                 _exchange(number, handler.__wrapped__)
         elif _receivers and callable(handler) and _package_of(handler) not in ("asyncio", "uvloop"):
             _exchange(number, _Guard(handler))
-    _seen = bool(_receivers), tuple(map(getsignal, _SIGNALS))
+    _seen = _scan()
+
+
+def _scan() -> _Scan:
+    return _Scan(bool(_receivers), tuple(map(getsignal, _SIGNALS)))
 
 
 def follow_clients() -> None:
     """Like `update_handlers`, if only a client can have opened or closed since its last call."""
-    if _seen is None or _seen[0] != bool(_receivers):
+    if _seen is None or _seen.has_clients != bool(_receivers):
         update_handlers()
 
 
@@ -246,5 +280,5 @@ class _Rescan(trio.abc.Instrument):
 
 _rescan = _Rescan()
 _receivers: list[SignalReceiver] = []
-_seen: tuple[bool, object] | None = None  # the state after the last update
+_seen: _Scan | None = None  # after the last update
 forks.after_fork(_receivers.clear)
