@@ -171,6 +171,25 @@ def test_a_pasted_restore_starts_its_member_only_if_it_has_succeeded(commands: s
     assert ("systemctl start" in printed) == (status == 0)
 
 
+IN_PLACE = {where: commands for where, commands in RESTORES.items() if "/restored/" in commands}
+
+
+@pytest.mark.parametrize("has_old_data", [False, True])
+@pytest.mark.parametrize("commands", IN_PLACE.values(), ids=list(IN_PLACE))
+def test_a_pasted_restore_never_starts_the_old_data(commands: str, has_old_data: bool, tmp_path):
+    """Old data cannot be moved aside here, because there is no folder for backups."""
+    data = tmp_path / "lib/etcd"
+    (data / "member/snap" if has_old_data else data).mkdir(parents=True)
+    stand_ins = """
+        trioetcd() { [ "$1" = ctl ] || mkdir -p lib/etcd/restored/member/snap; }
+        chown() { true; }
+        systemctl() { echo systemctl "$@"; }
+    """
+    script = f"{stand_ins}\n{commands.replace('/var/', './')}\ntrue"
+    done = subprocess.run(["bash", "-c", script], cwd=tmp_path, capture_output=True, text=True)
+    assert ("systemctl start" in done.stdout) != has_old_data
+
+
 @cache
 def texts_of_the_source() -> str:
     """Every string of the code; parts of one that are filled in are `…`."""
