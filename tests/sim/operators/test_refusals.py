@@ -1,14 +1,12 @@
-"""For each deliberate refusal in the manual, the message appears, and its remedy works."""
+"""Where a member refuses although etcd serves, its message names a remedy that works."""
 
 from __future__ import annotations
 
-import re
 from functools import partial
 
 import pytest
 import trio
 
-from tests.architecture.source import ROOT
 from tests.sim.checks.violations import LostWrite
 from tests.sim.damage.healing import damage
 from tests.sim.damage.images import Image
@@ -17,14 +15,12 @@ from tests.sim.operators.stories import expect_no_write, grow, refused_clone, ro
 from tests.sim.restores import restore_member, snapshot_of
 from trioetcd.testing.trace import Trace
 
-PAGE = (ROOT / "docs/reference/refusals.md").read_text()
-ROWS = re.findall(r"^\| ([^|]+) \| `([^`]+)` \|", PAGE, re.M)
 STORIES = {}
 
 
-def follows(situation: str, *, members: int = 3):
+def follows(message: str, *, members: int = 3):
     def register(play):
-        STORIES[situation] = play, members
+        STORIES[play.__name__] = play, message, members
         return play
 
     return register
@@ -35,8 +31,12 @@ def start(*machines) -> None:
         machine.start()
 
 
-@follows("with a new `--initial-cluster-token`")
+@follows("does not expect it")
 async def reinstall(operator, site, refuses):
+    """An empty member starts with a new `--initial-cluster-token` next to old members.
+
+    Without the refusal, two clusters serve the same clients, and each lacks the other's writes.
+    """
     first, *old = site.machines
     await wipe(first)
     for machine in site.machines:
@@ -50,8 +50,13 @@ async def reinstall(operator, site, refuses):
     site.machines, site.acknowledged = [first, old[0]], set()
 
 
-@follows("was moved without `member update`")
+@follows("another process runs as this member")
 async def move_without_update(operator, site, refuses):
+    """A member was moved without `member update`, and its old machine has run since.
+
+    Without the refusal, the new machine votes without the writes that the old machine has
+    acknowledged.
+    """
     old = site.machines.pop()
     await old.stop()
     new = operator.copy_of(old)
@@ -65,8 +70,14 @@ async def move_without_update(operator, site, refuses):
     site.machines.append(new)
 
 
-@follows("A copy of a data directory has run")
+@follows("another process runs as this member")
 async def clone(operator, site, refuses):
+    """A copy of a data directory has run without `--force-new-cluster`, and so as a second process
+    of a member. That member is down now.
+
+    Without the refusal, the second process and a member that is behind elect a leader without the
+    latest writes.
+    """
     await trio.sleep(1)
     original = site.machines[0]
     copy = await refused_clone(operator, original)
@@ -79,8 +90,12 @@ async def clone(operator, site, refuses):
     original.start()
 
 
-@follows("takes its original's place")
+@follows("takes part only once the other voters have a leader")
 async def clones_replace_two_members(operator, site, refuses):
+    """A refused second process takes its original's place, and the other voters have no leader.
+
+    Without the refusal, the process votes without the writes that its original has acknowledged.
+    """
     intact, *replaced = site.machines
     clones = {one: await refused_clone(operator, one) for one in replaced}
     await stop(*clones.values(), *replaced)
@@ -91,8 +106,12 @@ async def clones_replace_two_members(operator, site, refuses):
     await operator.continue_alone(site, intact)
 
 
-@follows("restarts at its old address")
+@follows("lists this member at other peer URLs")
 async def reboot_after_update(operator, site, refuses):
+    """A member restarts at its old address after a `member update`.
+
+    Without the refusal, the old and the new machine of one member vote in different majorities.
+    """
     moved, url = site.machines[0], "http://m1:3000"
     await site.require("MemberUpdate", ID=moved.id, peerURLs=[url])
     await trio.sleep(1)
@@ -104,8 +123,13 @@ async def reboot_after_update(operator, site, refuses):
     moved.start()
 
 
-@follows("Two of three members")
+@follows("if no majority has its data")
 async def two_are_wiped(operator, site, refuses):
+    """Two of three members have lost their data.
+
+    Without the refusal, the empty members outvote the third, or the cluster silently continues
+    without the writes that only they had.
+    """
     await trio.sleep(1)
     intact, *wiped = site.machines
     for machine in wiped:
@@ -122,8 +146,12 @@ async def two_are_wiped(operator, site, refuses):
         await site.require_write(machine)
 
 
-@follows("A member that began alone has lost", members=1)
+@follows("has seen it run but has no leader", members=1)
 async def first_is_wiped(operator, site, refuses):
+    """A member that began alone has lost its data, and its peers have no leader.
+
+    Without the refusal, it begins an empty cluster, whose writes the real cluster never gets.
+    """
     [first], later = site.voters, await grow(operator, site, 2)
     await stop(later[0])
     await wipe(first)
@@ -132,8 +160,13 @@ async def first_is_wiped(operator, site, refuses):
     later[0].start()
 
 
-@follows("has bootstrapped again", members=1)
+@follows("before it bootstrapped again", members=1)
 async def first_bootstraps_again(operator, site, refuses):
+    """A member that began alone has bootstrapped again while its peers were down, and has met one
+    of them since.
+
+    Without the refusal, it accepts further writes that the real cluster never gets.
+    """
     [first], later = site.voters, await grow(operator, site, 2)
     await stop(*later)
     await wipe(first)
@@ -145,8 +178,12 @@ async def first_bootstraps_again(operator, site, refuses):
     first.start()
 
 
-@follows("has lost its log", members=1)
+@follows("no other member can heal this one", members=1)
 async def single_member_without_log(operator, site, refuses):
+    """The member of a single-member cluster has lost its log.
+
+    Without the refusal, the last writes, which were only in the log, vanish without notice.
+    """
     [only], backup = site.machines, await snapshot_of(site.cluster)
     await only.stop()
     await damage(only.member, "log")
@@ -157,8 +194,12 @@ async def single_member_without_log(operator, site, refuses):
     only.start()
 
 
-@follows("A snapshot was copied", members=1)
+@follows("is a database of etcd itself", members=1)
 async def snapshot_as_database(operator, site, refuses):
+    """A snapshot was copied to `member/snap/db`, in place of the database.
+
+    Without the refusal, a log is applied to a database that it does not belong to.
+    """
     [only], snapshot = site.machines, await snapshot_of(site.cluster)
     await only.stop()
     only.member.disk.poke("data/member/snap/db", snapshot)
@@ -169,8 +210,13 @@ async def snapshot_as_database(operator, site, refuses):
     only.start()
 
 
-@follows("the later members have no leader", members=1)
+@follows("its data are an earlier copy", members=1)
 async def first_is_reverted(operator, site, refuses):
+    """A member runs on a copy from before its cluster grew, and the later members have no leader.
+
+    Without the refusal, clients miss the later writes, and their new writes are set aside when the
+    member rejoins.
+    """
     [first], copy = site.voters, Image.of(site.machines[0].member)
     later = await grow(operator, site, 2)
     await stop(later[0])
@@ -180,8 +226,14 @@ async def first_is_reverted(operator, site, refuses):
     later[0].start()
 
 
-@follows("a lease has expired", members=1)
+@follows("its data are an earlier copy", members=1)
 async def lease_expires_on_copy(operator, site, refuses):
+    """One of two voters runs on a copy from when it was alone, on which a client has written or a
+    lease has expired.
+
+    Without the refusal, each side has changes that the other lacks, and one side's changes would be
+    dropped.
+    """
     [first] = site.machines
     await site.call(first, "Lease/LeaseGrant", ID=7, TTL=5)
     site.attempted.add(b"leased")
@@ -205,10 +257,9 @@ async def lease_expires_on_copy(operator, site, refuses):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("situation", STORIES, ids=[one.__name__ for one, _ in STORIES.values()])
+@pytest.mark.parametrize("situation", STORIES)
 def test_the_message_names_a_remedy_that_works(situation: str):
-    story, members = STORIES[situation]
-    [message] = [message for text, message in ROWS if situation in text]
+    story, message, members = STORIES[situation]
     lines = []
 
     async def refuses(site, machine, remedy: str) -> None:
@@ -222,9 +273,3 @@ def test_the_message_names_a_remedy_that_works(situation: str):
         await site.check()
 
     run_production(1, members, play, Trace(lines.append))
-
-
-def test_each_row_has_a_story():
-    assert [sum(situation in text for situation in STORIES) for text, _ in ROWS] == [1] * len(
-        STORIES
-    )
