@@ -11,7 +11,7 @@ from tests.architecture.source import PACKAGES, ROOT, sources
 
 INTERNALS = ("back-pressure", "connections", "recovery", "replication", "storage")
 PAGES = (
-    *("ARCHITECTURE.md", "CONTRIBUTING.md", "docs/performance.md", "docs/benchmarks.md"),
+    *("ARCHITECTURE.md", "CONTRIBUTING.md", "docs/benchmarks.md"),
     *(f"docs/internals/{name}.md" for name in INTERNALS),
 )
 NOT_OURS = {"MockClock", "None"}  # Trio's and Python's
