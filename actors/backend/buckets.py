@@ -42,6 +42,9 @@ CONF_STATE = b"confState"  # raft's configuration at that entry, JSON
 SCHEDULED_COMPACTION = b"scheduledCompactRev"  # a revision key
 FINISHED_COMPACTION = b"finishedCompactRev"  # a revision key
 STORAGE_VERSION = b"storageVersion"
+# A revision key: the last revision to which a restore has bumped the store.  It proves that this
+# revision never had a change.  etcd and earlier releases keep the row, and ignore it.
+BUMPED_REVISION = b"trioetcdBumpedRev"
 
 # The key of a quota's row is this and its prefix.  In a database the row is in bucket ALARM: the
 # key is no valid AlarmMember, so a release that would ignore the quota fails to start.  In a

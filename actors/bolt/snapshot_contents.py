@@ -21,6 +21,7 @@ from trioetcd.actors.backend.buckets import (
     AUTH_ROLES,
     AUTH_USERS,
     BUCKETS,
+    BUMPED_REVISION,
     CLUSTER,
     CONF_STATE,
     CONSISTENT_INDEX,
@@ -206,7 +207,7 @@ def _check_key(row: bytes, keyvalue: bytes) -> None:
 
 
 def _check_meta(name: bytes, value: bytes) -> None:
-    if name in (SCHEDULED_COMPACTION, FINISHED_COMPACTION):
+    if name in (SCHEDULED_COMPACTION, FINISHED_COMPACTION, BUMPED_REVISION):
         check_revision(value)
     elif (
         is_quota((name, value)) and name != QUOTA_ROW + quotapb.SetRequest.FromString(value).prefix

@@ -164,18 +164,55 @@ async def test_all_changes_of_a_large_revision_are_examined(monkeypatch, autojum
         assert "revision 3" not in (await terminal.run("history", "f")).err
 
 
+def restored(data: Path, bump: int, new: Path) -> Path:
+    flags = ["--skip-hash-check", f"--data-dir={new}"]
+    if bump:
+        flags += [f"--bump-revision={bump}", "--mark-compacted"]
+    assert util(["snapshot", "restore", str(data / "member/snap/db"), *flags]) == 0
+    return new
+
+
 @pytest.mark.slow
 async def test_exports_continue_from_the_revision_of_a_restore(tmp_path):
-    file = await compacted_by("trioetcd", DELETED, tmp_path / "data") / "member/snap/db"
-    flags = "--skip-hash-check", "--bump-revision=100", "--mark-compacted"
-    assert util(["snapshot", "restore", str(file), f"--data-dir={tmp_path}/new", *flags]) == 0
-    async with serving(tmp_path / "new") as url:
+    data = await compacted_by("trioetcd", DELETED, tmp_path / "data")
+    async with serving(restored(data, 100, tmp_path / "new")) as url:
         assert f"next: --since {LAST + 100}" in (await ctl(url, "export app/", ALICE)).err
         await ctl(url, "del app/new")
-        done = await ctl(url, f"export app/ --since={LAST + 100}", ALICE)
-        assert (done.status, '"app/new"' in done.out) == (0, True)
+        for since in (LAST + 100, LAST + 99):
+            done = await ctl(url, f"export app/ --since={since}", ALICE)
+            assert (done.status, '"app/new"' in done.out) == (0, True)
         # A client that saw this revision before the restore has changes that were rolled back.
-        assert (await ctl(url, f"export app/ --since={LAST + 99}")).status == 1
+        assert (await ctl(url, f"export app/ --since={LAST + 98}")).status == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("user", [ROOT, ALICE])
+async def test_the_revision_of_a_restore_has_lost_nothing(user, tmp_path):
+    data = restored(await compacted_by("trioetcd", DELETED, tmp_path / "data"), 100, tmp_path / "a")
+    async with serving(data) as url:
+        await ctl(url, "put app/later 1")
+        assert (await ctl(url, "history app/later", user)).err == ""
+    async with serving(restored(data, 0, tmp_path / "b")) as url:
+        assert (await ctl(url, "history app/later", user)).err == ""
+        assert MAY_BE_MISSING not in (await ctl(url, "history app/never", user)).err
+
+
+@pytest.mark.realtime
+async def test_an_earlier_restore_does_not_excuse_a_dropped_deletion(tmp_path):
+    data = restored(await compacted_by("trioetcd", DELETED, tmp_path / "data"), 100, tmp_path / "a")
+    async with serving(data) as url:
+        await ctl(url, "auth disable")
+    assert util(["migrate", "--in-place", str(data), "--back", "--target-version=3.5", "--force"]) == 0
+    async with etcd_process("3.5", data, []) as etcd:
+        async with open_client(etcd.client_url) as client:
+            deleted = (await client.delete("app/new")).revision
+            await client.put("app/later", "")
+            await client.compact(deleted, physical=True)
+        etcd.stop()
+    assert util(["migrate", "--in-place", str(data)]) == 0
+    async with serving(data) as url:
+        done = await Terminal(None).run("export", f"--since={deleted - 1}", f"--endpoints={url}")
+        assert (done.status, MAY_BE_MISSING in done.err) == (1, True)
 
 
 @pytest.mark.realtime

@@ -4,9 +4,9 @@ A watch may begin at the revision at which the store was compacted, but older re
 the deletions of that revision.  The running version proves nothing, because its data may come from
 such a release, by an upgrade, a migration or a restore.  So the revision itself is examined.
 
-Every revision changes some key, so a revision without any change has lost a deletion.  Two cases
-cannot be told from the data.  The revision to which a restore has bumped the store has no change
-either, and counts as suspect.  A transaction that also wrote a key counts as complete.
+Every revision changes some key, so a revision without any change has lost a deletion.  The exception
+is the revision to which a restore has bumped the store, and it counts only if the restore has noted
+it in the database.  A transaction that also wrote a key cannot be told from a complete revision.
 
 Members compact separately, so one of them may have a deletion that another has dropped.  An answer
 therefore covers both sides of the range, and the answer that is the least reassuring counts.
@@ -33,7 +33,7 @@ from trioetcd.wire.support.fan_out import ask_all
 class Changed(Enum):
     """Which keys the compacted revision is seen to have changed."""
 
-    OUTSIDE = auto()  # only keys outside of the range, which therefore lacks nothing
+    OUTSIDE = auto()  # only keys outside of the range, if any; so the range lacks nothing
     INSIDE = auto()
     NOTHING = auto()
     UNKNOWN = auto()  # no server has shown the revision, or the server may drop deletions
@@ -64,7 +64,7 @@ async def _ask_member(
     with suppress(ValueError, KeyError, TypeError):  # a proxy may respond with any page
         told = json.loads(page.body)
         if page.status == HTTPStatus.OK and told["revision"] == revision:
-            return _of(told["inside"], told["outside"])
+            return _of(told["inside"], told["outside"] or told["bumped"])
     return Changed.UNKNOWN
 
 

@@ -20,6 +20,7 @@ from trioetcd.actors.auth.store import REVISION as AUTH_REVISION
 from trioetcd.actors.backend.buckets import (
     ALARM,
     AUTH,
+    BUMPED_REVISION,
     CONF_STATE,
     CONSISTENT_INDEX,
     KEY,
@@ -260,9 +261,10 @@ def _fill(
 
 
 def _bumped(revision: int, amount: int, log: Log) -> list[Row]:
-    """The row that makes the store start at a later revision, with everything before it compacted.
+    """The rows that make the store start at a later revision, with everything before it compacted.
 
-    etcdutl also writes an empty change at that revision; here the compaction is enough.
+    etcdutl also writes an empty change at that revision.  We do not, because members that were
+    restored by different releases would then differ in their keys.
     """
     if not amount:
         return []
@@ -276,7 +278,7 @@ def _bumped(revision: int, amount: int, log: Log) -> list[Row]:
         new_latest_revision=bumped,
     )
     log.info("marking revision compacted", revision=bumped)
-    return [(SCHEDULED_COMPACTION, row_key(bumped, 0))]
+    return [(name, row_key(bumped, 0)) for name in (SCHEDULED_COMPACTION, BUMPED_REVISION)]
 
 
 def _new_cluster_rows(

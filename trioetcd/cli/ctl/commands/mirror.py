@@ -167,7 +167,8 @@ async def make_mirror(invocation: Invocation) -> None:
 async def _warn_of_lost_deletion(session: Session, plan: Plan) -> None:
     """Warn if --rev is the compacted revision, and may have lost a deletion.
 
-    This is no refusal, because a mirror may rightly begin at the revision of a restore.
+    This is no refusal, because a mirror may rightly begin at the revision of a restore that left
+    no note of itself.
     """
     if plan.revision <= 1:
         return

@@ -19,11 +19,12 @@ import trio
 
 from trioetcd.actors.apply.authors import Authors
 from trioetcd.actors.auth.tokens import Principal
+from trioetcd.actors.backend.buckets import BUMPED_REVISION, META
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.mvcc.change_feed import Event
 from trioetcd.actors.mvcc.ranges import bounds
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
-from trioetcd.actors.mvcc.rows import NEVER_COMPACTED
+from trioetcd.actors.mvcc.rows import NEVER_COMPACTED, parse_row_key
 from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.mvcc.usage import KeyUsage
@@ -142,19 +143,32 @@ class KeyPages:
         return change
 
     async def compacted(self, request: HTTPRequest) -> HTTPResponse:
-        """The compacted revision, and whether it has a change `inside` and `outside` of a range."""
+        """The compacted revision, and whether it has a change `inside` and `outside` of a range.
+
+        `bumped` says whether a restore has made that revision.
+        """
         query = dict(parse_qsl(request.query, keep_blank_values=True))
         try:
             key, end = bytes.fromhex(query["key"]), bytes.fromhex(query["end"])
             await self._admit(request, key, end)
             revision, client = self.store.compact_revision, self.clients.of(context_of(request))
             sides = await in_turns(self._sides_changed(revision, *bounds(key, end)), client)
+            is_bumped = revision == self._bumped_revision()
         except (KeyError, ValueError):
             return HTTPResponse(400, b"give ?key=HEX&end=HEX\n", list(_TEXT))
         except _Refused as refusal:
             return refusal.response
-        body = json.dumps({"revision": revision, **{side: side in sides for side in _SIDES}})
+        changed = {side: side in sides for side in _SIDES}
+        body = json.dumps({"revision": revision, **changed, "bumped": is_bumped})
         return HTTPResponse(200, f"{body}\n".encode(), [(b"content-type", b"application/json")])
+
+    def _bumped_revision(self) -> int | None:
+        """Raises _Refused."""
+        try:
+            row = self.store.backend.get(META, BUMPED_REVISION)
+        except DatabaseDamaged as error:
+            raise _Refused(HTTPStatus.SERVICE_UNAVAILABLE, self.gate.unreadable_row()) from error
+        return parse_row_key(row)[0] if row else None
 
     def _sides_changed(self, revision: int, start: bytes, stop: bytes | None) -> Slices[set[str]]:
         """Those of `_SIDES` on which the compacted revision has a change.  Raises _Refused."""
