@@ -52,3 +52,15 @@ def test_a_restore_that_fails_at_its_end_can_be_repeated(place, data, run, tmp_p
         assert run(*words).status == 1
     assert RealDisk().list(str(tmp_path)) == ["data"]
     assert run(*words).status == 0
+
+
+@pytest.mark.slow
+def test_a_member_that_appears_before_the_rename_keeps_its_log(data, run, tmp_path, monkeypatch):
+    def write_log(*arguments):
+        shutil.copytree(data / "member", new / "member")
+        return real(*arguments)
+
+    new, real = tmp_path / "new", restore._write_log
+    monkeypatch.setattr(restore, "_write_log", write_log)
+    assert run(*restore_words(data, new, new / "member/wal")).status == 1
+    assert RealDisk().list(f"{new}/member/wal") == RealDisk().list(f"{data}/member/wal")

@@ -150,7 +150,7 @@ def write_member(
         closing(open_engine(Path(unfinished, "snap"))) as engine,
     ):
         _fill(engine, source, members, task.bump_revision, log, check)
-    with _owning_log(task.wal_dir, disk, remove_tree, log):
+    with _owning_log(task, disk, remove_tree, log):
         before_rename(_write_log(task, members, disk, f"{unfinished}/snap"))
         disk.rename(unfinished, f"{task.data_dir}/member")
     disk.sync_directory(task.data_dir)
@@ -162,11 +162,11 @@ def write_member(
 
 @contextmanager
 def _owning_log(
-    wal_dir: str, disk: Disk, remove_tree: Callable[[str], None], log: Log
+    task: RestoreTask, disk: Disk, remove_tree: Callable[[str], None], log: Log
 ) -> Iterator[None]:
-    """Remove the log that the block has created outside of `RESTORING`, if the block fails."""
-    _check_no_log(wal_dir, disk)  # another member may have taken the directory since `check_task`
-    wal = wal_dir.rstrip("/")
+    """Remove the log that the block has created, if the block fails."""
+    _check_no_log(task.wal_dir, disk)  # another member may have taken it since `check_task`
+    wal = _place_of_new_log(task)
     made = [path for path in (wal, f"{wal}.tmp") if not _exists(path, disk)]
     try:
         yield
@@ -312,10 +312,7 @@ def _write_log(task: RestoreTask, members: list[Member], disk: Disk, snap: str) 
     metadata = etcdserverpb.Metadata(NodeID=own, ClusterID=cluster_id(ids))
     entries = first_entries(members)
     position = SnapshotMetadata(len(entries), FIRST_TERM, ConfState(ids))
-    wal = task.wal_dir.rstrip("/")
-    inside = f"{task.data_dir}/member/"
-    if wal.startswith(inside):
-        wal = f"{task.data_dir}/{RESTORING}/{wal.removeprefix(inside)}"
+    wal = _place_of_new_log(task)
     disk.mkdir(os.path.dirname(wal) or ".")
     writer = LogWriter.create(disk, wal, metadata.SerializeToString())
     try:
@@ -326,4 +323,12 @@ def _write_log(task: RestoreTask, members: list[Member], disk: Disk, snap: str) 
         writer.sync()
     finally:
         writer.close()
+    return wal
+
+
+def _place_of_new_log(task: RestoreTask) -> str:
+    """A log that belongs inside `member` is written to `RESTORING`, and renamed with it."""
+    wal, inside = task.wal_dir.rstrip("/"), f"{task.data_dir}/member/"
+    if wal.startswith(inside):
+        return f"{task.data_dir}/{RESTORING}/{wal.removeprefix(inside)}"
     return wal
