@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import re
+from contextlib import closing
 
 import pytest
 
 from tests.cli.util.conftest import live
 from tests.interop.processes import running
 from trioetcd import NodeSettings, open_node
-from trioetcd.actors.backend.buckets import AUTH_USERS, KEY, LEASE, MEMBERS
+from trioetcd.actors.backend.buckets import AUTH_USERS, KEY, LEASE, MEMBERS, META, SCHEDULED_COMPACTION
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
+from trioetcd.actors.mvcc.rows import parse_row_key, row_key
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.client import delete, key, put
 from trioetcd.wire.pb import mvccpb
@@ -99,6 +101,20 @@ def edit(data_dir, bucket: str, change) -> None:
         engine.renew()
     finally:
         engine.close()
+
+
+@pytest.mark.slow
+async def test_the_empty_put_of_etcdutls_bump_is_no_fault(run, data_dir, tmp_path):
+    flags = "--skip-hash-check", "--bump-revision=1000", "--mark-compacted"
+    new = tmp_path / "new"
+    run("snapshot", "restore", data_dir / "member/snap/db", f"--data-dir={new}", *flags)
+    with closing(LMDBEngine(new / "member/snap")) as engine:
+        bumped = engine.get(META, SCHEDULED_COMPACTION)
+    edit(new, KEY, lambda _: [(bumped, b"")])
+    done = run("verify", new)
+    assert (done.status, done.err) == (0, "")
+    edit(new, KEY, lambda _: [(row_key(parse_row_key(bumped)[0] + 1, 0), b"")])
+    assert run("verify", new).status == 1
 
 
 def drop_last(rows):

@@ -95,6 +95,8 @@ def check_rows(engine: Engine, report: DirectoryReport, progress: ShowStep) -> N
         except (DecodeError, ValueError) as error:
             report.fault(f"row {row.hex()}: {error}")
             continue
+        if not value and not is_tombstone(row) and main <= compacted:
+            continue  # etcdutl's --bump-revision writes an empty put
         wrong = _contradiction(row, main, kv, newest.get(kv.key), compacted, kv.key in newest)
         if wrong:
             report.fault(f"key {_shown(kv.key)} at revision {main}: {wrong}")
