@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import gzip
+import json
 import os
 from collections.abc import Callable
 from contextlib import closing
@@ -11,8 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from trioetcd.cli.log_output import RotatingFile, _open
-from trioetcd.server.config.log import DAY, Rotation
+from trioetcd.cli import log_output
+from trioetcd.cli.log_output import RotatingFile, _open, open_log
+from trioetcd.server.config.log import DAY, LogSettings, Rotation
 
 START = datetime.datetime(2026, 1, 2, 3, 4, 5, 678_900, tzinfo=datetime.UTC)
 STAMP = "2026-01-02T03-04-05.678"
@@ -163,3 +165,19 @@ def test_an_interrupted_compression_leaves_only_the_plain_file(tmp_path: Path):
         (tmp_path / name).touch()
     opened(tmp_path / "etcd.log").close()
     assert names(tmp_path) == kept
+
+
+def test_each_deleted_file_is_logged_once(tmp_path: Path, monkeypatch):
+    monkeypatch.setattr(log_output, "_in_a_thread", at_once)
+    old, unfinished = tmp_path / f"log-{STAMP}", tmp_path / f"log-{STAMP}.gz.part"
+    old.touch()
+    unfinished.touch()
+    rotation = Rotation(max_bytes=2000, max_backups=1)
+    log = open_log(LogSettings(outputs=(str(tmp_path / "log"),), rotation=rotation)).bind(a=1)
+    for _ in range(20):
+        log.info("a line")
+    for output in log._outputs:
+        output.close()
+    text = "".join(path.read_text() for path in sorted(tmp_path.iterdir(), reverse=True))
+    logged = [line["paths"] for line in map(json.loads, text.splitlines()) if "paths" in line]
+    assert logged == [[str(unfinished)], [str(old)]]

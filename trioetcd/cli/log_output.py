@@ -15,6 +15,7 @@ import re
 import sys
 import threading
 import zlib
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
 from functools import partial
@@ -38,6 +39,8 @@ LEVELS = {
 }
 SAMPLED = 100  # lines with one message in a second; after them every 100th is written, as zap does
 _COLOURS = {"debug": "35", "info": "34", "warn": "33", "error": "31", "fatal": "31"}
+
+ReportDeleted = Callable[[list[Path]], None]  # may be called on any thread
 
 
 class BadOutput(Exception):
@@ -85,7 +88,10 @@ class LineLog:
         as_json: bool = True,
         fields: dict[str, object] | None = None,
         sampler: Sampler | None = None,
+        deleted: deque[list[Path]] | None = None,
     ) -> None:
+        """`deleted` gets files from a rotation's thread; they are logged before the next line."""
+        self._deleted = deque() if deleted is None else deleted
         self._sampler = sampler or Sampler()
         self._outputs = list(outputs)
         self._threshold = LEVELS[level]
@@ -107,6 +113,7 @@ class LineLog:
             as_json=self._as_json,
             fields=self._fields | _dashed(fields),
             sampler=self._sampler,
+            deleted=self._deleted,
         )
         bound._threshold, bound._thread = self._threshold, self._thread
         return bound
@@ -131,6 +138,8 @@ class LineLog:
         self._write("fatal", message, fields)
 
     def _write(self, level: str, message: str, fields: dict[str, object]) -> None:
+        with suppress(IndexError):
+            self.info("deleted old log files", paths=self._deleted.popleft())
         now = _moment()
         if level != "fatal" and not self._sampler.admits(now, level, message):
             return
@@ -197,14 +206,16 @@ def open_log(settings: LogSettings, *, json_on_terminal: bool = False) -> LineLo
 
     Without --log-format a terminal gets columns, unless `json_on_terminal` asks for etcd's JSON.
     """
-    outputs = [_open(name, settings.rotation) for name in settings.outputs if name != "/dev/null"]
+    deleted: deque[list[Path]] = deque()
+    names = [name for name in settings.outputs if name != "/dev/null"]
+    outputs = [_open(name, settings.rotation, deleted.append) for name in names]
     on_terminal = bool(outputs) and all(output.isatty() for output in outputs)
     default = "console" if on_terminal and not json_on_terminal else "json"
     as_json = (settings.format or default) == "json"
-    return LineLog(outputs, level=settings.level, as_json=as_json)
+    return LineLog(outputs, level=settings.level, as_json=as_json, deleted=deleted)
 
 
-def _open(name: str, rotation: Rotation | None) -> Output:
+def _open(name: str, rotation: Rotation | None, report: ReportDeleted = lambda _: None) -> Output:
     if name in ("default", "stderr", "systemd/journal"):  # systemd reads stderr
         return sys.stderr
     if name == "stdout":
@@ -212,7 +223,7 @@ def _open(name: str, rotation: Rotation | None) -> Output:
     _end_torn_line(Path(name))
     try:
         if rotation is not None:
-            return RotatingFile(Path(name), rotation, _utc, _in_a_thread)
+            return RotatingFile(Path(name), rotation, _utc, _in_a_thread, report)
         return open(name, "a", encoding="utf-8")
     except OSError as error:
         why = (error.strerror or str(error)).lower() + sandbox_hint(error, name)
@@ -246,6 +257,7 @@ class RotatingFile:
         rotation: Rotation,
         now: Callable[[], datetime.datetime],
         in_background: Callable[[Callable[[], None]], None],
+        report: ReportDeleted = lambda _: None,
     ) -> None:
         """`now` returns the time in UTC; `in_background` runs a function that takes seconds.
 
@@ -256,11 +268,11 @@ class RotatingFile:
         self._rotation = rotation
         self._now = now
         self._beside = in_background
+        self._report = report
         self._file = open(path, "ab")  # noqa: SIM115
         self._size = os.fstat(self._file.fileno()).st_size
         with suppress(OSError):  # an interrupted compression has kept the plain file
-            for unfinished in self._rotated_files(r"\.gz\.part"):
-                unfinished.unlink()
+            self._delete(self._rotated_files(r"\.gz\.part"))
 
     def write(self, text: str) -> int:
         data = text.encode()
@@ -296,7 +308,7 @@ class RotatingFile:
         with suppress(OSError):  # perhaps an earlier call has deleted it already
             if self._rotation.compress:
                 _compress(rotated)
-            self._delete_old(now)
+            self._delete(self._old_files(now))
 
     def _rotated_path(self, now: datetime.datetime) -> Path:
         shown = now.astimezone() if self._rotation.local_time else now
@@ -310,14 +322,23 @@ class RotatingFile:
         files = sorted(self._path.parent.iterdir(), reverse=True)
         return [path for path in files if ours.fullmatch(path.name)]
 
-    def _delete_old(self, now: datetime.datetime) -> None:
-        """Delete rotated files beyond the number or the age allowed."""
+    def _old_files(self, now: datetime.datetime) -> Iterator[Path]:
+        """The rotated files beyond the number or the age allowed."""
         for place, path in enumerate(self._rotated_files(r"(\.gz)?")):
             too_many = 0 < self._rotation.max_backups <= place
             with suppress(OSError):
                 age = now.timestamp() - path.stat().st_mtime
                 if too_many or 0 < self._rotation.max_age < age:
-                    path.unlink()
+                    yield path
+
+    def _delete(self, paths: Iterable[Path]) -> None:
+        deleted = []
+        for path in paths:
+            with suppress(OSError):  # the next rotation or startup tries again
+                path.unlink()
+                deleted.append(path)
+        if deleted:
+            self._report(deleted)
 
 
 def _compress(path: Path) -> None:
