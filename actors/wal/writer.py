@@ -291,20 +291,19 @@ class LogWriter:
         snapshot: SnapshotRecord,
         entries: Sequence[Entry],
         state: HardState,
-    ) -> None:
+    ) -> list[str]:
         """Replace all entries of the log by `entries`, which follow `snapshot`.
 
         They go into a new segment, and from that snapshot on only this one is read. So a crash
         leaves either the old log or the new one. The new one may differ in what is committed, and
-        in the member it belongs to; in that case the earlier segments are removed. Durable when
-        this returns.
+        in the member it belongs to; in that case the earlier segments are removed, and their names
+        returned. Durable when this returns.
         """
         invariant(state.commit >= self._state.commit, "the commit index never falls", state=state)
         is_same = metadata == self._metadata
         self._metadata = metadata
         self._start_next_segment(snapshot.index, lambda: self.append(entries, state, snapshot))
-        if not is_same:
-            self.release(self._last_index, keep=1)
+        return [] if is_same else self.release(self._last_index, keep=1)
 
     def abandon(self) -> None:
         """Declare the log incomplete.  Once `end` is recorded, every startup finds it too short."""

@@ -197,8 +197,11 @@ async def test_a_member_that_applied_its_removal_continues_under_another_id(auto
             await node.stopped.wait()
         await gone.kill()
         await kill_all(cluster)
+        before = set(gone.disk.list(WAL))
         await revive(gone)
         assert gone.node.member_id != node.member_id
+        [deleted] = before - set(gone.disk.list(WAL))
+        assert ("info", "purged", {"file": deleted}) in gone.log.lines
         await check_for_good(cluster, gone)
 
 

@@ -144,7 +144,9 @@ def force(plan: Plan, situation: Situation) -> Storage:
         identity.cluster_id = situation.rng.randrange(1, 1 << 64)
     identity.member_id, identity.healed_at = alone.member_id, {}
     position = SnapshotRecord(*storage.snapshot)
-    storage.log_writer.replace(identity.metadata, position, alone.entries, alone.hard_state)
+    writer = storage.log_writer
+    for name in writer.replace(identity.metadata, position, alone.entries, alone.hard_state):
+        situation.log.info("purged", file=name)
     return replace(
         storage,
         entries=alone.entries,

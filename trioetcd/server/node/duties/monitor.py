@@ -264,7 +264,9 @@ class _Monitor:
     async def _free_log(self) -> None:
         """Remove obsolete segments now: a full disk may allow no snapshot, which would do so."""
         parts = self._parts
-        await parts.file_executor.run(parts.log_writer.release, parts.snapshotter.last_index, 1)
+        release = parts.log_writer.release
+        for name in await parts.file_executor.run(release, parts.snapshotter.last_index, 1):
+            self._log.info("purged", file=name)
         self._space.check()
 
 
