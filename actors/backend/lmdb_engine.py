@@ -233,11 +233,9 @@ class LMDBEngine:
         assert self._write is not None
         sums = self._checksums.next_sums
         self._recent_sums = {self._write.id() - 1: self._checksums.sums, self._write.id(): sums}
-        try:
+        with self._write_errors():
             _store_sums(self._opened, self._write, sums)
             self._write.commit()
-        except lmdb.Error as error:
-            raise self._write_error(error) from error
         self._write = None
         self._checksums.commit()
 

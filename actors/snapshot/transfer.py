@@ -175,11 +175,11 @@ def store_rows(engine: Engine, rows: Mapping[str, list[Row]], *, append_only: bo
         try:
             for bucket, some in rows.items():
                 put(bucket, some)
+            engine.commit()
         except MapFull:
             engine.abort()
             engine.grow()
         else:
-            engine.commit()
             engine.renew()
             return
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import resource
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, KEY, META
 from trioetcd.actors.backend.engine import Engine, MapFull, MemoryEngine
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
+from trioetcd.actors.snapshot.transfer import store_rows
 from trioetcd.wire.support.invariant import InvariantBroken
 
 
@@ -256,6 +258,18 @@ def test_a_full_map_grows_and_nothing_is_lost(tmp_path: Path, monkeypatch: pytes
     engine.renew()
     assert engine.scan(KEY, b"", None, 5000) == rows
     engine.close()
+
+
+@pytest.mark.parametrize("value_bytes", [10, 1000, 5000])
+def test_a_map_that_fills_at_any_step_of_a_transaction_grows(tmp_path: Path, value_bytes: int):
+    """The commit itself needs pages too, for the checksums and for LMDB's list of free pages."""
+    rows = [(number.to_bytes(8, "big"), bytes(value_bytes)) for number in range(200)]
+    with closing(LMDBEngine(tmp_path, fsync=False, map_bytes=1 << 16)) as engine:
+        for row in rows:
+            store_rows(engine, {KEY: [row]})
+        assert engine.scan(KEY, b"", None, 5000) == rows
+    with closing(LMDBEngine(tmp_path)) as engine:  # which verifies the checksums
+        assert engine.scan(KEY, b"", None, 5000) == rows
 
 
 def test_the_error_of_a_full_disk_names_the_cause(tmp_path: Path):
