@@ -22,11 +22,10 @@ from trioetcd.actors.mvcc.ranges import (
     revisions_at,
     stripper,
 )
-from trioetcd.actors.mvcc.rows import row_keys
+from trioetcd.actors.mvcc.rows import missing_row, row_keys
 from trioetcd.wire.errors import Compacted
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import decode, encode
-from trioetcd.wire.support.invariant import invariant
 
 FIRST_KEYS = 10  # in the first chunk, at most
 CHUNK_BYTES = (4 << 20) - 1024  # of rows: the 4 MiB that gRPC clients accept, less the other fields
@@ -127,7 +126,8 @@ class ChunkCursor:
         found = self._found
         rows = self._rows(found[-BATCH_ROWS:][::-1])
         del found[-BATCH_ROWS:]
-        invariant(None not in rows, "a revision of the index has no row", revision=self.current)
+        if None in rows:
+            raise missing_row()
         kvs = cast("list[bytes]", rows)
         if self._strip is not None:
             kvs = list(map(self._strip, kvs))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.actors.mvcc.stores import commit, delete, new_store, put
+from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.mvcc.chunk_cursor import BATCH_ROWS, ChunkCursor
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
 from trioetcd.actors.mvcc.step_limits import DISTRIBUTED_ITEMS
@@ -90,3 +91,10 @@ def test_a_revision_that_cannot_be_read_is_refused_without_a_pin():
         with pytest.raises(error):
             ChunkCursor(everything(revision=revision), store, TARGET)
     assert len(store.pins) == 0
+
+
+def test_a_missing_row_counts_as_damage():
+    store = filled(3)
+    store.backend.rows = lambda revisions: [None] * len(revisions)
+    with pytest.raises(DatabaseDamaged, match="has no row"):
+        read(ChunkCursor(everything(), store, TARGET))
