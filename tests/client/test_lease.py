@@ -12,7 +12,7 @@ import trio
 
 from tests.client.conftest import Outlet, cut_off, over_http2
 from trioetcd import Client, op, open_client, open_node
-from trioetcd.client import Lease, LeaseLost
+from trioetcd.client import Lease, LeaseLost, Retry
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.net.network import parse_url
@@ -313,3 +313,14 @@ async def test_a_ttl_may_be_a_timedelta():
         ):
             granted = [(await client.time_to_live(one)).granted for one in await client.leases()]
     assert sorted(granted) == [600] * 5 + [630]  # the two keys share a lease
+
+
+async def test_a_lease_is_granted_under_a_retry_policy_without_rounds(autojump_clock):
+    network = MemoryNetwork()
+    async with (
+        open_node() as node,
+        serve_clients(node, INSIDE, network=network),
+        open_client(INSIDE, network=network, retry=Retry(rounds=0)) as client,
+        client.lease(10) as lease,
+    ):
+        assert await client.leases() == [lease.id]

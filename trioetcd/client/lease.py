@@ -341,7 +341,8 @@ class Leases:
         """Repeat the grant until a server has answered it, for at most `Retry.seconds`."""
         rng, retry = self._endpoints.rng, self._endpoints.retry
         until = trio.current_time() + min(retry.seconds, self._endpoints.timeout)
-        for tries in range(retry.rounds):
+        tries = 0
+        while True:
             try:
                 return await self._grant_once(ttl)
             except NotApplied:
@@ -351,7 +352,7 @@ class Leases:
                 if is_last or not classify(error).is_transient:
                     raise
             await trio.sleep(retry.pause(tries, rng))
-        raise AssertionError("unreachable")
+            tries += 1
 
     async def _grant_once(self, ttl: float) -> Lease:
         """Grant a lease under an id chosen here, so that an unanswered request can be undone.
