@@ -188,9 +188,8 @@ class ClientUnaryCall(ClientCall):
             raise not_one_message("no message")
         flag, size = _unpack(body)
         if len(body) != size + PREFIX_BYTES:
-            raise not_one_message(
-                "no whole message" if len(body) < size else "more than one message"
-            )
+            is_short = len(body) < size + PREFIX_BYTES
+            raise not_one_message("no whole message" if is_short else "more than one message")
         return decompress(flag, body[PREFIX_BYTES:], self._encoding, self.connection.receive_bytes)
 
     def was_reset(self, code: int) -> None:
