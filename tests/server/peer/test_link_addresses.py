@@ -23,6 +23,7 @@ from trioetcd.actors.raft.types import Entry, Message, MessageType
 from trioetcd.server.peer.link import PeerLink
 from trioetcd.server.peer.links import FAREWELL_TIMEOUTS
 from trioetcd.server.peer.protocol import MESSAGES, Introduction, Removed
+from trioetcd.server.peer.rafthttp.link import EtcdLink
 from trioetcd.server.peer.traffic import Traffic
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.channel import open_channel
@@ -153,6 +154,23 @@ async def test_a_link_that_fails_with_a_pending_snapshot_sends_the_next_one(
             link.send(snapshot(to=2))
             await one.raft.until(lambda: one.raft.snapshots == [(2, False), (2, True)])
             nursery.cancel_scope.cancel()
+
+
+async def test_a_link_to_etcd_that_fails_is_restarted_too(autojump_clock: Clock, monkeypatch):
+    async def fail_once(link: EtcdLink) -> None:
+        runs.append(link)
+        if len(runs) == 1:
+            raise RuntimeError("nobody expected this")
+
+    runs: list[EtcdLink] = []
+    monkeypatch.setattr(EtcdLink, "_send_posts", fail_once)
+    async with scene(MemoryNetwork()) as play:
+        one = await play.add(1)
+        one.links.note_kind(2, etcd_release="3.6.0")
+        one.links.follow({2: [url_of(2)]})
+        await trio.sleep(1)
+        assert len(runs) == 2
+        assert {child.name: child.restarts for child in one.tree.children}["link-2"] == 1
 
 
 # -- Who may come in

@@ -183,6 +183,18 @@ class MemberLink:
         )
         return True
 
+    @contextmanager
+    def _running(self) -> Iterator[None]:
+        """Enter `scope`.  After a failure it is replaced, so that the link can be restarted."""
+        try:
+            with self.scope:
+                yield
+        except BaseException:
+            ended, self.scope = self.scope, trio.CancelScope(deadline=self.scope.deadline)
+            if ended.cancel_called:
+                self.scope.cancel()
+            raise
+
 
 class PeerLink(MemberLink):
     """The link to one member.  Messages are sent while `run` is running."""
@@ -288,7 +300,7 @@ class PeerLink(MemberLink):
     async def run(self) -> None:
         """Run until `scope` is cancelled.  After a failure, `run` may be called again."""
         try:
-            with self.scope:
+            with self._running():
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._keep_stream_open, self.control)
                     nursery.start_soon(self._keep_stream_open, self.bulk)
@@ -296,11 +308,6 @@ class PeerLink(MemberLink):
                     nursery.start_soon(self._measure_round_trips)
                     nursery.start_soon(self._retry_peer_url)
                     nursery.start_soon(self.connector.offer_tunnels)
-        except BaseException:
-            ended, self.scope = self.scope, trio.CancelScope(deadline=self.scope.deadline)
-            if ended.cancel_called:
-                self.scope.cancel()
-            raise
         finally:
             self.connector.renew_offers()
             # Raft sends this member nothing before it knows the outcome.

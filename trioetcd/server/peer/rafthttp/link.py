@@ -120,9 +120,9 @@ class EtcdLink(MemberLink):
         return None if self.active_since is None else self._rpcs
 
     async def run(self) -> None:
-        """Run until `scope` is cancelled."""
+        """Run until `scope` is cancelled.  After a failure, `run` may be called again."""
         try:
-            with self.scope:
+            with self._running():
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._keep_receiving, MESSAGE)
                     nursery.start_soon(self._keep_receiving, APPENDS)
