@@ -332,6 +332,16 @@ async def test_the_space_of_many_prefixes_is_cut_short(browser: Browser):
 
 
 @pytest.mark.slow
+async def test_a_revision_that_the_member_has_not_reached_is_looked_up_again(browser: Browser):
+    await browser.read("overview")
+    later = (await browser.client.put("a", "1")).revision + 1
+    assert (await browser.read(f"times?revision={later}"))["times"] == {}
+    await trio.sleep(2)
+    await browser.client.put("a", "2")
+    assert set((await browser.read(f"times?revision={later}"))["times"]) == {str(later)}
+
+
+@pytest.mark.slow
 async def test_when_a_revision_was_made(browser: Browser):
     """What was before the member started is not known."""
     made = (await browser.client.put("a", "1")).revision

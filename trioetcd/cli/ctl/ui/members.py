@@ -116,19 +116,20 @@ async def times(cluster: Cluster, query: Query) -> JSONObject:
     wanted = [number_of(text) for text in query.all("revision")][:MAX_REVISIONS]
 
     async def find(revision: int) -> None:
-        cluster.times[revision] = await _second_of(cluster, endpoints[0], revision)
+        if (second := await _second_of(cluster, endpoints[0], revision)) is not None:
+            cluster.times[revision] = second
 
     await run_parallel(LANES, [one for one in wanted if one not in cluster.times], find)
-    found = {revision: cluster.times[revision] for revision in wanted}
+    found = {revision: cluster.times.get(revision) for revision in wanted}
     return {"times": {revision: second for revision, second in found.items() if second}}
 
 
-async def _second_of(cluster: Cluster, endpoint: str, revision: int) -> int:
-    """The Unix second of a revision; 0: unknown."""
+async def _second_of(cluster: Cluster, endpoint: str, revision: int) -> int | None:
+    """The Unix second of a revision; 0 if the member will never know it, and None if not yet."""
     latest = await _ask(cluster, endpoint, "ago=0")
     low, high = latest.get("known_since", 0), latest.get("since", 0)
     if latest.get("revision", 0) < revision:
-        return 0  # this member has not reached the revision
+        return None  # this member has not reached the revision
     while low < high:
         middle = (low + high) // 2
         then = await _ask(cluster, endpoint, f"at={middle}.999")
