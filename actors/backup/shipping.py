@@ -13,6 +13,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack, closing
+from enum import Enum, auto
 
 import trio
 
@@ -63,6 +64,14 @@ SNAPSHOT_INTERVAL = 24 * 3600.0  # or half the retention, if that is shorter
 # A snapshot is also due after so many entries, and so many for each of its rows.  A row costs the
 # member about a sixth as much as a put, so snapshots take less than 2 % of its time.
 SNAPSHOT_ENTRIES, ENTRIES_PER_ROW = 1_000_000, 10
+
+
+class _Round(Enum):
+    """The state of the archive after one round of shipping."""
+
+    DETACHED = auto()  # the leader has not found its place in the archive, or has been deposed
+    WAITING = auto()  # entries wait for the next log file
+    CURRENT = auto()
 
 
 class ArchiveWriter:
@@ -128,7 +137,7 @@ class ArchiveWriter:
         while True:
             began, is_last = trio.current_time(), self._resigned.is_set()
             try:
-                is_current = await self._ship()
+                outcome = await self._ship()
             except (EtcdError, ActorStopped):  # the leadership is ending, or the member
                 pass
             except BackupError as error:
@@ -139,9 +148,9 @@ class ArchiveWriter:
                 interval = min(2 * interval, MAX_RETRY_INTERVAL)
             else:
                 interval = usual
-                if self._unshipped.is_complete:
+                if outcome is not _Round.DETACHED:
                     access.succeeded("shipping")
-                    if is_current and self._shipment.snapshot is not None:
+                    if outcome is _Round.CURRENT and self._shipment.snapshot is not None:
                         self._status.current_at, self._inherited_at = began, None
                         await access.note_reached(began)
             if is_last:
@@ -149,8 +158,8 @@ class ArchiveWriter:
             with trio.move_on_at(began + interval):
                 await self._resigned.wait()
 
-    async def _ship(self) -> bool:
-        """Store what is due; returns False if entries wait for the next log file."""
+    async def _ship(self) -> _Round:
+        """Store what is due."""
         unshipped, is_last = self._unshipped, self._resigned.is_set()
         if not unshipped.is_complete:
             if not self._is_deposed():
@@ -162,11 +171,11 @@ class ArchiveWriter:
         elif unshipped.latest.index > self._shipment.tip.index:
             waited = trio.current_time() - self._shipped_at + POLL_INTERVAL  # at the next look
             if waited < self._access.interval and not (is_last or unshipped.is_half_full):
-                return False
+                return _Round.WAITING
             await self._ship_through(unshipped.latest.index)
         if unshipped.is_complete and (is_last or self._is_coverage_due()):
             await self._cover()
-        return True
+        return _Round.CURRENT if unshipped.is_complete else _Round.DETACHED
 
     # -- Attaching
 
