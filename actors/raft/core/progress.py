@@ -21,6 +21,7 @@ class ProgressState(IntEnum):
 
 
 PROBE, REPLICATE, SNAPSHOT = ProgressState  # members of an enum are slow to look up
+NOT_KEPT, IN_TRANSIT = 0.0, math.inf  # values of `Progress.kept_until` that are no time
 # Unlike in etcd, a larger probe is repeated without its entries: a megabyte with every heartbeat
 # would fill a slow network for minutes.
 REPEATED_PROBE_BYTES = 4096
@@ -94,7 +95,7 @@ class Progress:
         # The log after `kept_from` is kept for the follower while it receives a snapshot, and for a
         # while after.
         self.kept_from = 0
-        self.kept_until = 0.0
+        self.kept_until = NOT_KEPT
         self.recent_active = recent_active  # has responded since the last quorum check
         self.paused = False  # PROBE: wait for an answer, at the latest one to a heartbeat
         self.probed_next = 0  # PROBE: `next` at the last probe that is not repeated whole
@@ -180,7 +181,7 @@ class Progress:
     def become_snapshot(self, index: int) -> None:
         self._become(SNAPSHOT)
         self.pending_snapshot = self.kept_from = index
-        self.kept_until = math.inf
+        self.kept_until = IN_TRANSIT
         self.next = index + 1
         self.sent_commit = index
 

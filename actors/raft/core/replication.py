@@ -8,7 +8,14 @@ Source: Raft thesis §3.5, §10.2.1; etcd-io/raft raft.go (maybeSendAppend, step
 from __future__ import annotations
 
 from trioetcd.actors.raft.core.context import RaftContext
-from trioetcd.actors.raft.core.progress import PROBE, REPLICATE, SNAPSHOT, Inflights, Progress
+from trioetcd.actors.raft.core.progress import (
+    NOT_KEPT,
+    PROBE,
+    REPLICATE,
+    SNAPSHOT,
+    Inflights,
+    Progress,
+)
 from trioetcd.actors.raft.core.ready import PeerStatus
 from trioetcd.actors.raft.types import (
     NO_REPLY,
@@ -265,8 +272,8 @@ class Replication:
         progress = self.progress.get(peer)
         if progress is None:
             return
-        if progress.kept_until:
-            progress.kept_until = now + self._raft.config.catch_up_seconds if arrived else 0.0
+        if progress.kept_until != NOT_KEPT:
+            progress.kept_until = now + self._raft.config.catch_up_seconds if arrived else NOT_KEPT
         if progress.state is not SNAPSHOT:
             return
         if not arrived:
