@@ -102,7 +102,7 @@ class _ClockSpan(Timeline):
         self._stamps: list[tuple[Excerpt, float]] = []
         self._trusted: list[Setting] = []  # the settings that a second clock confirms
         self._offsets: list[float] = []  # of clocks that may be right throughout
-        if excerpt.gaps is None:  # 0.3.0 gave replayed entries the time of the restart
+        if excerpt.is_of_release_0_3:  # replayed entries have the time of the restart
             excerpt = excerpt._replace(marks=excerpt.marks[-1:])
         self._add(excerpt, 0.0, stored)
 
@@ -163,7 +163,7 @@ class _ClockSpan(Timeline):
                 self._gaps.append(Gap(since, time))
             self._end, self._is_interrupted = max(time, self._end), False
             self._append(self._end, index, revision)
-        covered = excerpt.taken if excerpt.gaps is None else excerpt.covered
+        covered = excerpt.taken if excerpt.is_of_release_0_3 else excerpt.covered
         if covered is not None and self._times and self._indexes[-1] == excerpt.through:
             self._end, self._is_interrupted = max(covered, self._end), False
 
@@ -261,7 +261,7 @@ def _shift_between(previous: Excerpt, excerpt: Excerpt) -> float | None:
     by_entry = previous.ended - excerpt.began
     if -LEAD_SECONDS <= by_wall - by_entry <= LAG_SECONDS:
         return by_wall
-    return None if excerpt.gaps is None else by_entry  # 0.3.0 may have replayed the entry
+    return None if excerpt.is_of_release_0_3 else by_entry  # it may have replayed the entry
 
 
 def _shifted(excerpt: Excerpt, shift: float) -> Excerpt:

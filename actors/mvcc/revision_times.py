@@ -358,6 +358,11 @@ class Excerpt(NamedTuple):
     gaps: list[Gap] | None = None  # None from release 0.3.0, which noted none
     covered: float | None = None  # until then `through` was the last entry
 
+    @property
+    def is_of_release_0_3(self) -> bool:
+        """That release noted neither gaps nor `covered`, and gave replayed entries a new time."""
+        return self.gaps is None
+
     def to_json(self) -> dict[str, Any]:
         """Members for a JSON object.  Release 0.3.0 rejects further fields within "times"."""
         times = self._asdict()
