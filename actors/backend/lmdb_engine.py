@@ -99,8 +99,8 @@ class LMDBEngine:
         self._quarantine_path = directory / (name + DAMAGED_SUFFIX)
         self._defragmented = directory / (name + ".defrag")
         self._copy = directory / COPY_NAME
-        self._next: OpenDatabase | None = None  # the database that will replace this one
-        self._successor: OpenDatabase | None = None  # replaces it on disk, but not yet for reads
+        self._prepared: OpenDatabase | None = None  # the database that will replace this one
+        self._installed: OpenDatabase | None = None  # replaces it on disk, but not yet for reads
         self._is_renamed = fsync  # the name is not durable yet; at first this is not known
         self._fsync = fsync
         self._log = log or NullLog()
@@ -317,7 +317,7 @@ class LMDBEngine:
                 sync_large_file(file)
             finally:
                 os.close(file)
-            self._next = self._open_copy()
+            self._prepared = self._open_copy()
         except (lmdb.Error, OSError) as error:
             remove(self._defragmented)
             raise OSError(f"cannot copy {self._path}: {error}") from error
@@ -343,32 +343,32 @@ class LMDBEngine:
         return open_environment(path, map_bytes, sums, fsync=self._fsync)
 
     def verify_copy(self) -> Generator[int, None, None]:
-        assert self._next is not None
-        with naming(self._defragmented), mapped(self._next.file) as data:
-            yield from self._next.checksums.scrub(DatabaseFile(data).parts)
+        assert self._prepared is not None
+        with naming(self._defragmented), mapped(self._prepared.file) as data:
+            yield from self._prepared.checksums.scrub(DatabaseFile(data).parts)
 
     def discard_copy(self) -> None:
-        opened, self._next = self._next, None
+        opened, self._prepared = self._prepared, None
         if opened is not None:
             opened.close()
             remove(self._defragmented)
 
     def rename_copy(self) -> None:
         try:
-            self._rename_next(self._defragmented)
+            self._rename_prepared(self._defragmented)
         except OSError:
             remove(self._defragmented)
             raise
 
     def swap(self) -> None:
-        if self._successor is None:
+        if self._installed is None:
             self.rename_copy()
-        self._switch_to_successor()
+        self._switch_to_installed()
 
-    def _rename_next(self, path: Path) -> None:
+    def _rename_prepared(self, path: Path) -> None:
         """Give the next database, which is at `path`, the name of this one."""
-        assert self._next is not None
-        opened, self._next = self._next, None
+        assert self._prepared is not None
+        opened, self._prepared = self._prepared, None
         try:
             # The table of readers goes first: LMDB resets it on opening, so it fits either file.
             replace_file(lock_of(path), lock_of(self._path))
@@ -379,11 +379,11 @@ class LMDBEngine:
             self._retire(opened)
             database_link.follow(path, None if self.damage else self._path, self._log)
             raise
-        self._successor, self._is_renamed = opened, True
+        self._installed, self._is_renamed = opened, True
 
-    def _switch_to_successor(self, damage: str = "") -> None:
-        assert self._successor is not None
-        opened, self._successor, self.damage = self._successor, None, damage
+    def _switch_to_installed(self, damage: str = "") -> None:
+        assert self._installed is not None
+        opened, self._installed, self.damage = self._installed, None, damage
         self._read.abort()
         old = self._opened
         self._use(opened)
@@ -428,12 +428,12 @@ class LMDBEngine:
                 self._log.info(
                     "replaced an earlier damaged database", path=str(self._quarantine_path)
                 )
-        self._successor, self._is_renamed = self._open_stand_in(), True
+        self._installed, self._is_renamed = self._open_stand_in(), True
 
     def quarantine(self) -> None:
-        if self._successor is None:
+        if self._installed is None:
             self.rename_damaged()
-        self._switch_to_successor(
+        self._switch_to_installed(
             f"{self._path} is damaged: it was moved to {self._quarantine_path}"
         )
 
@@ -505,19 +505,19 @@ class LMDBEngine:
         kept = self._kept.path(index)
         if not kept.exists():
             return False
-        self._next = self._open_replacement(kept, self._kept.check(index))
+        self._prepared = self._open_replacement(kept, self._kept.check(index))
         return True
 
     def rename_kept(self, index: int) -> None:
-        self._rename_next(self._kept.path(index))
+        self._rename_prepared(self._kept.path(index))
         database_link.replace_spare(self._path.parent, self._log)
 
     def adopt(self, index: int) -> bool:
-        if self._successor is None:
-            if self._next is None and not self.prepare(index):
+        if self._installed is None:
+            if self._prepared is None and not self.prepare(index):
                 return False
             self.rename_kept(index)
-        self._switch_to_successor()
+        self._switch_to_installed()
         return True
 
     def close(self) -> None:
@@ -528,10 +528,10 @@ class LMDBEngine:
         self.abort()
         self._read.abort()
         with ExitStack() as files:  # all are closed, even if the sync or one of them fails
-            for closeable in (self._opened, self._next, self._successor, *self._retired):
+            for closeable in (self._opened, self._prepared, self._installed, *self._retired):
                 if closeable is not None:
                     files.callback(closeable.close)
-            self._next, self._successor, self._retired = None, None, []
+            self._prepared, self._installed, self._retired = None, None, []
             self.sync_swap()
 
 
