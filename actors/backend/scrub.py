@@ -52,7 +52,7 @@ class Scrub:
         self._schedule(MIN_SCRUB_PAUSE, has_more=False)
 
     def step(self) -> bool:
-        """Verify the next part, and return whether the pass is complete.
+        """Verify the next part, and return False at the end of the pass, like a cursor.
 
         Raises:
             DatabaseDamaged: which ends the pass, too.
@@ -62,7 +62,7 @@ class Scrub:
             has_more = self._verify()
         finally:
             self._schedule(scrub_pause(self._cpu_seconds() - before), has_more=has_more)
-        return not has_more
+        return has_more
 
     def _verify(self) -> bool:
         """Returns False at the end of a pass."""

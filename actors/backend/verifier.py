@@ -40,7 +40,7 @@ class Verifier:
             return
         steps, began = long_steps(), trio.current_time()
         try:
-            if self.scrub.step():
+            if not self.scrub.step():
                 self._state.scrubs += 1
         except DatabaseDamaged as error:
             self._state.set_damaged(str(error))
