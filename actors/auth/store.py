@@ -13,7 +13,7 @@ from __future__ import annotations
 import base64
 from bisect import insort
 from collections.abc import Collection, Iterable
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from trioetcd.actors.auth.permissions import (
     KeyRanges,
@@ -68,6 +68,13 @@ class Rows(Protocol):
     def delete(self, bucket: str, key: bytes) -> None: ...
 
 
+class _Permitted(NamedTuple):
+    """The keys that one user may access."""
+
+    readable: KeyRanges
+    writable: KeyRanges
+
+
 class AuthStore:
     """Users, roles and permissions.
 
@@ -96,7 +103,7 @@ class AuthStore:
         self.roles = {role.name.decode(): role for role in roles}
         self.enabled = rows.get(AUTH, ENABLED) == b"\x01"
         self.revision = int.from_bytes(rows.get(AUTH, REVISION) or b"", "big")
-        self._ranges: dict[str, tuple[KeyRanges, KeyRanges]] = {}  # by user: readable, writable
+        self._ranges: dict[str, _Permitted] = {}  # by user
         self._roots: dict[str, bool] = {}  # user -> whether it has the role root
         if not self.revision:
             self._changed()  # the first revision of a new cluster is 1
@@ -350,7 +357,7 @@ class AuthStore:
         self._require(principal, next(iter(keys)), b"", write=write)
         if self.is_root(principal):
             return
-        if not self._ranges_of(principal.username)[write].cover_all(keys):
+        if not self._ranges_of(principal.username, write=write).cover_all(keys):
             raise PermissionDenied
 
     def _require(self, principal: Principal, key: bytes, range_end: bytes, *, write: bool) -> None:
@@ -364,20 +371,20 @@ class AuthStore:
             raise PermissionDenied
         if self._has_root(principal.username):
             return
-        if not self._ranges_of(principal.username)[write].cover(key, range_end):
+        if not self._ranges_of(principal.username, write=write).cover(key, range_end):
             raise PermissionDenied
 
-    def _ranges_of(self, username: str) -> tuple[KeyRanges, KeyRanges]:
-        """Return the keys that a user may read, and those that it may write."""
+    def _ranges_of(self, username: str, *, write: bool) -> KeyRanges:
+        """Return the keys that a user may write, or else those that it may read."""
         found = self._ranges.get(username)
         if found is None:
             roles = [self.roles[name] for name in self.users[username].roles if name in self.roles]
             given = [each for role in roles for each in role.keyPermission]
-            found = self._ranges[username] = (
+            found = self._ranges[username] = _Permitted(
                 _ranges(each for each in given if each.permType in (READ, READWRITE)),
                 _ranges(each for each in given if each.permType in (WRITE, READWRITE)),
             )
-        return found
+        return found.writable if write else found.readable
 
 
 def _ranges(permissions: Iterable[authpb.Permission]) -> KeyRanges:
