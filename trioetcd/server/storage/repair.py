@@ -66,6 +66,13 @@ def without_peers(damage: str, error: CannotRebuild) -> str:
     )
 
 
+class _NoCopy(Exception):
+    """No member has sent its database.  `failures` has a reason for each one that was asked."""
+
+    def __init__(self, failures: dict[str, str]) -> None:
+        self.failures = failures
+
+
 class Repair:
     """Repairs this member's database.  `RepairSource` responds to its requests."""
 
@@ -157,12 +164,19 @@ class Repair:
             if self._core.needs_state and trio.current_time() >= ask_at:
                 if rebuilt is not None:
                     rebuilt = None if self._offer(rebuilt) else rebuilt
-                elif (failures := await self._ask_members()) is not None and pause >= WARNING_PAUSE:
-                    rebuilt = await self._rebuild_or_warn(failures)
-                    if rebuilt is not None:
-                        continue
+                elif (rebuilt := await self._copy_or_rebuild(pause)) is not None:
+                    continue
                 ask_at, pause = trio.current_time() + pause, min(2 * pause, MAX_PAUSE)
             await trio.sleep(POLL_SECONDS)
+
+    async def _copy_or_rebuild(self, pause: float) -> Snapshot | None:
+        """Ask the members for a copy.  Returns a database that was rebuilt instead, if any."""
+        try:
+            await self._ask_members()
+        except _NoCopy as error:
+            if pause >= WARNING_PAUSE:
+                return await self._rebuild_or_warn(error.failures)
+        return None
 
     async def _rebuild_or_warn(self, failures: dict[str, str]) -> Snapshot | None:
         """Try the log, which takes longer than a copy; after a failure, only now and then."""
@@ -196,8 +210,8 @@ class Repair:
         message = Message(MessageType.SNAPSHOT, own, own, term, context=REPAIR, snapshot=snapshot)
         return self._raft.step((message,))
 
-    async def _ask_members(self) -> dict[str, str] | None:
-        """Ask one member after the other until a database has arrived; else return the reasons."""
+    async def _ask_members(self) -> None:
+        """Ask one member after the other until a database has arrived.  Raises _NoCopy."""
         failures = {}
         links, leader = self._links, self._core.leader
         peers = links.peers_without_replicas
@@ -210,10 +224,10 @@ class Repair:
                 is_older = error.status is Status.UNIMPLEMENTED
                 failures[f"{peer:x}"] = "it runs an earlier release" if is_older else str(error)
             else:
-                return None
+                return
             if not self._core.needs_state:
-                return None  # the leader has sent a snapshot meanwhile
-        return failures
+                return  # the leader has sent a snapshot meanwhile
+        raise _NoCopy(failures)
 
     async def _ask(self, peer: NodeID) -> None:
         """Returns when the database has arrived.  Raises EtcdError."""
