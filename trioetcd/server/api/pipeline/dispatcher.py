@@ -171,15 +171,15 @@ class ProposalsDispatcher:
 
     # -- One connection's calls
 
-    def submit(self, calls: list[UnaryCall], waited: float | None = None) -> None:
-        """`BatchHandler.submit`.  Resumed calls have `waited`: seconds for their read index."""
-        batch = Batch(self._permissions, self._now(), waited or 0.0)
-        if waited is None and self.observer is not None and self.observer.is_full:
+    def submit(self, calls: list[UnaryCall], waited: float = 0.0, is_resumed: bool = False) -> None:
+        """`BatchHandler.submit`.  Resumed calls may have `waited` seconds for their read index."""
+        batch = Batch(self._permissions, self._now(), waited)
+        if not is_resumed and self.observer is not None and self.observer.is_full:
             self.later(calls, self.observer.wait_for_capacity)
         else:
             self._serve(calls, batch)
         client = self._charge(batch, calls[-1], len(calls))
-        if waited is None:
+        if not is_resumed:
             client.calls += len(calls)
             for call in calls:
                 client.bytes += len(call.payload)
@@ -283,7 +283,7 @@ class ProposalsDispatcher:
             began = self._now()
             for _, group in groupby(resumed, lambda call: id(call.context.peer)):
                 if calls := [call for call in group if not call.closed]:
-                    self.submit(calls, 0.0)
+                    self.submit(calls, is_resumed=True)
                 if self._now() > began + READ_SECONDS:
                     self.flush()
                     await trio.lowlevel.checkpoint()
@@ -336,7 +336,7 @@ class ProposalsDispatcher:
             self._times.responding = ReadIndexWait(waited)
             connection = calls[0].connection
             connection.cork()
-            self.submit(calls, waited)  # reads need no `flush`
+            self.submit(calls, waited, is_resumed=True)  # reads need no `flush`
             connection.uncork()
             self._times.responding = None
 
