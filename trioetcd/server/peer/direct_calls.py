@@ -59,7 +59,7 @@ class CallerCheck(Enum):
 
     ACCEPTED = "accepted"
     REMOVED = "removed"  # it has the caller's removal, and also a replica's writes
-    FOREIGN = "foreign"
+    FOREIGN = "foreign"  # it refuses the caller for another reason, or is too old to compare
 
 
 @dataclass(frozen=True)
