@@ -8,6 +8,7 @@ from contextlib import (
     asynccontextmanager,
     suppress,
 )
+from enum import Enum, auto
 from typing import TYPE_CHECKING
 
 import trio
@@ -57,6 +58,14 @@ LEAVE_RETRY = 0.5  # seconds between attempts to leave
 EXIT_TIMEOUTS = 4  # election timeouts in which a replica tries to leave at its exit
 
 
+class _Departure(Enum):
+    """How far the member has got with leaving its cluster of its own accord."""
+
+    STAYING = auto()  # it has not tried to leave, or has failed to
+    LEAVING = auto()
+    LEFT = auto()
+
+
 class Node:
     """A running member of a cluster, as returned by `open_node`."""
 
@@ -101,7 +110,7 @@ class Node:
         self.client_urls: tuple[str, ...] = ()  # The URLs at which the member listens for clients.
         self.block = trio.CancelScope()  # of the block of `open_node`
         self.stop_reason = ""  # why `block` was cancelled
-        self._is_leaving = False
+        self._departure = _Departure.STAYING
 
     def client(
         self, *, user: str = "", password: str = "", tracing: bool | Tracing = False
@@ -125,14 +134,14 @@ class Node:
         """
         parts = self.parts
         deadline = trio.current_time() + parts.links.timeouts.join_progress
-        self._is_leaving = True
+        self._departure = _Departure.LEAVING
         try:
             async with move_on_when(parts.removed):
                 while not await self._try_to_leave(deadline):  # noqa: ASYNC110
                     await trio.sleep(LEAVE_RETRY)
                 parts.removed.set()
         finally:
-            self._is_leaving = parts.removed.is_set()
+            self._departure = _Departure.LEFT if parts.removed.is_set() else _Departure.STAYING
 
     @asynccontextmanager
     async def leaving_if_replica(self) -> AsyncIterator[None]:
@@ -146,7 +155,7 @@ class Node:
                 with trio.CancelScope(deadline=deadline, shield=True), suppress(EtcdError):
                     await self.leave()
                     self.stopped.set()  # no member needs its last responses
-                if not self._is_leaving:
+                if self._departure is _Departure.STAYING:
                     self.log.warning(
                         "this replica failed to leave the cluster; its stale membership is "
                         "replaced when it next starts"
@@ -184,7 +193,7 @@ class Node:
     @property
     def why_removed(self) -> str:
         """The message for a member that is no longer in its cluster."""
-        if self._is_leaving:
+        if self._departure is not _Departure.STAYING:
             return "the member has left the cluster"
         if self._is_forced_out:
             return f"{ForcedOut.text}, which gives up the forced cluster's writes"
@@ -247,7 +256,7 @@ class Node:
         parts = self.parts
         await parts.removed.wait()
         parts.gate.is_removed = True
-        say = self.log.info if self._is_leaving else self.log.warning
+        say = self.log.warning if self._departure is _Departure.STAYING else self.log.info
         say("the member has been permanently removed from the cluster")
         parts.dispatcher.pending.give_up()
         timeout, had_leader = parts.settings.election_timeout, bool(parts.raft.status.leader)
