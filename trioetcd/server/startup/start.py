@@ -122,10 +122,11 @@ async def open_node(
         )
     settings = settings or NodeSettings()
     log = log or StandardLog("trioetcd.node")
-    if serve_early is None:  # `serve` has checked its flags
+    is_embedded = serve_early is None  # only `serve` has that hook
+    if is_embedded:  # `serve` has checked its flags
         log_doubtful_settings(settings, log)
     network = network or RealNetwork(reuse_port=False, reuse_address=True)
-    hooks = StartupHooks(serve_early is None, serve_early, serve_lobby, built)
+    hooks = StartupHooks(is_embedded, serve_early, serve_lobby, built)
     certificate = _certificate(tls, log)
     async with bound(network, listen) as places:
         client_urls = tuple(url for place in places for url in place.urls)
