@@ -11,6 +11,7 @@ import math
 import struct
 from collections import Counter
 from collections.abc import Mapping
+from enum import Enum, auto
 from typing import NamedTuple, Protocol
 
 import trio
@@ -131,6 +132,14 @@ class Parts(Protocol):
     log: Log
 
 
+class _Step(Enum):
+    """The outcome of trying one way to free space."""
+
+    DONE = auto()
+    WAITING = auto()  # for other work, which may make the step unnecessary
+    NO_HELP = auto()  # or it has failed
+
+
 class Reclaimer:
     """Every member answers the leader's RPCs; `run` is the duty."""
 
@@ -174,8 +183,10 @@ class Reclaimer:
         self._is_reclaiming |= is_tight
         is_compacting = states[parts.member_id].compacted < parts.store.compact_revision
         if self._is_reclaiming and not is_compacting:
-            has_acted = await self._compact(states) or await self._defragment(states)
-            if not (has_acted or is_tight):
+            step = await self._compact(states)
+            if step is _Step.NO_HELP:
+                step = await self._defragment(states)
+            if step is _Step.NO_HELP and not is_tight:
                 self._is_reclaiming, self._obstacle = False, ""
 
     def _cannot(self, reason: str) -> None:
@@ -185,31 +196,31 @@ class Reclaimer:
 
     # -- Actions
 
-    async def _compact(self, states: Mapping[NodeID, MemberState]) -> bool:
-        """Compact if that helps; returns whether the store was compacted."""
+    async def _compact(self, states: Mapping[NodeID, MemberState]) -> _Step:
+        """Compact if that helps."""
         parts = self._parts
         compacted = parts.store.compact_revision
         database = fullest(states, compacted)
         if database is None:
-            return False
+            return _Step.NO_HELP
         old = await self._measure(database)
         if parts.store.compact_revision != compacted:
-            return True  # a client has compacted meanwhile, which may be enough
+            return _Step.WAITING  # a client has compacted meanwhile, which may be enough
         if not database.is_filled_by_history(old.share):
             self._cannot("live keys fill the database; `trioetcd ctl doctor` names the largest")
-            return False
+            return _Step.NO_HELP
         old_revision = max(one.old_revision for one in states.values())
         revision = compaction_target(database, old, old_revision)
         if revision <= max(compacted, 0):
             self._cannot("the revisions of the last five minutes fill the database")
-            return False
+            return _Step.NO_HELP
         fields = {"size_in_use_bytes": database.in_use, "quota_bytes": database.quota}
         if not await compact(
             revision, "reclaim", fields, parts.proposals, self._log, retry_seconds=ROUND_SECONDS
         ):
-            return False
+            return _Step.NO_HELP
         self.actions["compaction"] += 1
-        return True
+        return _Step.DONE
 
     async def _measure(self, database: DatabaseSize) -> OldRevisions:
         """Measuring reads every row, so a result serves until the database has changed enough."""
@@ -223,20 +234,21 @@ class Reclaimer:
         self._measured = trio.current_time(), compacted, database.in_use, old
         return old
 
-    async def _defragment(self, states: Mapping[NodeID, MemberState]) -> bool:
-        """Defragment the next member that it helps; returns False if there is none."""
+    async def _defragment(self, states: Mapping[NodeID, MemberState]) -> _Step:
+        """Defragment the next member that it helps."""
         now, own = trio.current_time(), self._parts.member_id
         if any(one.is_current and one.compacted < states[own].compacted for one in states.values()):
             self._lagging_rounds += 1
             if self._lagging_rounds <= LAGGING_ROUNDS:
-                return True  # so that the leader is last, and no member is defragmented twice
+                return _Step.WAITING  # so that the leader is last, and none is defragmented twice
         self._lagging_rounds = 0
         pause = ALARMED_RETRY_SECONDS if self._parts.alarms.no_space else RETRY_SECONDS
         for member in to_defragment(states, own):
             if now - self._failed_at.get(member, -math.inf) >= pause:
                 await self._defragment_member(member, states[member])
-                return True
-        return any(one.is_defragmenting for one in states.values())
+                return _Step.DONE
+        is_running = any(one.is_defragmenting for one in states.values())
+        return _Step.WAITING if is_running else _Step.NO_HELP
 
     async def _defragment_member(self, member: NodeID, state: MemberState) -> None:
         log = self._log.bind(member_id=f"{member:x}")
