@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from enum import Enum, auto
 from typing import TYPE_CHECKING, Literal, Protocol
 
 import trio
@@ -56,6 +57,14 @@ REDIAL_SECONDS = 1.0  # between attempts at the peer URL of a member that is con
 _CANCELLED = "context canceled"  # the link has closed, or its control stream
 
 Role = Literal["reader", "writer"]  # of this member on a stream
+
+
+class _Transfer(Enum):
+    """What has become of a SNAPSHOT message."""
+
+    ARRIVED = auto()
+    UNNEEDED = auto()  # a replica was sent entries instead, or the message is outdated
+    FAILED = auto()
 
 
 class CatchUp(Protocol):
@@ -516,28 +525,30 @@ class PeerLink(MemberLink):
             while self._snapshot is None:
                 self._snapshot_requested = trio.Event()
                 await self._snapshot_requested.wait()
-            sent = self.traffic.snapshots_sent.succeeded
-            arrived = await self.transfer(self._snapshot)
-            is_snapshot = self.traffic.snapshots_sent.succeeded > sent  # or entries instead
+            outcome = await self._transfer(self._snapshot)
+            arrived = outcome is not _Transfer.FAILED
             failures = 0 if arrived else failures + 1
             if failures:  # raft would try again at once
                 await trio.sleep(self._settings.pause(failures))
-            elif is_snapshot and self._settings.is_replica(self.peer):
+            elif outcome is _Transfer.ARRIVED and self._settings.is_replica(self.peer):
                 await trio.sleep(self.timeouts.election)  # its acknowledgement is on the way
             self._snapshot = None
             self._settings.raft.snapshot_sent(self.peer, arrived=arrived)
 
     async def transfer(self, message: Message) -> bool:
         """Send the database with a SNAPSHOT message, and return whether it has arrived."""
+        return await self._transfer(message) is _Transfer.ARRIVED
+
+    async def _transfer(self, message: Message) -> _Transfer:
         arrived, settings = False, self._settings
         is_replica = settings.is_replica(self.peer)
         # A repair or a healing, which has a context, needs the database.
         catch_up = self._catch_up if is_replica and not message.context else None
         if catch_up and await catch_up.replaces_snapshot(self, message.term, settings.turns.pause):
-            return True
+            return _Transfer.UNNEEDED
         async with settings.turns.turn(is_replica=is_replica) as pause:
             if catch_up and catch_up.is_outdated(self, message.term):  # after the wait for the turn
-                return True
+                return _Transfer.UNNEEDED
             # Of two processes under one name, only the one at the peer URL may be healed.
             may_tunnel = message.context != HEALING
             opening = self.connector.channel(self._url, self.timeouts.stall, may_tunnel=may_tunnel)
@@ -548,7 +559,7 @@ class PeerLink(MemberLink):
                 except Unreachable as error:
                     self.traffic.snapshots_sent.failed += 1
                     self._log.warning("failed to send database snapshot", error=str(error))
-        return arrived
+        return _Transfer.ARRIVED if arrived else _Transfer.FAILED
 
     async def _send_snapshot(self, channel: Channel, message: Message, pause: Pause | None) -> bool:
         settings = self._settings
