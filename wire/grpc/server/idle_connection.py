@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable
+from enum import Enum, auto
 from typing import NamedTuple
 
 import trio
@@ -119,6 +120,16 @@ class FirstCall(NamedTuple):
     received_at: float  # Trio time of the last input
 
 
+class _Wait(Enum):
+    """What has ended the wait for a connection's first call."""
+
+    INPUT = auto()
+    PING_DUE = auto()
+    DISCONNECTED = auto()
+    TOO_SLOW = auto()  # the client has not sent its preface, or has not read the response
+    DRAINED = auto()
+
+
 class IdleConnection:
     """One connection until its client's first call; an `InputReceiver` of the I/O loop."""
 
@@ -149,13 +160,13 @@ class IdleConnection:
         """
         if initial:
             self.receive(initial)
-        if not self._more and not await self._wait(opening):
+        if not self._more and await self._wait(opening) not in (_Wait.INPUT, _Wait.PING_DUE):
             return None
         template = self._preface.protocol if self._preface else None
         return FirstCall(template, self._unsent, self._more, self._received_at)
 
-    async def _wait(self, opening: float) -> bool:
-        """Wait for the first call, or until it is time for a ping; False if the connection ends."""
+    async def _wait(self, opening: float) -> _Wait:
+        """Wait for the first call, or until it is time for a ping."""
         lifecycle = self._lifecycle
         self._scope = trio.CancelScope(deadline=self._received_at + opening)
         self._wait_for_first_call()
@@ -170,18 +181,18 @@ class IdleConnection:
                         self._unsent = b""
                         self._wait_for_first_call()
                     if not await lifecycle.io.feed(self._source, self):
-                        return False
+                        return _Wait.DISCONNECTED
             except (trio.BrokenResourceError, trio.ClosedResourceError):
-                return False
+                return _Wait.DISCONNECTED
             finally:
                 lifecycle.forget_call(scope.cancel)
         if self._more or self._unsent:
-            return bool(self._more)
+            return _Wait.INPUT if self._more else _Wait.TOO_SLOW
         if lifecycle.is_draining:
             await self._stream.send_all(GOAWAY)
             await end_and_drain(self._stream)
-            return False
-        return self._is_open
+            return _Wait.DRAINED
+        return _Wait.PING_DUE if self._is_open else _Wait.TOO_SLOW
 
     @property
     def _is_open(self) -> bool:
