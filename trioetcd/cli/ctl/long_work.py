@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, nullcontext, suppress
+from enum import Enum, auto
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -36,6 +37,14 @@ MAYBE_APPLIED = "the change may have been applied, or may still be: check before
 _STATUS = "/etcdserverpb.Maintenance/Status"
 
 
+class Work(Enum):
+    """What a long call does to its server, which decides how the server is probed."""
+
+    READ = auto()  # small reads pass it, so they are the probes, and it needs no watchdog
+    BLOCKING = auto()  # a small read may wait for it, as for etcd's scan of its history
+    WRITE = auto()  # like BLOCKING, and after a failure the change may have been applied
+
+
 async def long_call(
     session: Session,
     what: str,
@@ -46,7 +55,7 @@ async def long_call(
     is_write: bool = False,
 ) -> A:
     """Like `Session.call`; `what` names the work for the user."""
-    async with long_work(session, what, path=path, is_read=not is_write, is_write=is_write):
+    async with long_work(session, what, path=path, work=Work.WRITE if is_write else Work.READ):
         return await session.call(path, request, kind, is_write=is_write, seconds=inf)
 
 
@@ -77,8 +86,7 @@ async def long_work(
     max_seconds: float = MAX_SECONDS,
     *,
     path: str = "",
-    is_read: bool = False,
-    is_write: bool = False,
+    work: Work = Work.BLOCKING,
 ) -> AsyncIterator[None]:
     """Like `Session.limit`, but each response of the cluster or `endpoint` restarts the default.
 
@@ -95,15 +103,13 @@ async def long_work(
         with trio.move_on_after(seconds) as patience:
             while True:
                 await trio.sleep(PROBE_SECONDS)
-                if await _responds(session, endpoint, is_read=is_read):
+                if await _responds(session, endpoint, work):
                     has_responded, patience.deadline = True, trio.current_time() + seconds
         limit.cancel()
 
     endpoints = [endpoint] if endpoint else session.endpoints
-    # A member that serves the probes of a read needs no more than that.
-    watchdog = (
-        nullcontext() if is_read else unless_stalled(session, endpoints, path.rpartition("/")[2])
-    )
+    method = path.rpartition("/")[2]
+    watchdog = nullcontext() if work is Work.READ else unless_stalled(session, endpoints, method)
     try:
         with session.limit(0 if session.has_own_limit else max_seconds, endpoint) as limit:
             async with (
@@ -113,7 +119,7 @@ async def long_work(
             ):
                 yield
     except (CommandFailed, MaybeApplied) as error:
-        if not (is_write and has_responded):
+        if not (work is Work.WRITE and has_responded):
             raise
         cause = error_text(error) if isinstance(error, EtcdError) else error.text
         raise CommandFailed(f"{cause}; {MAYBE_APPLIED}") from error
@@ -136,7 +142,7 @@ async def elapsed_time(
             yield
 
 
-async def _responds(session: Session, endpoint: str, *, is_read: bool) -> bool:
+async def _responds(session: Session, endpoint: str, work: Work) -> bool:
     """Whether the endpoint runs; without one, whether the cluster serves.
 
     A small read shows that best, but it would wait for a long write, or for etcd's scan of its
@@ -148,7 +154,7 @@ async def _responds(session: Session, endpoint: str, *, is_read: bool) -> bool:
         return not await unreachable_reason(session, endpoint)
     client = await session.client()
     try:
-        if not is_read:
+        if work is not Work.READ:
             with suppress(PermissionDenied):
                 request, kind = etcdserverpb.StatusRequest(), etcdserverpb.StatusResponse
                 status = await client.call(_STATUS, request, kind)

@@ -14,7 +14,7 @@ from trio import sleep
 from trioetcd.cli.console import END_OF_INPUT, Console
 from trioetcd.cli.ctl.arguments import BadNumber, parse_hex, parse_signed
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.long_work import elapsed_time, long_call, long_work
+from trioetcd.cli.ctl.long_work import Work, elapsed_time, long_call, long_work
 from trioetcd.cli.ctl.output import simple
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import delete_rows, put_rows, range_rows
@@ -199,7 +199,7 @@ async def _streamed(session: Session, request: _Range) -> etcdserverpb.RangeResp
     """Join the answers of a stream; count and header are in the last one."""
     whole = etcdserverpb.RangeResponse()
     kind = etcdserverpb.RangeStreamResponse
-    async with long_work(session, "reading", is_read=True):
+    async with long_work(session, "reading", work=Work.READ):
         answers = await (await session.client()).answers(f"{_KV}/RangeStream", request, kind)
     for answer in answers:
         whole.MergeFrom(answer.range_response)

@@ -9,7 +9,7 @@ from typing import TypeAlias
 from trioetcd.cli.ctl.batches import run_parallel
 from trioetcd.cli.ctl.command import Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
-from trioetcd.cli.ctl.long_work import long_work
+from trioetcd.cli.ctl.long_work import Work, long_work
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import Flag
@@ -59,7 +59,7 @@ class Inventory:
 
     async def queue_status(self, name: bytes) -> QueueStatus:
         async with long_work(
-            self._session, f"counting the items of {go_quote(name)}", is_read=True
+            self._session, f"counting the items of {go_quote(name)}", work=Work.READ
         ):
             return await self._client.queue(name).status()
 
@@ -105,7 +105,7 @@ class Inventory:
     @asynccontextmanager
     async def _listing(self, what: str, prefix: bytes) -> AsyncIterator[None]:
         try:
-            async with long_work(self._session, f"listing the {what}", is_read=True):
+            async with long_work(self._session, f"listing the {what}", work=Work.READ):
                 yield
         except PermissionDenied as error:
             raise ListingDenied(
