@@ -34,7 +34,7 @@ class Page:
     status: int
     body: bytes
     certificates: tuple[bytes, ...] = ()  # the server's own and its intermediates, in DER
-    clock: float | None = None  # seconds that the server's clock is ahead of ours, rounded
+    clock: float | None = None  # the server's Unix time, rounded, minus Trio's time
 
     @property
     def text(self) -> str:

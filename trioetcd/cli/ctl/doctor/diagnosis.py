@@ -137,7 +137,8 @@ def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
     groups: dict[tuple[int, ...], list[tuple[MemberFacts, int]]] = {}
     for one in facts.members:
         if one.hash is not None:
-            groups.setdefault(one.hash[1:], []).append((one, one.hash[0]))
+            value, revision, compacted = one.hash
+            groups.setdefault((revision, compacted), []).append((one, value))
     differing = {at: group for at, group in groups.items() if len({h for _, h in group}) > 1}
     for (revision, _), group in differing.items():
         shown = ", ".join(f"{name_of(one)}: {value:x}" for one, value in group)

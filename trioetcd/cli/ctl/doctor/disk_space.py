@@ -403,7 +403,8 @@ def _history_share(facts: ClusterFacts) -> float:
 def _compact_revision(one: MemberFacts) -> int:
     """From 3.6 on, a hash at the compacted revision names the compaction before the last one."""
     metric = one.metrics.number("etcd_debugging_mvcc_compact_revision") if one.metrics else 0.0
-    return max(int(metric), one.hash[2] if one.hash else 0)
+    *_, compacted = one.hash or (0,)
+    return max(int(metric), compacted)
 
 
 def size_of(one: MemberFacts) -> int:

@@ -101,9 +101,9 @@ async def reclaim(invocation: Invocation) -> None:
         if one.error:
             session.console.complain(f"skipping {name_of(one)}: {one.error}")
     at_first = [member for member, kind in facts.alarms if kind == "NOSPACE"]
-    is_etcd = False
+    was_measured = False  # because space is short, and no member tells its history's share
     if not invocation.parsed.is_on("keep-history"):
-        is_etcd = await add_history(session, facts) is not None
+        was_measured = await add_history(session, facts) is not None
         if compaction_helps(facts):
             await _compact(session, [one for one in _voters(facts) if not is_aside(one)], report)
             facts = await _ask_all(session)
@@ -112,7 +112,7 @@ async def reclaim(invocation: Invocation) -> None:
     before = _voters(facts)
     for one in before:
         # etcd and earlier releases count freed pages as in use until some later commit.
-        await _defragment(session, one, report, is_due=is_etcd or bool(report.compacted))
+        await _defragment(session, one, report, is_due=was_measured or bool(report.compacted))
     facts = await _ask_all(session)
     after = _voters(facts)
     sizes = {one.member_id: size_of(one) for one in before}

@@ -54,15 +54,18 @@ def _trouble(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
         return "knows of no leader", lag, _OLD_DATA, _LAST_COPY
     if (one.lag or 0) > BEHIND_ENTRIES or seconds > BEHIND_SECONDS:
         return "is behind", lag, "# if it does not catch up, check its disk and its network"
-    own = one.hash or (0, 0, 0)
-    hashes = {other.hash[0] for other in facts.members if other.hash and other.hash[1:] == own[1:]}
-    if hashes and own[0] not in hashes:
+    if one.hash is None:
+        return ()
+    value, revision, compacted = one.hash
+    known = (other.hash for other in facts.members if other.hash)
+    comparable = {theirs for theirs, *point in known if point == [revision, compacted]}
+    if comparable and value not in comparable:
         fix_data = (
             "# keep its present data directory, which may be the only good copy",
             "# if the voters' data is right, stop it, and start it without data, which gives up "
             "its own",
         )
-        return "has data that differs from the voters'", f"at revision {own[1]}", *fix_data
+        return "has data that differs from the voters'", f"at revision {revision}", *fix_data
     return ()
 
 

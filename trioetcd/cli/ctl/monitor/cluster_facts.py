@@ -91,7 +91,7 @@ class MemberFacts:
     # Hash of keys, its revision, the compaction's revision.
     hash: tuple[int, int, int] | None = None
     hash_error: str = ""  # why the hash is missing, if it was asked for
-    clock: float | None = None  # seconds that the member's clock is ahead of ours, rounded
+    clock: float | None = None  # the member's Unix time, rounded, minus Trio's time
     certificate: bytes | None = None  # DER
     intermediates: tuple[bytes, ...] = ()  # DER
     lag: int | None = None  # of a replica: committed entries that it lacks, as the leader reports
