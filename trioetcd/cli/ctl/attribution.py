@@ -41,9 +41,14 @@ class Attribution:
         return cls(why_no_time=why, why_no_user=why)
 
     @property
+    def knows_author(self) -> bool:
+        """Whether a source has told the author.  `user` may still be hidden, or there was none."""
+        return self.ended_lease is not None
+
+    @property
     def is_complete(self) -> bool:
         """Whether no other source can add anything."""
-        return self.time is not None and self.ended_lease is not None
+        return self.time is not None and self.knows_author
 
     def with_time(self, time: float | None, why_not: str) -> Attribution:
         return replace(self, time=time, why_no_time=why_not if time is None else "")
@@ -62,7 +67,7 @@ class Attribution:
         found = self
         if self.time is None and other.time is not None:
             found = found.with_time(other.time, "")
-        if self.ended_lease is None and other.ended_lease is not None:
+        if other.knows_author and not self.knows_author:
             return replace(other, time=found.time, why_no_time=found.why_no_time)
         return found
 
