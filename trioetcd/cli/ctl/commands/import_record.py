@@ -9,8 +9,9 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import partial
 
 MAX_RANGES = 10_000  # so that the record fits into one request; the oldest are dropped
 MANY_RANGES = 100  # more are worth a look at all keys, after which most ranges can be joined
@@ -35,7 +36,7 @@ class ImportRecord:
         return cls(prefix)
 
     def encode(self) -> bytes:
-        return b" ".join(b"%d-%d" % one for one in self._joined(None)[-MAX_RANGES:])
+        return b" ".join(b"%d-%d" % one for one in self._joined()[-MAX_RANGES:])
 
     @property
     def claims_all_older_keys(self) -> bool:
@@ -45,7 +46,7 @@ class ImportRecord:
     def since(self, revision: int, *, adding: Iterable[Range]) -> ImportRecord:
         """The record without the revisions before this one, and with further ranges."""
         kept = [(max(first, revision), last) for first, last in self._ranges if last >= revision]
-        return ImportRecord(self.prefix, ImportRecord(self.prefix, [*kept, *adding])._joined(None))
+        return ImportRecord(self.prefix, ImportRecord(self.prefix, [*kept, *adding])._joined())
 
     def has(self, key: bytes, revision: int) -> bool:
         """Whether a key that was last changed in this revision comes from an import."""
@@ -62,7 +63,7 @@ class ImportRecord:
 
     @property
     def needs_review(self) -> bool:
-        return bool(self._equal) or len(self._joined(None)) > MANY_RANGES
+        return bool(self._equal) or len(self._joined()) > MANY_RANGES
 
     def review(self, others: Counter[int]) -> None:
         """Adopt the equal keys, and join the ranges between which no other key was last changed.
@@ -71,20 +72,21 @@ class ImportRecord:
         is adopted only if all of its keys are equal, since one transaction can write several.
         """
         self._written.update(self._equal.keys() - (others - self._equal).keys())
-        self._ranges = self._joined(sorted(others - self._equal))
+        self._ranges = self._joined(partial(_is_free, sorted(others - self._equal)))
         self._written.clear()
         self._equal.clear()
 
-    def _joined(self, foreign: list[int] | None) -> list[Range]:
-        """All ranges, joined where they touch, or have no `foreign` revision between them."""
+    def _joined(self, may_bridge: Callable[[int, int], bool] = lambda *_: False) -> list[Range]:
+        """All ranges, joined where they touch, or where `may_bridge` allows it for the gap."""
         joined: list[Range] = []
         for first, last in sorted([*self._ranges, *((one, one) for one in self._written)]):
-            if joined and (first <= joined[-1][1] + 1 or _is_free(joined[-1][1], first, foreign)):
+            if joined and (first <= joined[-1][1] + 1 or may_bridge(joined[-1][1], first)):
                 joined[-1] = joined[-1][0], max(last, joined[-1][1])
             else:
                 joined.append((first, last))
         return joined
 
 
-def _is_free(after: int, before: int, foreign: list[int] | None) -> bool:
-    return foreign is not None and bisect_right(foreign, after) == bisect_left(foreign, before)
+def _is_free(foreign: list[int], after: int, before: int) -> bool:
+    """Whether no foreign revision lies between two others."""
+    return bisect_right(foreign, after) == bisect_left(foreign, before)
