@@ -31,6 +31,10 @@ from trioetcd.wire.pb import etcdserverpb
 NO_ARGUMENTS = "bad number of arguments"
 
 
+class WatchCanceled(CommandFailed):
+    """The server has ended one watch."""
+
+
 class InvalidWatch(Misused):
     """The arguments name no watch; at the prompt, the user may try again."""
 
@@ -117,7 +121,7 @@ async def follow(
         session.console.complain(f"watch was canceled ({_reason(error)})")
         show(session, _last_response(responses.farewell))
         text = "watch is canceled by the server"
-        raise CommandFailed(text, Exit.INTERRUPTED) from error
+        raise WatchCanceled(text, Exit.INTERRUPTED) from error
     finally:
         watching.discard(responses)
 
@@ -229,10 +233,11 @@ class Prompt:
         """Run one watch; if the server cancels it, the others continue."""
         try:
             await follow(self._session, watch_spec, self._watching)
+        except WatchCanceled:
+            pass
         except (CommandFailed, OutputLost) as failure:
-            if not isinstance(failure, CommandFailed) or failure.status != Exit.INTERRUPTED:
-                failures.append(failure)
-                prompt.cancel()
+            failures.append(failure)
+            prompt.cancel()
 
     def _typed(self, text: str) -> WatchArguments | None:
         """The watch that a line describes.
