@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from math import ceil, inf
 from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
@@ -260,6 +261,11 @@ class SharedStream:
             self._stream.retire()
 
 
+class _NotRevoked(Enum):
+    REFUSED = auto()  # usually because the lease does not exist
+    CLIENT_CLOSED = auto()  # the lease will expire
+
+
 class Leases:
     """`nursery` holds the tasks that keep leases alive."""
 
@@ -326,7 +332,7 @@ class Leases:
             await lease._before_revoke()
             lease._before_revoke = None
         revision = await self._revoke_with_retries(lease.id, try_seconds)
-        if revision and lease._after_revoke is not None:
+        if isinstance(revision, int) and lease._after_revoke is not None:
             await lease._after_revoke(revision)
 
     async def _wait_for_lease_blocks(self) -> None:
@@ -371,30 +377,27 @@ class Leases:
 
     async def _revoke_cancelled_grant(self, lease_id: int) -> None:
         """Revoke a lease whose grant was cancelled, and may be applied later than the revoke."""
-        is_revoked = await self._revoke_with_retries(lease_id) is not None
+        outcome = await self._revoke_with_retries(lease_id)
         if lease_id in self._lease_ends:
             self._lease_ends.pop(lease_id).set()
-        if not is_revoked:
+        if outcome is _NotRevoked.REFUSED:
             await trio.sleep(LATE_SECONDS)
             await self._revoke_with_retries(lease_id)
 
     async def _revoke_with_retries(
         self, lease_id: int, try_seconds: float = REVOKE_TRY_SECONDS
-    ) -> int | None:
-        """Revoke the lease at the first endpoint that answers soon, and return the revision.
-
-        Returns None if the lease does not exist.
-        """
+    ) -> int | _NotRevoked:
+        """Revoke the lease at the first endpoint that answers soon, and return the revision."""
         while True:
             with trio.move_on_after(try_seconds):
                 try:
                     return await self._revoke(lease_id)
                 except (NotApplied, MaybeApplied) as error:
                     if isinstance(error.__cause__, ChannelClosed):
-                        return 0  # the client is closed: the lease will expire
+                        return _NotRevoked.CLIENT_CLOSED
                     await trio.sleep(self._endpoints.retry.pause(0, self._endpoints.rng))
                 except EtcdError:
-                    return None
+                    return _NotRevoked.REFUSED
 
     async def _keep(self, lease: Lease, stop: trio.CancelScope) -> None:
         """Keep the lease alive until the block exits.  If the client closes first, cancel it."""
