@@ -112,8 +112,8 @@ class Endpoints:
         self.prefix = b""  # of the namespace
         self.lifetime = Lifetime()
         self.closed = trio.Event()  # set by `close`
-        # Members that may still refuse calls because they have no leader.
-        self._may_refuse = len(channels) if len(channels) > 1 else 0
+        # In a call's first round, each member has a turn to refuse at once if it has no leader.
+        self._turns_per_round = len(channels) if len(channels) > 1 else 0
         self.retry = retry
         self.rng = rng
         self.streams_ranges = True  # until a server reports that it lacks RangeStream
@@ -138,7 +138,7 @@ class Endpoints:
         if not found:
             raise ValueError(f"not an endpoint of this client: {without_password(url)}")
         only = copy(self)
-        only.endpoints, only.prefix, only._may_refuse = found[:1], b"", 0
+        only.endpoints, only.prefix, only._turns_per_round = found[:1], b"", 0
         return only
 
     def close(self) -> None:
@@ -282,7 +282,7 @@ class Endpoints:
         if self.lifetime.is_foreign:
             self.lifetime.require_own_process()
         retries: _RetryState | None = None
-        may_refuse = 0 if call_kind is LOCAL else self._may_refuse
+        quick_turns = 0 if call_kind is LOCAL else self._turns_per_round
         is_sent = False  # an attempt is under way that a server may have seen
         failure: EtcdError | None = None  # of the last attempt
         if self.prefix:
@@ -296,7 +296,7 @@ class Endpoints:
                     try:
                         endpoint = self._ready_endpoint() or await self._first_reached()
                         channel = endpoint.channel
-                        fields = HAS_LEADER + metadata if may_refuse > 0 else metadata
+                        fields = HAS_LEADER + metadata if quick_turns > 0 else metadata
                         connection = channel.free_connection() or await channel.usable_connection()
                         is_sent = True
                         answer = endpoint.call(
@@ -308,8 +308,10 @@ class Endpoints:
                         is_sent, failure = False, error
                         if self.passes_over(error):
                             continue
-                        if isinstance(error, NoLeader) and may_refuse > 1 - self._may_refuse:
-                            may_refuse -= 1
+                        # The count falls below zero in the second round, whose turns wait.
+                        has_turns_left = quick_turns > 1 - self._turns_per_round
+                        if isinstance(error, NoLeader) and has_turns_left:
+                            quick_turns -= 1
                             continue
                         retries = retries or _RetryState(self, call_kind is WRITE)
                         if given is None and isinstance(error, STALE):
