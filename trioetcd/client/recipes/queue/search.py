@@ -28,13 +28,13 @@ class QueueSearch:
         self._memory = memory
 
     async def heads(self, view: View, needed: int) -> Heads:
-        plain, _, sequenced = view.heads
+        plain, sequenced = view.heads.plain, view.heads.sequenced
         aged = plain.items if self._keys.has_priorities else await self.by_age(view, needed)
         return Heads(aged, sequenced.items, await self._first_delayed(view, needed, wall_clock()))
 
     async def _first_delayed(self, view: View, needed: int, now: float) -> list[KeyValue]:
         """Read the first delayed items of one priority after another, until enough are due."""
-        keys, (plain, page, _) = self._keys, view.heads
+        keys, plain, page = self._keys, view.heads.plain, view.heads.delayed
         found = list(page)
         while page.more and keys.has_priorities:
             priority = keys.parse(page[-1]).priority
@@ -57,7 +57,7 @@ class QueueSearch:
         The server has to sort all of them for that, so the client remembers the result.  It stays
         valid apart from deletions, because whatever is written later is younger.
         """
-        keys, head = self._keys, view.heads[0]
+        keys, head = self._keys, view.heads.plain
         if not head.more:
             self._memory.oldest = {}
             return sorted(head, key=attrgetter("mod_revision"))

@@ -87,7 +87,8 @@ class Settlement(Outcome):
         return Effects([Placement(self.keys, self.claim, self, kv, failure, forms, is_own=is_own)])
 
     def _forms(self, kv: KeyValue) -> list[tuple[Place, Reserve]]:
-        if not kv.create_revision or 0 < self.claim.token < kv.create_revision:
+        is_gone, was_replaced = not kv.create_revision, 0 < self.claim.token < kv.create_revision
+        if is_gone or was_replaced:
             return [(Place.NOWHERE, Reserve.IGNORE)]
         forms = [(Place.RECORD, Reserve.RESTORE)]
         if self.ended.fatal_error:

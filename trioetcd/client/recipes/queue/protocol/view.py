@@ -37,6 +37,14 @@ class Heads(NamedTuple):
     delayed: Sequence[KeyValue]
 
 
+class HeadListings(NamedTuple):
+    """The first items with each kind of key, in the order of their keys."""
+
+    plain: Listing
+    delayed: Listing
+    sequenced: Listing
+
+
 def view_reads(keys: QueueKeys, limit: int) -> list[Operation]:
     """The operations whose results make a `View` with up to `limit` items of each kind."""
     after_retries = prefix_end(keys.retries)
@@ -52,7 +60,8 @@ class View:
     """The claims, the line and the first item keys of a queue, at one revision."""
 
     def __init__(self, keys: QueueKeys, listings: Sequence[Listing], revision: int) -> None:
-        claims, *self.heads = listings  # of the plain, the delayed and the sequenced items
+        claims, *heads = listings
+        self.heads = HeadListings(*heads)
         self.revision = revision
         self.length = sum(head.count for head in self.heads)
         self.held: dict[bytes, int] = {}  # the leases of the claims, by the keys of their items
