@@ -30,8 +30,8 @@ BUGS = [
             Edit(RUNS, "if claim.record.is_requested or not self._times", "if not self._times"),
             Edit(
                 RUNS,
-                "= now, before.missed, before.due_ms",
-                "= period, before.missed, before.due_ms",
+                "= now, before.due_ms, before.missed",
+                "= period, before.due_ms, before.missed",
             ),
         ],
         FOCUS + "lost-response",

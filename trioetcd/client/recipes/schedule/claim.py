@@ -40,7 +40,7 @@ class Claim:
         record: RunRecord,
         *,
         before: LastPeriod,
-        due: int,
+        last_period: int,
         missed: int,
     ) -> None:
         self.lease = lease
@@ -54,7 +54,7 @@ class Claim:
         self._state = state
         self._keys = state.keys
         self._last = LastPeriod(
-            due, finished=False, claim=f"{lease.id:x}" if state.has_meta else ""
+            last_period, finished=False, claim=f"{lease.id:x}" if state.has_meta else ""
         )
         self._record_key = b""  # empty if the run is not recorded
         self._records_success = state.has_meta

@@ -345,12 +345,10 @@ class Schedule:
         period = self._timetable.latest(now)
         before = state.last_period() or LastPeriod(period - 1, finished=True, has_run=False)
         if self._is_open(state, period):
-            due, missed = (
-                period,
-                before.missed + self._timetable.count_between(before.due_ms, period),
-            )
+            due, last_period = period, period
+            missed = before.missed + self._timetable.count_between(before.due_ms, period)
         else:  # an extra run, which uses up no period
-            due, missed, period = now, before.missed, before.due_ms
+            due, last_period, missed = now, before.due_ms, before.missed
         record = RunRecord(
             due / MILLISECONDS,
             RUNNING,
@@ -358,7 +356,15 @@ class Schedule:
             started=self._now() / MILLISECONDS,
             is_requested=state.is_set(self._keys.requested),
         )
-        return Claim(self._client, state, lease, record, before=before, due=period, missed=missed)
+        return Claim(
+            self._client,
+            state,
+            lease,
+            record,
+            before=before,
+            last_period=last_period,
+            missed=missed,
+        )
 
     async def _skip_if_late(self, claim: Claim) -> bool:
         """Skip a period that is too late.  This follows the claim, which an outage can delay."""
