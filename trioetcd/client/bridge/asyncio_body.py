@@ -100,7 +100,7 @@ class TaskBody:
                 error, asyncio.CancelledError | LeaseLost | None
             ) or self.state.reports_loss(error):
                 is_hosts = owner.cancelling() > self._earlier
-                error = self._hosts(error, self._recorder.messages if is_hosts else None)
+                error = self._hosts(error, is_cancelled_by_host=is_hosts)
         self.state.end(error)
         if not isinstance(error, GeneratorExit):  # the collector runs in an arbitrary context
             _entered.set(_open_bodies())
@@ -126,14 +126,15 @@ class TaskBody:
         return not self._has_outside_callers and not (self._owner and self._owner.done())
 
     def _hosts(
-        self, error: BaseException | None, messages: list[object] | None
+        self, error: BaseException | None, *, is_cancelled_by_host: bool
     ) -> BaseException | None:
-        """The host's exception that ours has replaced.  `messages` are its open cancellations."""
+        """The host's exception that ours has replaced."""
         found = [one for one in self._causes([error]) if not isinstance(one, Exception)]
-        if messages is None:
-            found = [one for one in found if isinstance(one, SystemExit | KeyboardInterrupt)]
+        if is_cancelled_by_host:
+            assert self._recorder is not None
+            found += map(_error_with, self._recorder.messages)
         else:
-            found += map(_error_with, messages)
+            found = [one for one in found if isinstance(one, SystemExit | KeyboardInterrupt)]
         foreign = (one for one in found if _message_of(one) is not self._message)
         return max(foreign, key=_rank_of_error, default=None)
 
