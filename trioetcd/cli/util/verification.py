@@ -269,27 +269,26 @@ class Replay:
             return
         now = _newest(self._engine)
         guess = max(FIRST_REVISION, now - len(entries))
+        has_base = False
         for _ in range(GUESSES):
             self._progress("rebuilding the state at the snapshot", 0, 0)
             base = _base(self._engine, guess, entries)
             offline = self._replayed(base, conf_state, entries)
             reached = _newest(offline.engine)
-            if reached == now:
+            if has_base := reached == now:
                 break
             guess += now - reached
             if not FIRST_REVISION <= guess <= now:
                 break
-        else:
-            reached = -1
         compacted = revision_of(self._engine.get(META, SCHEDULED_COMPACTION))
-        if reached == now:
+        if has_base:
             lacks_base = compacted > guess
         else:  # a compaction may have removed the rows with which a guess would succeed
             lacks_base = "compaction" in requests and compacted > now - len(entries)
         if lacks_base:
             report.notes.append("not replayed: history is compacted beyond the snapshot")
             return
-        if reached != now:
+        if not has_base:
             report.fault(
                 "replaying the log from the snapshot does not produce the database's revision"
             )
