@@ -201,7 +201,7 @@ class RangeCursor:
         self._skipped = 0  # keys that were examined, and not alive at the revision
         self._unread: Sequence[tuple[int, ...]] = ()  # found, but too large for the last step
         self._is_searched = False  # all keys of the range have been found
-        self._pin: Pin | None = None  # None: the cursor is complete
+        self._pin: Pin | None = None  # held between steps; a range that is read at once has none
         only_if_short = reading is Reading.AT_ONCE_IF_SHORT
         if reading is Reading.IN_STEPS or (only_if_short and self.size > short_keys):
             self._pin = store.pins.pin(self.revision)
