@@ -202,7 +202,9 @@ async def test_an_earlier_restore_does_not_excuse_a_dropped_deletion(tmp_path):
     data = restored(await compacted_by("trioetcd", DELETED, tmp_path / "data"), 100, tmp_path / "a")
     async with serving(data) as url:
         await ctl(url, "auth disable")
-    assert util(["migrate", "--in-place", str(data), "--back", "--target-version=3.5", "--force"]) == 0
+    assert (
+        util(["migrate", "--in-place", str(data), "--back", "--target-version=3.5", "--force"]) == 0
+    )
     async with etcd_process("3.5", data, []) as etcd:
         async with open_client(etcd.client_url) as client:
             deleted = (await client.delete("app/new")).revision

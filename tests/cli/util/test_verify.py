@@ -10,7 +10,14 @@ import pytest
 from tests.cli.util.conftest import live
 from tests.interop.processes import running
 from trioetcd import NodeSettings, open_node
-from trioetcd.actors.backend.buckets import AUTH_USERS, KEY, LEASE, MEMBERS, META, SCHEDULED_COMPACTION
+from trioetcd.actors.backend.buckets import (
+    AUTH_USERS,
+    KEY,
+    LEASE,
+    MEMBERS,
+    META,
+    SCHEDULED_COMPACTION,
+)
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.mvcc.rows import parse_row_key, row_key
 from trioetcd.actors.snapshot.actor import Retention

@@ -4,9 +4,9 @@ A watch may begin at the revision at which the store was compacted, but older re
 the deletions of that revision.  The running version proves nothing, because its data may come from
 such a release, by an upgrade, a migration or a restore.  So the revision itself is examined.
 
-Every revision changes some key, so a revision without any change has lost a deletion.  The exception
-is the revision to which a restore has bumped the store, and it counts only if the restore has noted
-it in the database.  A transaction that also wrote a key cannot be told from a complete revision.
+Every revision changes some key, so a revision without any change has lost a deletion.  The
+exception is the revision to which a restore has bumped the store, if the restore has noted it in
+the database.  A transaction that also wrote a key cannot be told from a complete revision.
 
 Members compact separately, so one of them may have a deletion that another has dropped.  An answer
 therefore covers both sides of the range, and the answer that is the least reassuring counts.
