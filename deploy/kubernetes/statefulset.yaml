@@ -62,7 +62,7 @@ spec:
                   matchLabels: {app: etcd}
       containers:
         - name: etcd
-          image: trioetcd:0.10.0
+          image: trioetcd:0.11.0
           env:
             - name: POD
               valueFrom:
