@@ -83,15 +83,18 @@ def test_the_programs_of_the_readme(etcd, number):
 
 
 @pytest.mark.parametrize(
-    ("page", "name", "queue", "output"),
+    ("name", "queue", "output"),
     [
-        ("queues", "worker", "images", "resizing 10"),
-        *(("workers", f"{kind}_worker", "jobs", "10") for kind in ("blocking", "asyncio", "trio")),
-        ("workers", "cpu_worker", "sums", "285"),
+        ("worker", "images", "resizing 10"),
+        *((f"{kind}_worker", "jobs", "10") for kind in ("blocking", "asyncio", "trio")),
+        ("cpu_worker", "sums", "285"),
     ],
 )
-def test_the_manuals_workers_run_until_ctrl_c(etcd, tmp_path, page, name, queue, output):
-    program = file_in(ROOT / f"docs/library/{page}.md", f"{name}.py")
+def test_the_manuals_workers_run_until_ctrl_c(etcd, tmp_path, name, queue, output):
+    if name == "worker":
+        program = file_in(ROOT / "docs/library/queues.md", "worker.py")
+    else:
+        program = (ROOT / f"examples/workers/{name}.py").read_text("utf-8")
     path = tmp_path / "worker.py"
     path.write_text(program.replace("http://127.0.0.1:2379", etcd.url), "utf-8")
     etcd.client.queue(queue).put(10)

@@ -6,8 +6,8 @@ import signal
 
 import pytest
 
-from tests.client.lifecycle.process import CLIENTS, PROGRAMS, started
-from tests.docs.blocks import file_in
+from tests.architecture.source import ROOT
+from tests.client.lifecycle.process import CLIENTS, started
 
 pytestmark = pytest.mark.realtime
 
@@ -24,7 +24,7 @@ def compute(job):
 
 @pytest.mark.parametrize("kind", [*CLIENTS, "cpu"])
 def test_a_jobs_processes_neither_hang_nor_stop_the_worker(server, kind, tmp_path):
-    program = file_in(PROGRAMS.parents[3] / "docs/library/workers.md", f"{kind}_worker.py")
+    program = (ROOT / f"examples/workers/{kind}_worker.py").read_text("utf-8")
     program = program.replace("http://127.0.0.1:2379", server.url)
     path = tmp_path / "worker.py"
     path.write_text(JOB + program.replace("lambda job: print(job.text)", "compute"), "utf-8")

@@ -11,7 +11,6 @@ from contextlib import contextmanager
 import pytest
 
 from tests.architecture.source import ROOT
-from tests.docs.blocks import file_in
 from tests.polling import wait_until
 from tests.prerequisites import require_module
 
@@ -32,7 +31,7 @@ SETTINGS = "SECRET_KEY, DEBUG, WSGI_APPLICATION = 'test', True, 'wsgi.applicatio
 def wsgi(command, etcd, tmp_path):
     """The application's file.  It also prints a line when it starts a worker."""
     require_module("django" if "django" in command else "flask")
-    code = DJANGO if "django" in command else file_in(ROOT / "docs/library/workers.md", "wsgi.py")
+    code = DJANGO if "django" in command else (ROOT / "examples/workers/wsgi.py").read_text("utf-8")
     code = code.replace("http://127.0.0.1:2379", etcd.url).replace("app.run(", "app.run(port=0, ")
     code = code.replace("client.queue(", "print('new worker', flush=True); client.queue(")
     (tmp_path / "settings.py").write_text(SETTINGS)
