@@ -1,0 +1,48 @@
+"""The manual's answers that are too large for an example on their page."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import grpc
+import pytest
+
+from tests.interop.processes import running
+from trioetcd import open_node
+from trioetcd.wire.errors import RequestTooLarge
+from trioetcd.wire.pb import etcdserverpb as pb
+
+REQUEST_BYTES = 1536 * 1024
+WATCHES = 20_000
+
+
+async def test_a_key_can_be_as_long_as_a_request():
+    longest = b"k" * (REQUEST_BYTES - 100)
+    async with open_node() as node, node.client() as client:
+        await client.put(longest, "found")
+        assert await client.text(longest) == "found"
+        with pytest.raises(RequestTooLarge):
+            await client.put(b"k" * REQUEST_BYTES, "")
+
+
+def memory_of(pid: int) -> int:
+    return 1024 * int(re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[1])
+
+
+@pytest.mark.realtime
+@pytest.mark.parametrize("end", [b"", b"0"], ids=["keys", "prefixes"])
+def test_a_watch_takes_less_than_2_kb(end, tmp_path):
+    keys = [b"services/%06d/" % number for number in range(WATCHES)]
+    creations = (pb.WatchCreateRequest(key=key, range_end=end and key[:-1] + end) for key in keys)
+    requests = [pb.WatchRequest(create_request=one).SerializeToString() for one in creations]
+    with (
+        running("trioetcd", tmp_path) as server,
+        grpc.insecure_channel(server.client_url.removeprefix("http://")) as channel,
+    ):
+        before = memory_of(server.process.pid)
+        responses = channel.stream_stream("/etcdserverpb.Watch/Watch")(iter(requests))
+        for _ in keys:
+            response = pb.WatchResponse.FromString(next(responses))
+            assert (response.created, response.canceled) == (True, False)
+        assert memory_of(server.process.pid) - before < 2000 * WATCHES
