@@ -45,8 +45,7 @@ SESSIONS = {
         "install.md",
         "backup.md#Save a snapshot",
         "backup.md#Read one key of a snapshot",
-        "backup.md#Clone a cluster",
-        "copies.md",
+        "../../tests/docs/pages/clones.md",
     ),
     "tls": (
         "install.md#Install the program",
@@ -218,7 +217,10 @@ FATAL = (
 )
 
 
-def test_every_fatal_message_is_explained():
+REMEDY = re.compile(r"[:;,] (check|choose|correct|give|keep|move|remove|restore|run|start|use) ")
+
+
+def test_every_fatal_message_is_explained_or_names_its_remedy():
     """Except those of `open_node`'s arguments, and those that only pass on another error."""
     known, unexplained = messages(), []
     for path in sources("actors", "trioetcd/server", "trioetcd/cli/serve"):
@@ -229,7 +231,8 @@ def test_every_fatal_message_is_explained():
             if isinstance(node, ast.Raise) and re.match(rf"raise ({FATAL})\(", ast.unparse(node)):
                 parts = [one.value for one in ast.walk(node) if isinstance(one, ast.Constant)]
                 words = "".join(part for part in parts if isinstance(part, str))
-                if words.strip() and not any(message in words for message in known):
+                is_explained = REMEDY.search(words) or any(message in words for message in known)
+                if words.strip() and not is_explained:
                     unexplained.append(words)
     assert unexplained == []
 

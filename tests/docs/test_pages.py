@@ -80,15 +80,12 @@ def test_every_use_of_base64_removes_its_line_breaks():
         assert wrapping == [], page
 
 
-def test_the_guides_use_history_for_earlier_revisions_unless_they_define_it():
-    """The program also prints the word for all writes since a bootstrap or a restore."""
-    defining = {ROOT / "docs/operate/backup.md", ROOT / "docs/operate/copies.md"}
-    assert all("*history*" in page.read_text() for page in defining)
-    guides = [*ROOT.glob("docs/*.md"), *ROOT.glob("docs/library/*.md")]
-    for page in {ROOT / "README.md", *guides, *ROOT.glob("docs/operate/*.md")} - defining:
-        prose = re.sub(r"(?s)```.*?```|`.*?`|\]\(.*?\)|<a .*?>", "", page.read_text())
-        prose = prose.replace("Two histories", "")  # `doctor` refers to this heading
-        assert re.findall(r"(?i)histories|(?:one|other|new|same) history", prose) == [], page
+def test_the_manual_uses_history_only_for_the_versions_of_keys():
+    """An archive has timelines, and a cluster a lineage.  Messages and flags say `history`."""
+    for page in {ROOT / "README.md", *ROOT.glob("docs/**/*.md")} - {*ROOT.glob("docs/internals/*")}:
+        prose = re.sub(r"(?s)```.*?```|`.*?`|\]\(.*?\)|<a .*?>|“.*?”", "", page.read_text())
+        prose = prose.replace("Two histories", "")  # the messages of all releases name this heading
+        assert re.findall(r"(?i)histories|(?:one|other|new|same|this) history", prose) == [], page
 
 
 @pytest.mark.parametrize(

@@ -35,7 +35,7 @@ def test_the_check_notices_lost_keys():
         simulate(lose_the_volume, "http", seed=1)
 
 
-def test_the_manual_links_the_scenarios_of_each_manager():
-    page = (ROOT / "docs/compatibility.md").read_text()
+def test_the_documentation_links_the_scenarios_of_each_manager():
+    page = (ROOT / "docs/internals/simulation.md").read_text()
     linked = set(re.findall(r"tests/managers/scenarios/(\w+)\.py", page))
     assert linked == {name.partition(".")[0] for name in SCENARIOS}

@@ -211,7 +211,7 @@ COMMANDS = [
             "backup-key-file": Flag("", "the file with the key of an encrypted archive"),
             "history": Flag(
                 "",
-                "read only this history of the archive, even if it is another cluster's",
+                "read only this timeline of the archive, even if it is another cluster's",
                 may_be_empty=False,
             ),
         },

@@ -249,7 +249,7 @@ COMMANDS = [
             "backup-key-file": Flag("", "the file with the key of an encrypted archive"),
             "history": Flag(
                 "",
-                "use this history of the archive, even if it is another cluster's",
+                "use this timeline of the archive, even if it is another cluster's",
                 may_be_empty=False,
             ),
             "dry-run": Flag(False, "only show what would change"),

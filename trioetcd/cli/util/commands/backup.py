@@ -54,14 +54,12 @@ BUMP = 1_000_000_000  # revisions: more than a cluster makes after the point tha
 # A restored member begins at a revision that grows with the time, faster than a cluster writes.
 CLOCK_START, REVISIONS_PER_SECOND = 1_767_225_600, 100_000  # 2026; below 10**14 for 30 years
 
-HISTORY = {
-    "history": Flag("", "Id of the history to use, as `backup list` shows it", may_be_empty=False)
-}
+HISTORY = {"history": Flag("", "Id of the timeline to use, from `backup list`", may_be_empty=False)}
 KEY_FILE = {"backup-key-file": Flag("", "The file with the key of an encrypted archive")}
 PROMISES = {
     "max-age": Flag("", "Fail if the archive is more than this far behind the present, such as 5m"),
     "retired": Flag(
-        (), "Ids of histories that --max-age ignores, because their clusters no longer exist"
+        (), "Ids of timelines that --max-age ignores, because their clusters no longer exist"
     ),
     "since": Flag("", "Accept gaps before this time (default: none within the retention)"),
 }
