@@ -93,13 +93,16 @@ async def members(
     Raises:
         EtcdError, CommandFailed
     """
+    return list((await member_list(session, endpoint, agreed=agreed)).members)
+
+
+async def member_list(
+    session: Session, endpoint: str = "", *, agreed: bool = False
+) -> etcdserverpb.MemberListResponse:
+    """Like `members`, with the header, and by default as one member knows them."""
     call = partial(session.call_at, endpoint) if endpoint else session.call
-    answer = await call(
-        "/etcdserverpb.Cluster/MemberList",
-        etcdserverpb.MemberListRequest(linearizable=agreed),
-        etcdserverpb.MemberListResponse,
-    )
-    return list(answer.members)
+    request = etcdserverpb.MemberListRequest(linearizable=agreed)
+    return await call("/etcdserverpb.Cluster/MemberList", request, etcdserverpb.MemberListResponse)
 
 
 async def status_of(session: Session, endpoint: str) -> etcdserverpb.StatusResponse:

@@ -18,7 +18,7 @@ from itertools import product
 import trio
 
 from trioetcd.actors.cluster.member import Member
-from trioetcd.cli.ctl.endpoints import alarms_of, reason_of, status_of
+from trioetcd.cli.ctl.endpoints import alarms_of, member_list, reason_of, status_of
 from trioetcd.cli.ctl.long_work import long_call_at
 from trioetcd.cli.ctl.member_http import fetch_page, unreachable_reason
 from trioetcd.cli.ctl.monitor.client_stats import ClientStats, clients_of
@@ -314,7 +314,7 @@ def _add_lags(facts: ClusterFacts) -> None:
 async def _member_list(session: Session, facts: ClusterFacts) -> list[MemberFacts]:
     """The members as one of them lists them; without a list, the endpoints of the flags."""
     try:
-        answer = await _list_at(session)
+        answer = await member_list(session)
     except (EtcdError, CommandFailed) as error:
         facts.list_error = reason_of(error)
         return [MemberFacts(endpoint) for endpoint in session.endpoints]
@@ -325,7 +325,7 @@ async def _member_list(session: Session, facts: ClusterFacts) -> list[MemberFact
     }
     if len(statuses) > 1 or (statuses and facts.proxies):
         with suppress(EtcdError, CommandFailed):  # the first list has to do then
-            answer = await _list_at(session, _most_current(statuses))
+            answer = await member_list(session, _most_current(statuses))
     if _is_list_of_proxies(answer):
         facts.list_error = HIDDEN_BY_PROXY
         return [MemberFacts(endpoint) for endpoint in session.endpoints]
@@ -345,13 +345,6 @@ async def _member_list(session: Session, facts: ClusterFacts) -> list[MemberFact
             facts.unstarted.append(member)
     urls = {session.access.url(place.endpoint) for place in places}
     return places + [MemberFacts(one) for one in apart if session.access.url(one) not in urls]
-
-
-async def _list_at(session: Session, endpoint: str = "") -> etcdserverpb.MemberListResponse:
-    """The list as one member has it, which needs no quorum.  Raises EtcdError or CommandFailed."""
-    call = partial(session.call_at, endpoint) if endpoint else session.call
-    request, kind = etcdserverpb.MemberListRequest(), etcdserverpb.MemberListResponse
-    return await call("/etcdserverpb.Cluster/MemberList", request, kind)
 
 
 def _place_of(
@@ -397,7 +390,7 @@ async def _proxies(
 
     async def is_proxy(endpoint: str) -> bool:
         with suppress(EtcdError, CommandFailed):
-            if _is_list_of_proxies(await _list_at(session, endpoint)):
+            if _is_list_of_proxies(await member_list(session, endpoint)):
                 return True
             return "etcd_grpc_proxy" in (await fetch_page(session, endpoint, "/proxy/metrics")).text
         return False
