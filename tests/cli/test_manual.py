@@ -111,6 +111,29 @@ def test_words_that_match_nothing_lead_to_the_list(capsys, word):
     assert ("\ttrioetcd manual recovery\n" in errors) == (word == "recovry")
 
 
+@pytest.mark.parametrize(
+    ("question", "section"),
+    [
+        ("longest key", 'concepts "Keys and prefixes"'),
+        ("How long can a key be?", 'concepts "Keys and prefixes"'),
+        ("max key length", 'limits "Requests and connections"'),
+        ("how many watchers does a member hold", 'capacity "Watches"'),
+        ("maximum watchers", 'capacity "Watches"'),
+        ("does a watch see an expiry", 'concepts "Leases"'),
+        ("plain put makes leased key permanent", 'concepts "Leases"'),
+        ("delete all keys", 'concepts "Delete all keys"'),
+        ("wildcards", 'ctl "Search all keys"'),
+        ("curl watch prefix", 'compatibility "The JSON API"'),
+        ("address already in use", 'troubleshooting "A member does not start"'),
+        ("holds the file lock", 'troubleshooting "A member does not start"'),
+    ],
+)
+def test_a_common_question_finds_its_answer_among_the_first_hits(capsys, question, section):
+    assert main(["manual", *question.split()]) == 0
+    commands = [line for line in capsys.readouterr().out.splitlines() if "trioetcd manual " in line]
+    assert f"trioetcd manual {section}" in [line.strip() for line in commands[:3]]
+
+
 def test_an_installation_without_the_pages_says_so(capsys, monkeypatch, tmp_path):
     monkeypatch.setattr(pages, "_PACKAGE", tmp_path / "trioetcd")
     assert main(["manual"]) == 1
