@@ -75,8 +75,8 @@ if sys.version_info >= (3, 14):  # trio-asyncio cannot be imported there
         "tests/testing/test_asyncio_programs.py::test_a_program_runs_in_a_process_that_has",
     ]
 
-OF_THE_RELEASE = ("conftest.py", "examples", "tests")
-OF_TODAY = (".venv", "actors", "deploy", "docs", "pyproject.toml", "scripts", "trioetcd", "wire")
+OF_THE_RELEASE = ("conftest.py", "docs", "examples", "tests")  # some tests run the manual's code
+OF_TODAY = (".venv", "actors", "deploy", "pyproject.toml", "scripts", "trioetcd", "wire")
 # Today's rules for second runs, hangs, skips and ports.
 PLUGINS = ("tests.retries", "tests.hangs", "tests.promises.skips")
 MODULES_OF_TODAY = (*PLUGINS, "tests.polling", "tests.free_port")
