@@ -22,6 +22,8 @@ ONE_IS_GONE = (  # so long is it waited for; the others answer sooner on any mac
     "--command-timeout=2s endpoint hashkv --cluster",
     "--command-timeout=2s defrag --cluster",
 )
+NO_SUCH_FORMAT = b"Error: protobuf not supported as output format\n"
+HINT = b"Hint: leave out -w; most commands also have -w json\n"  # which etcdctl lacks
 
 
 def told(terminal: Terminal, line: str, shape: str, places: dict[str, str]) -> tuple[object, ...]:
@@ -32,6 +34,9 @@ def told(terminal: Terminal, line: str, shape: str, places: dict[str, str]) -> t
     if "--endpoints" not in words:
         words = ["--endpoints", places["LEADER"], *words]
     status, out, err = terminal.program(["-w", shape, *words], b"", {})
+    if isinstance(terminal, Ours) and err.startswith(NO_SUCH_FORMAT):
+        assert err == NO_SUCH_FORMAT + HINT
+        err = NO_SUCH_FORMAT
     lines = []
     for found in (out, err):
         shown = re.sub(rb'\{"level":"warn"[^\n]*\n', b"", found)
