@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import signal
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 
@@ -218,3 +219,21 @@ def test_earlier_releases_replay_a_forced_new_cluster(release: str, sources, tmp
         server.restart()
         assert server.etcdctl("get", "--prefix", "").stdout.split() == ["after", "2", "before", "1"]
         assert len(server.etcdctl("member", "list").stdout.splitlines()) == 1
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_earlier_releases_keep_the_note_of_a_bumped_revision(release: str, sources, tmp_path: Path):
+    with running("trioetcd", tmp_path / "first") as server:
+        server.etcdctl("put", "a", "1")
+        snapshot = save(server, tmp_path / "snapshot.db")
+    flags = "--bump-revision=1000", "--mark-compacted"
+    with restored("trioetcd", snapshot, tmp_path / "restored", *flags) as server:
+        saved = state_of(server)
+        server.kind = f"trioetcd:{sources[release]}"
+        server.restart()
+        assert state_of(server) == saved
+        server.etcdctl("defrag")
+        server.kind = "trioetcd"
+        server.restart()
+        with urlopen(f"{server.client_url}/debug/compacted?key=61&end=") as page:
+            assert json.load(page)["bumped"]
