@@ -1,5 +1,6 @@
 """Long work ends at a stalled member, and continues at a slow one."""
 
+from itertools import cycle
 from types import SimpleNamespace
 
 import pytest
@@ -8,7 +9,7 @@ import trio
 from tests.cli.ctl.delays import delay
 from tests.cli.ctl.doctor.advice.operator import Operator, operate
 from tests.cli.ctl.terminal import open_terminal
-from trioetcd.cli.ctl.watchdog import DISK_STALL, STALL_SECONDS, STALLED
+from trioetcd.cli.ctl.watchdog import DISK_STALL, STALL_SECONDS, STALLED, Watchdog
 from trioetcd.cli.errors import Exit
 from trioetcd.client.maintenance import Maintenance
 from trioetcd.server.metrics import storage
@@ -39,6 +40,22 @@ async def test_only_a_hung_disk_ends_long_work(line, disk, monkeypatch, autojump
         delay(monkeypatch, LONG[line], WORK_SECONDS)
         done = await terminal.run(*line.split(), *flags)
     assert (done.status != 0) == (STALLED in done.err) == (disk == "hung"), done
+
+
+@pytest.mark.parametrize("is_hung", [True, False])
+async def test_behind_a_balancer_the_member_with_the_call_counts(
+    is_hung, monkeypatch, autojump_clock
+):
+    async def look(*_):
+        has_call = next(members) == "ours"
+        return trio.current_time() * (has_call == is_hung), has_call
+
+    members = cycle(["ours", "second", "third"])
+    monkeypatch.setattr(Watchdog, "_look", look)
+    async with open_terminal() as terminal:
+        delay(monkeypatch, "HashKV", WORK_SECONDS)
+        done = await terminal.run("endpoint", "hashkv")
+    assert (done.status != 0) == (STALLED in done.err) == is_hung, done
 
 
 async def test_a_defragmentation_may_block_the_member_as_in_etcd(monkeypatch, autojump_clock):

@@ -23,6 +23,7 @@ from trioetcd.wire.support.tasks import background_tasks
 
 STALL_SECONDS = 60.0  # twice the time after which Linux repeats a request to a disk
 LOOK_SECONDS = 10.0  # between two looks at the members, and before the first
+BALANCER_TRIES = 15  # in one look; enough to meet a given member of five in 96 % of the looks
 DISK_STALL = "trioetcd_disk_stalled_seconds"
 STALLED = f"no progress for {STALL_SECONDS:.0f} s; run `trioetcd ctl doctor`"
 _DEFRAGMENT = "Defragment"
@@ -84,9 +85,20 @@ class Watchdog:
             before = self._progress_at
             await trio.sleep(LOOK_SECONDS)
             if self._progress_at == before:
-                looks = (await ask_all(self._endpoints, self._look)).values()
-                working = [seconds for seconds, may_have_call in looks if may_have_call]
-                self.note_progress(min(working or [seconds for seconds, _ in looks]))
+                self.note_progress(await self._stall_of_call())
+
+    async def _stall_of_call(self) -> float:
+        """For how long the member with the call has been stalled, or else the least stalled one.
+
+        A load balancer may show any member, so a healthy one without the call is asked again.
+        """
+        for _ in range(BALANCER_TRIES if self._method else 1):
+            looks = (await ask_all(self._endpoints, self._look)).values()
+            working = [seconds for seconds, may_have_call in looks if may_have_call]
+            stall = min(working or [seconds for seconds, _ in looks])
+            if working or stall >= LOOK_SECONDS:
+                break
+        return stall
 
     async def _look(self, endpoint: str) -> tuple[float, bool]:
         """For how many seconds a member has been stalled, and whether the call may be there."""
