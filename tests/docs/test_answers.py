@@ -40,9 +40,9 @@ def test_a_watch_takes_less_than_2_kb(end, tmp_path):
         running("trioetcd", tmp_path) as server,
         grpc.insecure_channel(server.client_url.removeprefix("http://")) as channel,
     ):
-        before = memory_of(server.process.pid)
+        before = memory_of(server.pid)
         responses = channel.stream_stream("/etcdserverpb.Watch/Watch")(iter(requests))
         for _ in keys:
             response = pb.WatchResponse.FromString(next(responses))
             assert (response.created, response.canceled) == (True, False)
-        assert memory_of(server.process.pid) - before < 2000 * WATCHES
+        assert memory_of(server.pid) - before < 2000 * WATCHES

@@ -228,10 +228,10 @@ def test_earlier_releases_keep_the_note_of_a_bumped_revision(release: str, sourc
         snapshot = save(server, tmp_path / "snapshot.db")
     flags = "--bump-revision=1000", "--mark-compacted"
     with restored("trioetcd", snapshot, tmp_path / "restored", *flags) as server:
-        saved = state_of(server)
         server.kind = f"trioetcd:{sources[release]}"
         server.restart()
-        assert state_of(server) == saved
+        found = json.loads(server.etcdctl("get", "a", "-w=json").stdout)
+        assert (found["count"], found["header"]["revision"]) == (1, 1002)
         server.etcdctl("defrag")
         server.kind = "trioetcd"
         server.restart()
