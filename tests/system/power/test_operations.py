@@ -52,8 +52,13 @@ def writeback(request) -> str:
 
 
 @contextmanager
-def images_of_steps(drive: Drive, writeback: str, folder: Path) -> Iterator[list[Path]]:
-    """Capture the drive after each system call that names or syncs a file in `folder`."""
+def images_of_steps(
+    drive: Drive, writeback: str, folder: Path, steps: int = 2
+) -> Iterator[list[Path]]:
+    """Capture the drive after each system call that names or syncs a file in `folder`.
+
+    The block has to make at least `steps` such calls.
+    """
     images, lock = list[Path](), threading.Lock()
 
     def step(name: str, call: Callable[..., None], target: object, *rest, **keywords) -> None:
@@ -69,7 +74,7 @@ def images_of_steps(drive: Drive, writeback: str, folder: Path) -> Iterator[list
         for name in STEPS:
             patch.setattr(os, name, partial(step, name, getattr(os, name)))
         yield images
-    assert len(images) >= 2
+    assert len(images) >= steps
 
 
 def settings_on(drive: Drive, *, has_wal_dir: bool = False) -> NodeSettings:
@@ -191,7 +196,9 @@ async def test_the_work_of_a_member(drive, writeback, work, monkeypatch):
         await fill(settings)
     if work == "rebuild":
         database.write_bytes(b"junk")
-    with images_of_steps(drive, writeback, drive.path) as images:
+    # A force renames one segment.  Whether it also replaces `identity` depends on the earlier run.
+    steps = 1 if (work, writeback) == ("force", "some-pages") else 2
+    with images_of_steps(drive, writeback, drive.path, steps) as images:
         once = replace(settings, force_new_cluster=work == "force")
         async with open_node(once) as node, node.client() as client:
             if work == "defragmentation":
