@@ -310,3 +310,12 @@ def type_all(
     with running(kind, home, peer_url=PEER_URL) as server:
         at = terminal(server)
         return [at.run(typed) for typed in lines]
+
+
+def without_hint_on_format(terminal: Terminal, err: bytes) -> bytes:
+    """Check and remove the hint that we add to etcdctl's refusal of an output format."""
+    hint = b"Hint: leave out -w; most commands also have -w json\n"
+    if isinstance(terminal, Ours) and b" not supported as output format\n" in err:
+        assert err.endswith(hint)
+        return err.removesuffix(hint)
+    return err

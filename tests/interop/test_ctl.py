@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.interop.ctl_table import VERSIONS, Table, compare, compare_random
-from tests.interop.ctl_terminals import Etcdctl, Ours, Terminal
+from tests.interop.ctl_terminals import Etcdctl, Ours, Terminal, without_hint_on_format
 from tests.interop.ctl_words import FORMATS
 from tests.interop.processes import running
 
@@ -73,6 +73,7 @@ def test_at_one_server_every_byte_is_the_same(kind: str, tmp_path: Path):
 
 def told(terminal: Terminal, asked: list[str]) -> tuple[int, bytes, bytes]:
     status, out, err = terminal.program(asked, b"", {})
+    err = without_hint_on_format(terminal, err)
     remaining = rb'(remaining\(|"ttl":|"TTL" : )\d+'
     return status, re.sub(remaining, rb"\1N", out), err.replace(b"trioetcd util", b"etcdutl")
 

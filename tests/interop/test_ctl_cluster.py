@@ -6,7 +6,7 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.interop.ctl_terminals import Etcdctl, Ours, Terminal
+from tests.interop.ctl_terminals import Etcdctl, Ours, Terminal, without_hint_on_format
 from tests.interop.ctl_words import FORMATS
 from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads
 
@@ -22,8 +22,6 @@ ONE_IS_GONE = (  # so long is it waited for; the others answer sooner on any mac
     "--command-timeout=2s endpoint hashkv --cluster",
     "--command-timeout=2s defrag --cluster",
 )
-NO_SUCH_FORMAT = b"Error: protobuf not supported as output format\n"
-HINT = b"Hint: leave out -w; most commands also have -w json\n"  # which etcdctl lacks
 
 
 def told(terminal: Terminal, line: str, shape: str, places: dict[str, str]) -> tuple[object, ...]:
@@ -34,9 +32,7 @@ def told(terminal: Terminal, line: str, shape: str, places: dict[str, str]) -> t
     if "--endpoints" not in words:
         words = ["--endpoints", places["LEADER"], *words]
     status, out, err = terminal.program(["-w", shape, *words], b"", {})
-    if isinstance(terminal, Ours) and err.startswith(NO_SUCH_FORMAT):
-        assert err == NO_SUCH_FORMAT + HINT
-        err = NO_SUCH_FORMAT
+    err = without_hint_on_format(terminal, err)
     lines = []
     for found in (out, err):
         shown = re.sub(rb'\{"level":"warn"[^\n]*\n', b"", found)
