@@ -28,7 +28,7 @@ DEFAULTS = "../../tests/docs/pages/default_members.md"
 SESSIONS = {
     "backup": (
         *("install.md", "../../tests/docs/pages/kubernetes_object.md"),
-        *("../ctl.md", "../reference/ctl.md"),
+        "../ctl.md",
         "capacity.md#Find the heavy client",
         "security.md#Enable authentication",
         "security.md#With curl",
