@@ -6,8 +6,7 @@ import signal
 
 import pytest
 
-from tests.architecture.source import ROOT
-from tests.client.lifecycle.process import CLIENTS, started
+from tests.client.lifecycle.process import CLIENTS, PROGRAMS, started
 
 pytestmark = pytest.mark.realtime
 
@@ -24,7 +23,7 @@ def compute(job):
 
 @pytest.mark.parametrize("kind", [*CLIENTS, "cpu"])
 def test_a_jobs_processes_neither_hang_nor_stop_the_worker(server, kind, tmp_path):
-    program = (ROOT / f"examples/workers/{kind}_worker.py").read_text("utf-8")
+    program = (PROGRAMS.parents[3] / f"examples/workers/{kind}_worker.py").read_text("utf-8")
     program = program.replace("http://127.0.0.1:2379", server.url)
     path = tmp_path / "worker.py"
     path.write_text(JOB + program.replace("lambda job: print(job.text)", "compute"), "utf-8")

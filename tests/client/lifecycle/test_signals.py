@@ -6,7 +6,6 @@ import signal
 
 import pytest
 
-from tests.architecture.source import ROOT
 from tests.client.lifecycle.guarantees import check_pause
 from tests.client.lifecycle.process import CLIENTS, PROGRAMS, output_of, started
 from tests.platforms.consoles import ENDED_BY_CTRL_C
@@ -25,7 +24,7 @@ def test_a_handlers_exception_ends_the_client_wherever_it_arrives(server, kind):
 
 @pytest.mark.parametrize("kind", CLIENTS)
 def test_the_manuals_worker_drains_on_sigterm(server, kind):
-    program = (ROOT / f"examples/workers/{kind}_worker.py").read_text("utf-8")
+    program = (PROGRAMS.parents[3] / f"examples/workers/{kind}_worker.py").read_text("utf-8")
     program = program.replace("http://127.0.0.1:2379", server.url)
     program = program.replace("print(job.text)", "print(job.text) or time.sleep(1)")
     queue = server.client.queue("jobs")
