@@ -122,8 +122,12 @@ async def test_a_received_database_stays_while_it_is_the_only_valid_one(tmp_path
 
 @pytest.mark.slow
 async def test_a_leftover_that_cannot_be_deleted_stops_no_member(tmp_path, monkeypatch, caplog):
-    def refuse(path: str) -> None:
-        raise OSError(errno.EACCES, os.strerror(errno.EACCES), path)
+    remove = shutil.rmtree
+
+    def refuse(path: str, **options) -> None:
+        if os.path.basename(path) == "member.moving":
+            raise OSError(errno.EACCES, os.strerror(errno.EACCES), path)
+        remove(path, **options)  # the member's temporary folders
 
     await revision_after_a_put(tmp_path)
     create(tmp_path, "data/member.moving/snap/db")
