@@ -10,6 +10,7 @@ import pytest
 import trio
 
 from tests.server.peer.cluster import Cluster, Member, three_members
+from tests.wire.ports import said
 from trioetcd import Node
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.errors import EtcdError, NoSpace, UnhealthyCluster
@@ -178,6 +179,26 @@ async def test_a_member_restarts_on_a_full_disk(autojump_clock):
         await put(leader)
         await set_free([short], PLENTY)
         await assert_whole(cluster)
+
+
+@pytest.mark.slow
+async def test_a_short_disk_loses_its_obsolete_segments_and_each_is_logged(autojump_clock):
+    async with three_members() as cluster:
+        leader, roomy, short = await with_limits(cluster)
+        for one in (roomy, short):
+            parts = node_of(one).parts
+            parts.log_writer._segment_bytes = 1000
+            parts.snapshotter.retention = Retention()  # without a data directory, one segment stays
+        for _ in range(3):
+            await put(leader, bytes(1000))
+            await trio.sleep(SECONDS)
+        before = set(short.disk.list("/member/wal"))
+        await set_free([short], 0)
+        await trio.sleep(60)
+        deleted = before - set(short.disk.list("/member/wal"))
+        assert deleted
+        assert {fields["file"] for fields in said(short.log, "purged")} == deleted
+        assert said(roomy.log, "purged") == []
 
 
 @pytest.mark.slow
