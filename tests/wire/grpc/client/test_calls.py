@@ -127,6 +127,15 @@ def test_an_answer_means_the_same_whole_and_frame_by_frame(name: str):
     assert all((shown == f"answer: {answer!r}") == is_good for shown in found)
 
 
+@pytest.mark.parametrize(
+    ("size", "said"),
+    [(5, "more than one message"), (7, "no whole message"), (20, "no whole message")],
+)
+def test_the_error_says_whether_an_answer_is_too_short_or_too_long(size: int, said: str):
+    [shown], *_ = outcomes([frames_of(HEAD, [message(b"answer", size=size)], OK)], together)
+    assert shown.endswith(f"a unary call was answered with {said}")
+
+
 @pytest.mark.quick(4)
 @pytest.mark.parametrize("seed", range(100))
 def test_many_answers_mean_the_same_together_and_frame_by_frame(seed: int):
