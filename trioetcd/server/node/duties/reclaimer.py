@@ -135,9 +135,9 @@ class Parts(Protocol):
 class _Step(Enum):
     """The outcome of trying one way to free space."""
 
-    DONE = auto()
+    DONE = auto()  # also after a failed defragmentation, so that the next member gets its turn
     WAITING = auto()  # for other work, which may make the step unnecessary
-    NO_HELP = auto()  # or it has failed
+    NO_HELP = auto()  # also after a failed compaction
 
 
 class Reclaimer:
