@@ -237,7 +237,9 @@ def add_server_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--directory", default=str(ROOT), help="disk to measure on")
     parser.add_argument("--only", help="comma separated names of servers to run")
     parser.add_argument(
-        "--baseline", default="", help="a commit to compare with; Go runs only if --only names it"
+        "--baseline",
+        default="",
+        help="a commit to compare with; Go then runs only in `realistic`, or if --only names it",
     )
     parser.set_defaults(
         etcd34=None if EXTRA else shutil.which("etcd", path="/usr/bin"),
