@@ -17,7 +17,7 @@ from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.recovery import Recovered, recover
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.actors.wal.reader import read_log
-from trioetcd.actors.wal.records import Encoder, SnapshotRecord
+from trioetcd.actors.wal.records import Encoder, Kind, Record, SnapshotRecord, parse_entry
 from trioetcd.actors.wal.segments import SegmentScan
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.wire.pb import etcdserverpb
@@ -80,6 +80,15 @@ def puts(entries: list[Entry]) -> Iterator[tuple[str, str]]:
             yield request.put.key.decode(), request.put.value.decode()
 
 
+def encode_like_3_7(record: Record, encoder: Encoder) -> bytes:
+    """etcd 3.7 leaves out the type of a normal entry, which trioetcd writes as 0, like 3.6."""
+    if record.kind != Kind.ENTRY or parse_entry(record.data).type != EntryType.NORMAL:
+        return encode_again(record, encoder)
+    with_type = b"\x08\x00" + record.data
+    assert encode_again(record, Encoder()) == Encoder().record(Kind.ENTRY, with_type)
+    return encoder.record(Kind.ENTRY, record.data)
+
+
 def test_etcds_wal_is_read_and_encoded_identically(member: Member):
     contents = read_log(member.disk, member.wal, START)
     assert list(puts(contents.entries)) == [(key, f"value of {key}") for key in KEYS]
@@ -91,7 +100,8 @@ def test_etcds_wal_is_read_and_encoded_identically(member: Member):
     path = f"{member.wal}/{contents.segments[0].name}"
     scan = SegmentScan(member.disk, path, None, is_last=True)
     encoder = Encoder()
-    ours = b"".join(encode_again(record, encoder) for record in scan.records())
+    encode = encode_like_3_7 if member.go.kind.startswith("etcd-3.7.") else encode_again
+    ours = b"".join(encode(record, encoder) for record in scan.records())
     theirs = member.disk.open(path)
     assert theirs.read(0, len(ours)) == ours
     assert not any(theirs.read(len(ours), theirs.size))
