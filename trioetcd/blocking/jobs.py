@@ -82,7 +82,7 @@ class ThreadCaller(JobCaller):
             for _ in range(work.concurrency):
                 start_thread("trioetcd-job", self._serve, token)
         except BaseException:
-            token.run_sync_soon(work.cut_off)
+            token.run_sync_soon(self._give_up)
             raise
 
     def _serve(self, token: EntryQueue) -> None:
@@ -110,6 +110,16 @@ class ThreadCaller(JobCaller):
             limits.leave(call)
 
     # -- In Trio
+
+    def _give_up(self) -> None:
+        """End the work after an error or a signal has interrupted `start_threads`.
+
+        Functions may already run, and keep their grace.  Without a thread, nothing could use it.
+        """
+        if self._mailboxes:
+            self._work.shut_down()
+        else:
+            self._work.cut_off()
 
     def _add_thread(self, mailbox: Mailbox[JobCall | None]) -> None:
         self._mailboxes.append(mailbox)
