@@ -19,6 +19,7 @@ class Case(NamedTuple):
     refusal_by_etcd: str = ""  # a pattern for the output of what Go's etcd lacks
     is_endless: bool = False  # it is stopped once it has shown the pattern
     stdin: bytes = b""
+    compacted_bytes: int = 0  # more from a recent etcd, for a watch of the compacted revision
 
 
 def about_members(line: str, shows: str = "", **how) -> Case:
@@ -129,7 +130,8 @@ WRITING = [
     Case("del users/ --prefix", "170000"),
     Case(f"compaction {RECENT}", "compacted"),
     Case("reclaim", "compacted|are kept", 250 * MB, 150),
-    about_one_key("history app/deleted", "found no version"),
+    # The revision that `reclaim` has compacted is the one with 170,000 deletions.
+    about_one_key("history app/deleted", "found no version")._replace(compacted_bytes=5 * MB),
     about_one_key("history app/hot", f"version {HOT_VERSIONS}"),
 ]
 # Commands that need several members or do not depend on the keys, and `ui`, which has VIEWS.

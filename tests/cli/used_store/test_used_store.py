@@ -160,6 +160,8 @@ class Sweep:
         bytes_, calls = bytes_ + looks * LOOK.bytes, calls + looks * LOOK.calls
         if self._is_searched and re.search(cases.SEARCHING, case.line):
             bytes_, calls = bytes_ + SEARCH.bytes, calls + SEARCH.calls
+        if self._is_etcd and not self._is_searched:
+            bytes_ += case.compacted_bytes
         if cost.bytes > case.bytes + bytes_ or cost.calls > case.calls + calls:
             self.faults.append(f"{case.line}: {cost}, above {case.bytes} and {case.calls}")
 
