@@ -39,6 +39,14 @@ def lock(kind, activity, ending):
     return partial(guarantees.check_locks, kind=kind, activity=activity, ending=ending)
 
 
+def repeated(times, check):
+    def checks(server):
+        for _ in range(times):
+            check(server)
+
+    return checks
+
+
 BUGS = {
     "claim-released-while-running": Bug(
         "blocking/jobs.py",
@@ -100,7 +108,8 @@ BUGS = {
         "process/signals.py",
         "_exchange(number, _Guard(handler))",
         "pass",
-        lock("trio", "holds", "sigterm"),
+        # The bug does no harm if the signal happens to arrive in the program's own task.
+        repeated(5, lock("trio", "holds", "sigterm")),
         "a lease is left behind|the exit is not clean|the exit status is 1",
     ),
     "closed-before-exit-handlers": Bug(
