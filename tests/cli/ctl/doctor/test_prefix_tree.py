@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import pytest
+import trio
 
-from tests.cli.ctl.terminal import open_terminal
+from tests.cli.ctl.terminal import open_terminal, say
 from trioetcd.actors.mvcc.usage import KeyUsage
 from trioetcd.cli.ctl.doctor.prefix_tree import PrefixTree
 
@@ -51,11 +52,11 @@ def test_the_largest_prefix_is_as_deep_as_its_bytes(sizes: dict[str, int], large
         ("manifests/", '{"apiVersion": "v1", "kind": "Pod"}', "ctl del"),
     ],
 )
-async def test_only_kubernetes_keys_are_left_to_kubectl(prefix, value, tool, tmp_path):
-    settings = {"data_dir": tmp_path / "data", "quota_bytes": 2 << 20, "fsync": False}
-    async with open_terminal(**settings) as terminal:
+async def test_only_kubernetes_keys_are_left_to_kubectl(prefix, value, tool, autojump_clock):
+    async with open_terminal(quota_bytes=2 << 20) as terminal:
         for number in range(20):
-            await terminal.run("put", f"{prefix}{number}", value + " " * 200_000)
+            await say(terminal, "put", f"{prefix}{number}", value + " " * 200_000)
+        await trio.sleep(2)  # the size and the quota count only what has been committed
         said = (await terminal.run("reclaim")).err
     assert f'"{prefix}": ' in said
     assert [one for one in ("kubectl", "ctl del") if one in said] == [tool]
