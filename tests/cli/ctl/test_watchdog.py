@@ -1,6 +1,8 @@
 """Long work ends at a stalled member, and continues at a slow one."""
 
-from itertools import cycle
+import json
+from itertools import chain, cycle, repeat
+from math import inf
 from types import SimpleNamespace
 
 import pytest
@@ -8,10 +10,13 @@ import trio
 
 from tests.cli.ctl.delays import delay
 from tests.cli.ctl.doctor.advice.operator import Operator, operate
-from tests.cli.ctl.terminal import open_terminal
+from tests.cli.ctl.terminal import open_terminal, say
+from trioetcd.cli.ctl.du import measure
+from trioetcd.cli.ctl.session import TIMED_OUT
 from trioetcd.cli.ctl.watchdog import DISK_STALL, STALL_SECONDS, STALLED, Watchdog
 from trioetcd.cli.errors import Exit
 from trioetcd.client.maintenance import Maintenance
+from trioetcd.server.api.services import snapshot
 from trioetcd.server.metrics import storage
 from trioetcd.server.metrics.families import gauge
 from trioetcd.wire.support.tasks import background_tasks
@@ -81,6 +86,46 @@ async def test_a_download_continues_while_it_advances(pause, status, monkeypatch
     monkeypatch.setattr(Maintenance, "save_snapshot", download)
     async with open_terminal() as terminal:
         assert (await terminal.run("snapshot", "save", "file")).status == status
+
+
+@pytest.mark.parametrize(
+    ("stall", "first_wait", "later_waits", "flags", "failure"),
+    [
+        (1000, inf, 0, [], STALLED),
+        (0, WORK_SECONDS, 0, [], None),
+        (0, WORK_SECONDS, 0, ["--command-timeout=9s"], TIMED_OUT),
+        (1000, 8, 8, ["--command-timeout=9s"], None),
+    ],
+    ids=["hung", "slow", "slower than the own limit", "each part within the own limit"],
+)
+async def test_du_waits_for_a_snapshot_to_begin_unless_the_member_is_stalled(
+    stall, first_wait, later_waits, flags, failure, monkeypatch, autojump_clock
+):
+    async def no_index(*_):
+        return None
+
+    async def no_watch(*_):
+        return False
+
+    async def send_late(*arguments):
+        await trio.sleep(next(waits))
+        await send(*arguments)
+
+    send, waits = snapshot._send, chain([first_wait], repeat(later_waits))
+    monkeypatch.setattr(snapshot, "_send", send_late)
+    monkeypatch.setattr(measure._Meter, "from_index", no_index)
+    monkeypatch.setattr(measure._Meter, "_from_watch", no_watch)
+    monkeypatch.setattr(storage, "disk_stalls", lambda _: gauge(DISK_STALL, "", stall))
+    async with open_terminal() as terminal:
+        await say(terminal, "put", "a", "1")
+        with trio.fail_after(2 * WORK_SECONDS):
+            found = json.loads(await say(terminal, "du", "-w", "json", *flags))
+    assert found["total"]["keys"] == 1
+    if failure:
+        assert f"a snapshot has failed ({TIMED_OUT}" in found["history_unknown"]
+        assert found["history_unknown"].endswith(f"{failure})")
+    else:
+        assert found["total"]["history_revisions"] == 0
 
 
 def test_a_stalled_member_does_not_end_the_work_of_another(monkeypatch):

@@ -13,7 +13,7 @@ from __future__ import annotations
 import json
 import os.path
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
 from http import HTTPStatus
 from tempfile import TemporaryFile, gettempdir
@@ -29,6 +29,7 @@ from trioetcd.cli.ctl.key_history import KeyHistory
 from trioetcd.cli.ctl.member_http import UserPages, unreachable_reason
 from trioetcd.cli.ctl.replay import Replay
 from trioetcd.cli.ctl.session import Session, error_text
+from trioetcd.cli.ctl.watchdog import unless_stalled
 from trioetcd.cli.du.ledger import NoLedger, open_ledger
 from trioetcd.cli.du.report import Measurement
 from trioetcd.cli.errors import CommandFailed
@@ -158,13 +159,19 @@ class _Meter:
             raise _NoSnapshot(f"a snapshot has failed ({error_text(error)})") from error
         except NoLedger as error:
             raise _NoSnapshot(error.text) from error
-        except (OSError, BoltCorrupt, CommandFailed) as error:
+        except CommandFailed as error:
+            raise _NoSnapshot(f"a snapshot has failed ({error.text})") from error
+        except (OSError, BoltCorrupt) as error:
             why = reason(error) if isinstance(error, OSError) else error
             raise _NoSnapshot(f"a snapshot cannot be read by way of TMPDIR ({why})") from error
 
     async def _download(self, file: IO[bytes]) -> None:
         space = RealDisk().space(gettempdir())
-        async with self.client.maintenance.snapshot() as chunks:
+        async with AsyncExitStack() as stack:
+            # The first chunk can take long: the member may have other snapshots to send first.
+            with self.session.own_limit():
+                async with unless_stalled(self.session, self.session.endpoints):
+                    chunks = await stack.enter_async_context(self.client.maintenance.snapshot())
             async for chunk in self.session.each(chunks):
                 if space and space.free < 2 * chunks.total_bytes + SPARE_BYTES:
                     raise _NoSnapshot("TMPDIR has too little free space for a snapshot")
