@@ -29,6 +29,8 @@ import trio
 from tests.polling import NotInTime
 from tests.prerequisites import missing
 
+# The selection's own toString() gains a line break when a block is added after it.
+SELECTED = "getSelection().getRangeAt(0).toString()"
 PROGRAMS = ("chromium", "chromium-browser", "google-chrome")
 WAIT_SECONDS = 30.0  # for what a page is to show
 FLAGS = (
@@ -182,7 +184,7 @@ class Page:
     async def select(self, selector: str, text: str = "") -> str:
         """Select the text of an element, and return it."""
         select = f"getSelection().selectAllChildren({_find(selector, text)})"
-        return await self.until(f"{select}, getSelection().toString()")
+        return await self.until(f"{select}, {SELECTED}")
 
     async def write(self, selector: str, text: str) -> None:
         """In place of what is in a field."""

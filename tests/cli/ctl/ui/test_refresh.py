@@ -7,13 +7,11 @@ import time
 import pytest
 
 from tests.cli.ctl.jobs.samples import make_dead, run_job
-from tests.cli.ctl.ui.browser import Page
+from tests.cli.ctl.ui.browser import SELECTED, Page
 from tests.cli.ctl.ui.scene import go, single_member
 from trioetcd import blocking
 
 pytestmark = [pytest.mark.realtime, pytest.mark.timeout(600)]
-
-SELECTED = "getSelection().toString()"
 
 
 @pytest.fixture(scope="module")
