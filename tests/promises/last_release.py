@@ -38,6 +38,10 @@ STEADIED = {
     'etcdctl_2(server, "set", "old", "x")': (
         'etcdctl_2(server, "set", "old", "x"); server.etcdctl("put", "a", "0")'
     ),
+    # The database's size counts only what has been committed, up to 0.1 s after a write.
+    'said = (await terminal.run("reclaim")).err': (
+        'import trio; await trio.sleep(1); said = (await terminal.run("reclaim")).err'
+    ),
 }
 # Tests of internals, by the beginning of their IDs.
 INTERNAL = {
