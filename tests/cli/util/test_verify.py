@@ -9,6 +9,7 @@ import pytest
 
 from tests.cli.util.conftest import live
 from tests.interop.processes import running
+from tests.polling import until
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backend.buckets import (
     AUTH_USERS,
@@ -49,6 +50,7 @@ async def longer(tmp_path):
                 await client.delete(f"b/{number % 9}")
                 await client.delete("not there")
                 await client.txn(when=[key("b/1").exists], then=[put("c", "x"), delete("b/2")])
+        await until(lambda: node.parts.snapshotter.last_index)
         await client.revoke_lease(old)
         await client.put("late", "x", lease_id=lease)
     return tmp_path / "data"

@@ -116,8 +116,8 @@ def test_starts_scrapes_and_reading_commands_leave_look_alikes_alone(tmp_path, m
             assert any(f'{name}"' in line for line in deletions), name
 
         write_and_defragment(server)
+        wait_until(lambda: any('"purged"' in line and ".snap" in line for line in server.log))
         server.stop()
-        assert any('"purged"' in line and ".snap" in line for line in server.log)
         assert util(["defrag", "--data-dir=data"]) == 0
 
         server.flags = flags[:1]  # without snapshots, the member comes to rest

@@ -64,7 +64,8 @@ def follow_the_step(snap: Path) -> None:
 
 
 async def write_with_snapshots(data_dir: Path, value: str) -> None:
-    settings = NodeSettings(data_dir=data_dir, retention=Retention(snapshot_count=2))
+    """Keep the whole log, however much is written before the snapshots are saved."""
+    settings = NodeSettings(data_dir=data_dir, retention=Retention(snapshot_count=2, max_wals=0))
     async with open_node(settings) as node, node.client() as client:
         while node.parts.snapshotter.last_index < 10:
             await client.put("key", value)
@@ -329,6 +330,7 @@ async def test_a_copy_of_all_members_without_links_keeps_all_data(
             for value in ("first" * 1000, "second"):
                 key = f"key{number}"
                 await client.txn([op.key(key).version == 0], then=[op.put(key, value)])
+        await until(lambda: all(one.parts.snapshotter.last_index > 40 for one in cluster))
     for snap in tmp_path.glob("*/member/snap"):
         shell(DROPPED_LINKS[accident], snap)
     async with open_cluster(3, settings=settings) as cluster:

@@ -91,6 +91,8 @@ async def fill(settings: NodeSettings, snapshot: Path | None = None) -> None:
     async with open_node(settings) as node, node.client() as client:
         for number in range(KEYS):
             await client.put(f"k{number}", bytes(5000))
+        if settings.retention.snapshot_count < KEYS:
+            await until(lambda: node.parts.snapshotter.last_index)
         if snapshot is not None:
             await client.maintenance.save_snapshot(snapshot)
 
