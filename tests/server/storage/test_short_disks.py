@@ -277,3 +277,25 @@ async def test_deletions_of_any_size_are_applied_while_commits_wait_for_space(
             assert await client.count("k") == 0
         await set_free(members, PLENTY)
         await assert_whole(cluster)
+
+
+@pytest.mark.slow
+async def test_setting_a_quota_does_not_wait_for_a_commit_that_lacks_space(autojump_clock):
+    def fill_and_commit() -> None:
+        leader.disk.room_bytes = 0  # the log has the entry by now
+        commit_unless_full(leader, commit)
+
+    async with three_members() as cluster:
+        leader, *_ = members = await with_limits(cluster)
+        backend, commit = node_of(leader).parts.backend, leader.engine.commit
+        leader.engine.commit = fill_and_commit
+        async with node_of(leader).client() as client:
+            with trio.fail_after(SECONDS):
+                await client.maintenance.set_quota("a", max_keys=1)
+        assert backend.is_stalled
+        leader.engine.commit = commit
+        await set_free(members, PLENTY)
+        await assert_whole(cluster)
+        for one in members:
+            async with node_of(one).client() as client:
+                assert [quota.max_keys for quota in await client.maintenance.quotas()] == [1]

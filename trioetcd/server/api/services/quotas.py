@@ -59,8 +59,9 @@ class QuotaService:
         payload = request.SerializeToString()
         _, body = await self._proposals.propose("quota_set", payload, call.context)
         # An older release fails on the quota's row, but would skip its entry in the log.
+        # On a full disk the response cannot wait for the row, and the log has the quota.
         try:
-            await self._backend.flush()
+            await self._backend.flush_unless_stalled()
         except ActorStopped:
             raise Stopped from None
         return body
