@@ -7,16 +7,19 @@ from contextlib import ExitStack
 import pytest
 import trio
 
+from tests.cli.ctl.doctor.advice.operator import Operator, operate
 from tests.cli.ctl.terminal import Terminal, open_terminal, say
 from tests.cli.ctl.users import ROOT, enable_users
 from tests.client.conftest import SERVERS, open_server
 from tests.interop.proxy_process import running_proxy
+from tests.polling import until
 from tests.system.cluster import cluster_of
 from trioetcd import open_client
 from trioetcd.cli.ctl import reliable_watches, replay
 from trioetcd.cli.ctl.member_http import Page
 from trioetcd.client import delete, key, put
-from trioetcd.client.watch import WatchRange
+from trioetcd.client.watch import Watch, WatchRange
+from trioetcd.wire.errors import MemberDiskFull
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 
 pytestmark = pytest.mark.slow
@@ -102,6 +105,41 @@ async def test_old_etcd_is_searched_only_once(limit, monkeypatch, autojump_clock
         shown = await say(terminal, "history", "k", f"--limit={limit}")
     assert len(shown.splitlines()) == min(limit, 4)
     assert len(searched) <= len(set(searched)) + 1 <= last
+
+
+@pytest.mark.parametrize("step", ["_created", "_receive"])
+@pytest.mark.parametrize("is_reliable", [True, False])
+@pytest.mark.parametrize("names", [("m2",), ("m2", "m3")], ids="+".join)
+def test_a_disk_that_fills_ends_a_replay_unless_another_endpoint_serves(
+    names, is_reliable, step, monkeypatch
+):
+    async def play(operator: Operator) -> None:
+        async def fill_first(watch, *arguments):
+            gate = operator["m2"].node.parts.gate
+            if gate.is_aside:
+                return await real(watch, *arguments)
+            operator["m2"].disk.room_bytes = 0
+            with trio.CancelScope(shield=True):
+                await until(lambda: gate.is_aside)
+            watch._drop()  # the events that were on their way are lost
+            return None if step == "_receive" else await real(watch)
+
+        operator["m2"].disk.room_bytes = 1 << 30
+        await trio.sleep(60)  # until the member notices that its disk has a limit
+        operator.use(*names)
+        real = getattr(Watch, step)
+        monkeypatch.setattr(Watch, step, fill_first)
+        with trio.fail_after(30):
+            done = await operator.terminal.run(*operator.flags, "export", "--since=1")
+        assert operator["m2"].node.parts.gate.is_aside
+        if "m3" in names:
+            assert (done.status, '"key"' in done.out) == (0, True), done
+        else:
+            assert (done.status, done.err) == (1, f"Error: {MemberDiskFull.text}\n")
+
+    if not is_reliable:
+        distrust_watches(monkeypatch)
+    operate(play)
 
 
 @pytest.mark.parametrize("page_keys", [1, 9])

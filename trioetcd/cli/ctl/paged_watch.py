@@ -5,11 +5,11 @@ Source: etcd 3.5.1 server/proxy/grpcproxy/watch_broadcasts.go (coalesce).
 
 from __future__ import annotations
 
-from trioetcd.client.watch import Watch
+from trioetcd.cli.ctl.finite_watch import FiniteWatch
 from trioetcd.wire.pb import etcdserverpb
 
 
-class PagedWatch(Watch):
+class PagedWatch(FiniteWatch):
     """Reads one message of events, a page, from each stream, and then resumes on a new stream.
 
     After the first message, etcd's gRPC proxy takes a watcher for up to date.  It may merge the

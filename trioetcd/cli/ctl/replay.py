@@ -19,6 +19,7 @@ from functools import partial
 import trio
 
 from trioetcd.cli.ctl.batches import exceeds_limit
+from trioetcd.cli.ctl.finite_watch import FiniteWatch
 from trioetcd.cli.ctl.long_work import long_work
 from trioetcd.cli.ctl.paged_watch import PagedWatch
 from trioetcd.cli.ctl.reliable_watches import has_reliable_watches
@@ -70,7 +71,7 @@ class Replay:
         endpoints = (await self.session.client())._endpoints
         wanted = WatchRange(self.key, self.end, self.first)
         if await has_reliable_watches(self.session):
-            watch = Watch(endpoints, wanted._replace(puts=self.needs_puts))
+            watch = FiniteWatch(endpoints, wanted._replace(puts=self.needs_puts))
             async with aclosing(self._read(watch, self.last, asks=True)) as batches:
                 async for batch in batches:
                     yield batch
