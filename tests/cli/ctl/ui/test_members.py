@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
+import trio
 
 from tests.cli.ctl.terminal import URL
 from tests.cli.ctl.ui.pages import COOKIE, Browser, open_pages
@@ -93,6 +94,7 @@ async def test_a_silent_cluster_is_reported_as_silent(autojump_clock):
                 504,
                 "The cluster does not answer",
             )
-        for what in ("history?key=a", "search?text=a"):
-            assert "does not answer" in (await browser.lines(what))[-1]["error"]
+        for what in ("history?key=a", "search?text=a", "save?prefix=a&from=1&to=2&text="):
+            with trio.fail_after(60):
+                assert "does not answer" in (await browser.lines(what))[-1]["error"]
         assert (await browser.read("health"))["health"] == "critical"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 
@@ -134,7 +135,9 @@ async def save(cluster: Cluster, query: Query, send_line: Send) -> None:
             "`from` and `to` must be revisions, and `from` must not be after `to`",
         )
     watching = cluster.client.watch(start, end=end, start_revision=query.number("from"))
-    async with watching as batches:
+    async with AsyncExitStack() as stack:
+        with cluster.session.limit():
+            batches = await stack.enter_async_context(watching)
         async for batch in cluster.session.each(batches):
             for event in batch.events:
                 if event.revision <= last and wanted in event.key.lower():
