@@ -136,6 +136,9 @@ class Run:
                     f"{kind} {new} instead of {name}: same hash at revision {revision}; "
                     f"{len(load.acknowledged)} puts, longest pause {pause:.2f} s"
                 )
+                # The next step may change the leader, and so restart this step's lease again.
+                last_end = max(self._leased.values()) + LEASE_SECONDS + LATE_SECONDS
+                time.sleep(max(last_end - time.monotonic(), 0))
 
     def faults(self, puts: Watcher, leases: Watcher) -> list[str]:
         lost = self._load.lost()
@@ -183,7 +186,7 @@ def main() -> int:
             leases.start()
             run.move(options.to, kill=options.kill)
             load.stop()
-            time.sleep(LEASE_SECONDS + LATE_SECONDS)
+            time.sleep(LATE_SECONDS)  # for the watchers
             puts.is_done = leases.is_done = True
             faults = run.faults(puts, leases)
             run.say("; ".join(faults) or f"none of {len(load.acknowledged)} puts is lost")
