@@ -31,7 +31,7 @@ NEEDS = {
     "the source tree": [
         *(f"lifecycle/test_{name}.py" for name in ("imports", "planted", "reloaders")),
         *("testing/test_installation.py", "ctl/jobs/test_metrics.py", "recipes/test_durations.py"),
-        "ctl/test_watchdog.py",
+        *("ctl/test_replay.py", "ctl/test_watchdog.py"),
     ],
     "Unix sockets": ["unix_socket", "an_error_says_what_may_help"],
     "the files or paths of Unix": [
