@@ -16,7 +16,8 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from trioetcd.cli.ctl.session import A, Session, error_text
+from trioetcd.cli.ctl.endpoints import reason_of
+from trioetcd.cli.ctl.session import A, Session
 from trioetcd.cli.ctl.watchdog import unless_stalled
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.progress import Progress
@@ -121,8 +122,7 @@ async def long_work(
     except (CommandFailed, MaybeApplied) as error:
         if not (work is Work.WRITE and has_responded):
             raise
-        cause = error_text(error) if isinstance(error, EtcdError) else error.text
-        raise CommandFailed(f"{cause}; {MAYBE_APPLIED}") from error
+        raise CommandFailed(f"{reason_of(error)}; {MAYBE_APPLIED}") from error
 
 
 @asynccontextmanager

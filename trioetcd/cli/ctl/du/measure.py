@@ -25,10 +25,11 @@ from trioetcd.actors.bolt.reader import BoltCorrupt
 from trioetcd.actors.bolt.snapshot_file import open_database
 from trioetcd.actors.mvcc.usage import DatabaseFile, KeyUsage, Tally
 from trioetcd.actors.wal.disk import RealDisk
+from trioetcd.cli.ctl.endpoints import reason_of
 from trioetcd.cli.ctl.key_history import KeyHistory
 from trioetcd.cli.ctl.member_http import UserPages, unreachable_reason
 from trioetcd.cli.ctl.replay import Replay
-from trioetcd.cli.ctl.session import Session, error_text
+from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.ctl.watchdog import unless_stalled
 from trioetcd.cli.du.ledger import NoLedger, open_ledger
 from trioetcd.cli.du.report import Measurement
@@ -155,12 +156,10 @@ class _Meter:
                 return database or DatabaseFile(reader.size, reader.size_read)
         except PermissionDenied as error:
             raise _NoSnapshot("only root may read it from a snapshot") from error
-        except EtcdError as error:
-            raise _NoSnapshot(f"a snapshot has failed ({error_text(error)})") from error
         except NoLedger as error:
             raise _NoSnapshot(error.text) from error
-        except CommandFailed as error:
-            raise _NoSnapshot(f"a snapshot has failed ({error.text})") from error
+        except (EtcdError, CommandFailed) as error:
+            raise _NoSnapshot(f"a snapshot has failed ({reason_of(error)})") from error
         except (OSError, BoltCorrupt) as error:
             why = reason(error) if isinstance(error, OSError) else error
             raise _NoSnapshot(f"a snapshot cannot be read by way of TMPDIR ({why})") from error
