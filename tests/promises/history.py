@@ -13,7 +13,7 @@ from tests.prerequisites import missing
 
 ROOT = Path(__file__).resolve().parents[2]
 
-# 0.1.0 to 0.10.0
+# 0.1.0 to 0.11.0
 RELEASES = (
     "61845ce",
     "b1729a42",
@@ -25,7 +25,9 @@ RELEASES = (
     "d3fb55cd",
     "0ae74e2e",
     "d318782b",
+    "4502566f",
 )
+LAST_RELEASE = RELEASES[-1]
 
 
 def unpack(commit: str, folder: Path, *paths: str) -> None:

@@ -13,9 +13,8 @@ from itertools import chain
 from pathlib import Path
 
 from tests.architecture.source import ROOT
-from tests.promises.history import RELEASES, unpack
+from tests.promises.history import LAST_RELEASE, unpack
 
-LAST_RELEASE = RELEASES[-1]
 # The tests of what is public, by subject.
 SUBJECTS = {
     "clients": "tests/client --ignore=tests/client/recipes tests/blocking tests/compat",
@@ -33,38 +32,17 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 RENAMED: dict[str, str] = {}
 # Setups that depend on chance or on a corrected fault, as replacements of text.  They must
 # leave the assertions as they are.
-STEADIED = {
-    # etcd saves a snapshot only after every second entry.
-    'etcdctl_2(server, "set", "old", "x")': (
-        'etcdctl_2(server, "set", "old", "x"); server.etcdctl("put", "a", "0")'
-    ),
-    # The database's size counts only what has been committed, up to 0.1 s after a write.
-    'said = (await terminal.run("reclaim")).err': (
-        'import trio; await trio.sleep(1); said = (await terminal.run("reclaim")).err'
-    ),
-}
+STEADIED: dict[str, str] = {}
 # Tests of internals, by the beginning of their IDs.
 INTERNAL = {
     "tests/cli/ctl/doctor/advice/test_coverage.py": "compares the source with the tests",
     "tests/client/bridge/test_proxy_decorators.py": "lists the methods with a private decorator",
     "tests/client/contract/test_planted.py": "edits the source",
-    "tests/client/lifecycle/test_fork_guard.py::test_a_child_can_log_to_the_file_that_the_client_"
-    "was_writing[debug]": "waits for a log line of hpack, which the client no longer causes",
-    "tests/client/lifecycle/test_imports.py::test_the_parser_of": "expects a module to be put off",
     "tests/client/lifecycle/test_planted.py": "edits the source",
     "tests/client/recipes/queue/exploration": "drives the queue's private state machine",
 }
 # Wrong results, and the tests that expect them.  The changelog announces each correction.
-CORRECTED: dict[str, list[str]] = {
-    "the help of `serve` and of `ctl` each had a layout of its own": [
-        "tests/cli/test_catalog.py::test_the_help_lists_every_command_once_under_its_task",
-        "tests/cli/test_etcd_names.py::test_help_uses_the_name[etcdctl",
-        "tests/cli/test_main.py::test_serve_helps_on_standard_output",
-    ],
-    "the first line of doctor did not name a wrong password": [
-        "tests/cli/ctl/doctor/test_command.py::test_missing_or_wrong_credentials_are_reported",
-    ],
-}
+CORRECTED: dict[str, list[str]] = {}
 EXPLAINED = [*INTERNAL, *chain(*CORRECTED.values())]
 # Tests that may be skipped, by the beginning of their IDs.  Any other skip is a failure.
 MAY_SKIP = [  # both need etcd 3.6 in TRIOETCD_EXTRA_ETCD

@@ -1,4 +1,4 @@
-"""Runs the programs of an earlier release, with that release's expectations, on today's package.
+"""Runs the programs of the last release, with that release's expectations, on today's package.
 
 A program that fails here shows a break, unless CHANGELOG.md lists it as deliberate.
 """
@@ -14,39 +14,28 @@ from pathlib import Path
 
 from tests.architecture.source import ROOT
 from tests.polling import assert_in_time
-from tests.promises.history import unpack
+from tests.promises.history import LAST_RELEASE, unpack
 from tests.retries import ONLY_DEADLINES_MISSED
 
 OF_THE_RELEASE = ("README.md", "docs", "examples", "tests/examples", "tests/docs")
 OF_TODAY = (".venv", "scripts", "trioetcd", "actors", "wire", "conftest.py", "pyproject.toml")
-# Support modules that the tests of earlier releases import, and that have moved since.
-MOVED = {"tests/interop/etcd_process.py": "from tests.interop.processes import etcd_process\n"}
-# By release: a page, the output that it shows, and the output that the upgrade page announces.
-DELIBERATE = {
-    "dc8c2036": [
-        (
-            "docs/library/recipes.md",
-            "the value of 'limits/connections' is no valid int",
-            "Limits.connections: the value of 'limits/connections' is not a valid int: "
-            "expected a whole number",
-        )
-    ],
-}
+# Text of the release's pages and examples, and what the changelog's steps turn it into.
+UPGRADE_STEPS: dict[str, dict[str, str]] = {}  # by file
 
 
-def run_tests_of(release: str, clone: Path, *arguments: str) -> int:
+def run_released_programs(clone: Path, *arguments: str) -> int:
     """Run pytest in a clone that has the release's programs.  Returns how many tests passed."""
     replaced = shutil.ignore_patterns("examples", "docs", "__pycache__")
     shutil.copytree(ROOT / "tests", clone / "tests", ignore=replaced)
-    unpack(release, clone, *OF_THE_RELEASE)
-    for path, source in MOVED.items():
-        (clone / path).write_text(source)
+    unpack(LAST_RELEASE, clone, *OF_THE_RELEASE)
     for name in OF_TODAY:
         (clone / name).symlink_to(ROOT / name)
-    for page, shown, printed in DELIBERATE.get(release, ()):
-        text = (clone / page).read_text()
-        assert text.count(shown) == 1
-        (clone / page).write_text(text.replace(shown, printed))
+    for file, steps in UPGRADE_STEPS.items():
+        text = (clone / file).read_text("utf-8")
+        for old, new in steps.items():
+            assert old in text, f"{file} does not contain {old!r}"
+            text = text.replace(old, new)
+        (clone / file).write_text(text, "utf-8")
     return run_pytest(clone, "--all-realtime", *arguments)
 
 
@@ -59,7 +48,7 @@ def run_pytest(clone: Path, *arguments: str) -> int:
         done = subprocess.run(command, cwd=clone, capture_output=True, text=True)
     assert_in_time(done.returncode != ONLY_DEADLINES_MISSED, done.stdout + done.stderr)
     assert done.returncode == 0, (
-        f"{done.stdout}{done.stderr}\nThese are an earlier release's tests, in {clone}. See "
+        f"{done.stdout}{done.stderr}\nThese are the last release's tests, in {clone}. See "
         '"The last release\'s tests" in CONTRIBUTING.md.'
     )
     return sum(map(int, re.findall(r"(\d+) passed", done.stdout.splitlines()[-1])))
