@@ -28,7 +28,7 @@ if sys.platform == "win32":
 pytest.register_assert_rewrite(
     "tests.actors.lease.world",
     "tests.architecture.dependencies",
-    "tests.cli.ctl.doctor.samples",
+    "tests.cli.tools.doctor.samples",
     "tests.cli.serve.command_line",
     "tests.client.contract.sweep",
     "tests.client.lifecycle.guarantees",

@@ -35,7 +35,7 @@ from tests.free_port import free_port  # noqa: E402
 
 TOOLS = ("twine>=6.1,<8", "readme_renderer[md]>=44,<50")
 SECONDS = 600.0  # for one command
-NEEDED = ("trioetcd/py.typed", "trioetcd/cli/ctl/ui/static/index.html")
+NEEDED = ("trioetcd/py.typed", "trioetcd/cli/tools/ui/static/index.html")
 _NOT_FOR_USERS = re.compile(r"(tests|scripts|examples|(trioetcd/)?docs/internals)/")
 PROGRAM = """
 import sys, trioetcd

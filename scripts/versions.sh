@@ -31,7 +31,7 @@ LIBRARY=(tests/client tests/compat tests/blocking/test_{client,handles,programs}
 [ "${1:-}" != short ] || set -- "${SHORT[@]}" "${LIBRARY[@]}" "${@:2}"
 [ $# -gt 0 ] || set -- tests --ignore=tests/interop --ignore=tests/perf --ignore=tests/system \
     --ignore=tests/promises/test_releases.py \
-    --ignore=tests/sim --ignore=tests/cli/ctl/ui --ignore=tests/architecture --ignore=tests/examples \
+    --ignore=tests/sim --ignore=tests/cli/tools/ui --ignore=tests/architecture --ignore=tests/examples \
     --ignore=tests/fuzz --ignore=tests/typecheck --ignore=tests/deploy --ignore=tests/docs/test_{operate,pages}.py \
     --ignore-glob='tests/promises/test_old_*' -m "not expensive"
 

@@ -32,8 +32,8 @@ from google.protobuf.message import Message
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from trioetcd.cli.ctl.doctor.performance import KINDS, STALLS
 from trioetcd.cli.ctl.prometheus import parse
+from trioetcd.cli.tools.doctor.performance import KINDS, STALLS
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import Channel, open_channel
 from trioetcd.wire.net.network import Address, RealNetwork

@@ -1,11 +1,11 @@
-"""Build trioetcd/cli/ctl/output/kubernetes_schema.bin: how Kubernetes stores its objects.
+"""Build trioetcd/cli/tools/values/kubernetes_schema.bin: how Kubernetes stores its objects.
 
     python scripts/generate/kubernetes_schema.py FOLDER
 
 FOLDER has checkouts of github.com/kubernetes/{api,apimachinery,apiextensions-apiserver,
 kube-aggregator} in `k8s.io/`.  Of their generated.proto files come numbers and types of fields, of
 their types.go how a field stands in JSON.  What is written is committed, and is only of use with
-`trioetcd.cli.ctl.output.kubernetes`, which says what is in it.
+`trioetcd.cli.tools.values.kubernetes`, which says what is in it.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from pathlib import Path
 from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto, FileDescriptorSet
 from grpc_tools import protoc
 
-SCHEMA = Path(__file__).resolve().parents[2] / "trioetcd/cli/ctl/output/kubernetes_schema.bin"
+SCHEMA = Path(__file__).resolve().parents[2] / "trioetcd/cli/tools/values/kubernetes_schema.bin"
 METADATA = ".k8s.io.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 _STRUCT = re.compile(r"^type (\w+) struct \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
 _FIELD = re.compile(

@@ -22,7 +22,7 @@ def texts_for_users() -> Iterator[tuple[Path, str]]:
             has_public_docstrings = path.parts[0] == "trioetcd" and path.parts[1] in _PUBLIC
             for text in _strings(tree_of(ROOT / path), has_public_docstrings):
                 yield path, text
-    for file in (*ROOT.glob("deploy/**/*"), *ROOT.glob("trioetcd/cli/ctl/ui/static/**/*")):
+    for file in (*ROOT.glob("deploy/**/*"), *ROOT.glob("trioetcd/cli/tools/ui/static/**/*")):
         if file.is_file() and file.suffix not in (".md", ".pyc"):
             yield file.relative_to(ROOT), file.read_text(encoding="utf-8", errors="replace")
 

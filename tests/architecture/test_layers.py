@@ -58,6 +58,8 @@ def imported_from(package: str, *folders: str) -> dict[str, list[str]]:
         ("trioetcd/server", ("trioetcd/grpc_proxy",)),
         ("trioetcd/grpc_proxy", ("trioetcd/cli", "trioetcd/testing")),
         ("trioetcd/cli", ("trioetcd/testing",)),
+        ("trioetcd/cli/ctl", ("trioetcd/cli/tools",)),
+        ("trioetcd/cli/util", ("trioetcd/cli/tools",)),
     ],
 )
 def test_imports_go_one_way(package: str, forbidden: tuple[str, ...]):

@@ -31,7 +31,7 @@ def test_each_entry_names_its_test():
     for entry in listed():
         is_valid = {
             "followed": entry.detail in STATES,
-            "doctor": entry.path.startswith("trioetcd/cli/ctl/doctor/"),
+            "doctor": entry.path.startswith("trioetcd/cli/tools/doctor/"),
             "tested": entry.kind == "tested" and entry.quote in source_of(entry.detail),
             "offline": entry.kind == "offline" and entry.quote in source_of(entry.detail),
             "harmless": True,

@@ -9,10 +9,10 @@ import pytest
 
 from tests.architecture.source import ROOT
 from tests.cli.ctl.terminal import open_terminal
-from trioetcd.cli.ctl.doctor.mixed_cluster import releases
-from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.cli.ctl.prometheus import parse
 from trioetcd.cli.main import main
+from trioetcd.cli.tools.doctor.mixed_cluster import releases
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.wire.pb import etcdserverpb
 
 RELEASE = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]

@@ -13,9 +13,9 @@ import trio
 from tests.cli.ctl.terminal import URL, TerminalOutput, open_terminal
 from trioetcd import NodeSettings, open_node
 from trioetcd.cli.console import Console
-from trioetcd.cli.ctl.doctor.findings import Finding, Severity
 from trioetcd.cli.ctl.main import run_ctl
 from trioetcd.cli.main import main
+from trioetcd.cli.tools.doctor.findings import Finding, Severity
 
 UNSAFE = "\x1b\x07\r\x7f\x9b\u202e\u2066\u200f\u061c"
 TEXT = f"a{UNSAFE}z"

@@ -25,7 +25,7 @@ from tests.interop.processes import GO, READY_SECONDS, Server
 from tests.polling import wait_until
 from trioetcd.actors.backend.lmdb_environment import LIB_VERSION
 from trioetcd.blocking import open_client
-from trioetcd.cli.ctl.doctor import mixed_cluster
+from trioetcd.cli.tools.doctor import mixed_cluster
 from trioetcd.errors import EtcdError
 
 INITIAL_CHECK = "--experimental-initial-corrupt-check"

@@ -11,7 +11,7 @@ OWN_FILES = ["tests/platforms/portable_tests.py", "tests/platforms/windows_tests
 PATHS = [
     *OWN_FILES,
     *(f"tests/{name}" for name in ("client", "blocking", "compat", "testing", "embedding")),
-    *("tests/wire/tls", "tests/cli/ctl"),
+    *("tests/wire/tls", "tests/cli/ctl", "tests/cli/tools"),
 ]
 # The sweep runs the quick tests of all paths, and also the slow tests of these files.
 WHOLE_FILES = [
@@ -30,7 +30,11 @@ NEEDS = {
     ],
     "the source tree": [
         *(f"lifecycle/test_{name}.py" for name in ("imports", "planted", "reloaders")),
-        *("testing/test_installation.py", "ctl/jobs/test_metrics.py", "recipes/test_durations.py"),
+        *(
+            "testing/test_installation.py",
+            "tools/jobs/test_metrics.py",
+            "recipes/test_durations.py",
+        ),
         *("ctl/test_replay.py", "ctl/test_watchdog.py"),
     ],
     "Unix sockets": ["unix_socket", "an_error_says_what_may_help"],

@@ -11,7 +11,7 @@ import pytest
 from tests.architecture.source import ROOT
 from tests.interop.processes import clean_environment, running
 from tests.promises.history import RELEASES, unpack
-from trioetcd.cli.ctl.commands.export_format import FileHeader, Item, tail
+from trioetcd.cli.tools.export.export_format import FileHeader, Item, tail
 
 
 @pytest.mark.realtime

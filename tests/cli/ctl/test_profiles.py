@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from tests.cli.ctl.terminal import URL, Terminal, open_terminal
-from trioetcd.cli.ctl.doctor.advice import shell_of
 from trioetcd.cli.ctl.flags import GLOBAL, with_profile
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import parse_flags
+from trioetcd.cli.tools.doctor.advice import shell_of
 
 
 @pytest.fixture

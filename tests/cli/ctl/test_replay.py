@@ -7,9 +7,9 @@ from contextlib import ExitStack
 import pytest
 import trio
 
-from tests.cli.ctl.doctor.advice.operator import Operator, operate
 from tests.cli.ctl.terminal import Terminal, open_terminal, say
 from tests.cli.ctl.users import ROOT, enable_users
+from tests.cli.tools.doctor.advice.operator import Operator, operate
 from tests.client.conftest import SERVERS, open_server
 from tests.interop.proxy_process import running_proxy
 from tests.polling import until

@@ -9,12 +9,12 @@ import pytest
 import trio
 
 from tests.cli.ctl.delays import delay
-from tests.cli.ctl.doctor.advice.operator import Operator, operate
 from tests.cli.ctl.terminal import open_terminal, say
-from trioetcd.cli.ctl.du import measure
+from tests.cli.tools.doctor.advice.operator import Operator, operate
 from trioetcd.cli.ctl.session import TIMED_OUT
 from trioetcd.cli.ctl.watchdog import DISK_STALL, STALL_SECONDS, STALLED, Watchdog
 from trioetcd.cli.errors import Exit
+from trioetcd.cli.tools.du import measure
 from trioetcd.client.maintenance import Maintenance
 from trioetcd.server.api.services import snapshot
 from trioetcd.server.metrics import storage

@@ -19,10 +19,10 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.cli.ctl.jobs.samples import make_dead, run_job
 from tests.cli.ctl.terminal import Terminal
-from tests.cli.ctl.ui.pages import Asked, Browser, open_pages
 from tests.cli.ctl.users import ROOT
+from tests.cli.tools.jobs.samples import make_dead, run_job
+from tests.cli.tools.ui.pages import Asked, Browser, open_pages
 from tests.cli.used_store import cases
 from tests.cli.used_store.cases import Case
 from tests.cli.used_store.contents import REVISIONS, used_snapshot
@@ -32,10 +32,10 @@ from tests.interop.processes import GO, running
 from tests.polling import assert_in_time, until
 from trioetcd import Client, open_client
 from trioetcd.cli.ctl.command import all_commands
-from trioetcd.cli.ctl.commands.export_format import FileHeader, Item, tail
 from trioetcd.cli.ctl.replay import COUNTS_PER_CALL
-from trioetcd.cli.ctl.ui.server import CHANGES, READS, STREAMS
 from trioetcd.cli.ctl.watchdog import LOOK_SECONDS
+from trioetcd.cli.tools.export.export_format import FileHeader, Item, tail
+from trioetcd.cli.tools.ui.server import CHANGES, READS, STREAMS
 from trioetcd.cli.util.command import CATALOG as UTIL
 from trioetcd.wire.net.network import RealNetwork
 from trioetcd.wire.support.tasks import background_tasks

@@ -15,7 +15,7 @@ import pytest
 import trio
 
 from tests.actors.backup.world import World
-from tests.cli.ctl.doctor.advice.reader import run_util
+from tests.cli.tools.doctor.advice.reader import run_util
 from tests.interop.etcd_programs import program
 from tests.polling import until
 from tests.writing import expect_keys, under_writes

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.cli.ctl.jobs.samples import CENTURY
+from tests.cli.tools.jobs.samples import CENTURY
 from tests.interop.crossing import model
 from tests.interop.crossing.deployment import HELD, HOLDER, LEASE_SECONDS
 from tests.interop.crossing.model import DATA, EARLY, GONE, HOT, LATE, MIDDLE, Changes, keys_at

@@ -11,8 +11,8 @@ from typing import Any
 
 import trio
 
-from tests.cli.ctl.jobs.samples import make_dead, run_job
 from tests.cli.ctl.users import enable_users
+from tests.cli.tools.jobs.samples import make_dead, run_job
 from tests.free_port import free_port
 from tests.interop.crossing import model
 from tests.interop.crossing.setups import ETCD_OF, Setup

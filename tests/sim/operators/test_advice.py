@@ -9,7 +9,7 @@ import trio
 
 from tests.architecture.risky_advice import ALERTS
 from tests.architecture.source import ROOT
-from tests.cli.ctl.doctor.advice.reader import Reader
+from tests.cli.tools.doctor.advice.reader import Reader
 from tests.sim.checks.violations import LostWrite, Stall
 from tests.sim.damage.healing import refusal
 from tests.sim.operators.advised_states import STATES

@@ -12,7 +12,7 @@ from typing import NamedTuple
 import yaml
 
 from tests.architecture.source import ROOT
-from tests.cli.ctl.ui.pages import open_pages
+from tests.cli.tools.ui.pages import open_pages
 from tests.free_port import free_port
 from tests.interop.processes import spawn
 from tests.polling import until

@@ -1,1 +1,4 @@
-"""`trioetcd ctl`: etcdctl's commands, run by trioetcd's client."""
+"""`trioetcd ctl`: its catalog, its sessions, and the commands whose output must equal etcdctl's.
+
+The commands that only trioetcd has are in `cli/tools`.
+"""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.cli.ctl.doctor.advice.operator import Operator, operate
+from tests.cli.tools.doctor.advice.operator import Operator, operate
 from tests.server.node.caller import Caller
 from trioetcd import open_node
 from trioetcd.wire.pb import monitorpb

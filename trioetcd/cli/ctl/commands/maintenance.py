@@ -1,30 +1,21 @@
-"""alarm, quota, defrag, move-leader, downgrade: maintain a cluster and its members.
+"""alarm, defrag, move-leader, downgrade: maintain a cluster and its members.
 
 Source: etcd etcdctl/ctlv3/command/{alarm,defrag,move_leader,downgrade}_command.go.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-from dataclasses import asdict, replace
-from typing import Any
-
 import trio
 
-from trioetcd.cli.ctl.arguments import BY_NAME, BadNumber, find_member, parse_limits
+from trioetcd.cli.ctl.arguments import BY_NAME, BadNumber, find_member
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.endpoints import chosen_endpoints, reason_of, status_of
-from trioetcd.cli.ctl.long_work import MAX_SECONDS, long_call_at, long_work
-from trioetcd.cli.ctl.output.answer import Answer, own_answer
+from trioetcd.cli.ctl.long_work import long_call_at
+from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import Bare, Id, Rows, header
-from trioetcd.cli.ctl.watchdog import STALL_SECONDS
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
-from trioetcd.cli.formatting import Table, one_line
 from trioetcd.cli.pflag import Flag
-from trioetcd.client.maintenance import Maintenance, Quota
-from trioetcd.wire.errors import EtcdError, Status
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.go import show_duration
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.pool import word_of
@@ -73,74 +64,6 @@ def _show_alarms(invocation: Invocation, answer: etcdserverpb.AlarmResponse) -> 
     line = "memberID:{}  alarm:{}\n" if is_37 else "memberID:{} alarm:{} \n"
     text = "".join(line.format(*alarm) for alarm in alarms)
     invocation.session.show(Answer(answer, text, fields=rows))
-
-
-# quota
-
-
-async def set_quota(invocation: Invocation) -> None:
-    prefix = encoded(invocation.only_argument("quota set command needs 1 argument, the prefix"))
-    parsed = invocation.parsed
-    max_bytes, max_keys = parse_limits(parsed.text("bytes"), parsed.text("keys"))
-    async with _quota_calls(invocation, "Set", MAX_SECONDS) as calls:
-        quota = await calls.set_quota(prefix, max_bytes=max_bytes, max_keys=max_keys)
-    invocation.session.show(own_answer(_quota_line(quota), lambda: _quota_json(quota)))
-
-
-async def list_quotas(invocation: Invocation) -> None:
-    invocation.no_arguments("quota list command accepts no arguments")
-    async with _quota_calls(invocation, "List") as calls:
-        quotas = await calls.quotas()
-    text = "".join(map(_quota_line, quotas))
-    answer = own_answer(text, lambda: [_quota_json(quota) for quota in quotas])
-    table = Table(("prefix", "bytes", "keys"), [_quota_cells(quota) for quota in quotas])
-    invocation.session.show(replace(answer, table=table))
-
-
-async def remove_quota(invocation: Invocation) -> None:
-    prefix = encoded(invocation.only_argument("quota remove command needs 1 argument, the prefix"))
-    async with _quota_calls(invocation, "Remove") as calls:
-        await calls.remove_quota(prefix)
-    text = f'Quota of "{one_line(prefix)}" removed\n'
-    invocation.session.show(own_answer(text, lambda: {"removed": _prefix_text(prefix)}))
-
-
-@asynccontextmanager
-async def _quota_calls(
-    invocation: Invocation, method: str, max_seconds: float = STALL_SECONDS
-) -> AsyncIterator[Maintenance]:
-    """Only `Set` has long work of its own.  The other methods merely wait for earlier writes."""
-    client = await invocation.session.client()
-    try:
-        path = f"/quotapb.Quotas/{method}"
-        async with long_work(
-            invocation.session, "counting the keys", max_seconds=max_seconds, path=path
-        ):
-            yield client.maintenance
-    except EtcdError as error:
-        if error.status is Status.UNIMPLEMENTED:
-            raise CommandFailed("quotas need trioetcd 0.2.0 or later on every member") from error
-        raise
-
-
-def _quota_cells(quota: Quota) -> tuple[str, str, str]:
-    def use(used: int, limit: int | None) -> str:
-        return f"{used} (no limit)" if limit is None else f"{used} of {limit}"
-
-    size, keys = use(quota.used_bytes, quota.max_bytes), use(quota.used_keys, quota.max_keys)
-    return f'"{one_line(quota.prefix)}"', size, keys
-
-
-def _quota_line(quota: Quota) -> str:
-    return "{}  bytes: {}  keys: {}\n".format(*_quota_cells(quota))
-
-
-def _quota_json(quota: Quota) -> dict[str, Any]:
-    return {**asdict(quota), "prefix": _prefix_text(quota.prefix)}
-
-
-def _prefix_text(prefix: bytes) -> str:
-    return prefix.decode(errors="backslashreplace")
 
 
 # defrag
@@ -274,21 +197,6 @@ COMMANDS = [
     Command(("alarm",), "Alarm related commands"),
     Command(("alarm", "disarm"), "Disarms all alarms", disarm),
     Command(("alarm", "list"), "Lists all alarms", list_alarms),
-    Command(("quota",), "Limits the keys and bytes under a prefix"),
-    Command(("quota", "list"), "Lists all quotas with their current use", list_quotas),
-    Command(("quota", "remove"), "Removes the quota of a prefix", remove_quota, "<prefix>"),
-    Command(
-        ("quota", "set"),
-        "Sets the quota of a prefix, replacing both of its limits",
-        set_quota,
-        "<prefix>",
-        flags={
-            "bytes": Flag(
-                "", "maximum size of the live keys and values, such as 100MiB", may_be_empty=False
-            ),
-            "keys": Flag("", "maximum number of live keys", may_be_empty=False),
-        },
-    ),
     Command(
         ("defrag",),
         "Defragments the storage of the etcd members with given endpoints",

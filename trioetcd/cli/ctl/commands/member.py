@@ -12,10 +12,10 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.urls import check_urls
 from trioetcd.cli.ctl.arguments import BY_NAME, BadNumber, find_member
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.doctor.mixed_cluster import remark
 from trioetcd.cli.ctl.output.answer import Answer, Style
 from trioetcd.cli.ctl.output.fields import Id, Rows, header
 from trioetcd.cli.ctl.output.go_json import go_json
+from trioetcd.cli.ctl.programs import remark
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import Table

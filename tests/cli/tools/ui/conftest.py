@@ -1,0 +1,22 @@
+"""The browser's page, for the test files that define the fixture `scene`."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.cli.tools.ui.browser import connected
+from tests.cli.tools.ui.scene import Scene
+
+
+@pytest.fixture
+async def page(scene: Scene):
+    """The same for all tests; without a complaint in the end."""
+    async with connected(scene.browser) as browser:
+        if scene.session:
+            opened = browser.page(scene.session)
+        else:
+            opened = await browser.open(scene.address)
+            scene.session = opened.session
+            await opened.until("document.querySelector('main h1')")  # before a test navigates
+        yield opened
+        assert opened.complaints == []

@@ -1,0 +1,100 @@
+"""What the page tells of members and users, and what it never tells."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+import trio
+
+from tests.cli.ctl.terminal import URL
+from tests.cli.tools.ui.pages import COOKIE, Browser, open_pages
+from trioetcd import NodeSettings, open_client, open_node
+from trioetcd.actors.apply.alarms import CORRUPT
+from trioetcd.cli.tools.ui.members import WAITS_ON
+from trioetcd.cli.tools.ui.server import READS
+from trioetcd.server.node.embedded_node import serve_clients
+from trioetcd.wire.net.memory_network import MemoryNetwork
+
+PASSWORD = "never to be seen"
+
+
+@pytest.mark.slow
+async def test_the_actors_that_wait_for_each_other_exist():
+    def names(actor: dict) -> set[str]:
+        return {actor["name"]}.union(*map(names, actor.get("children", ())))
+
+    async with open_pages() as browser:
+        await browser.read("overview")  # finds the members that have actors
+        running = names((await browser.read("actors"))["tree"])
+    assert set(WAITS_ON).union(*WAITS_ON.values()) - running <= {"compactor"}  # off by default
+
+
+@pytest.mark.slow
+async def test_the_overview_has_members_and_recent_samples():
+    async with open_pages() as browser:
+        payload = await browser.read("overview")
+        [member] = payload["members"]
+        assert (member["role"], member["actors"]) == ("leader", True)
+        assert {"index", "behind", "db_bytes", "quota_bytes", "version", "probe"} <= set(member)
+        assert payload["samples"][-1]["read_ms"]
+        assert (await browser.read("health"))["actors"]
+        tree = await browser.read("actors")
+        assert tree["tree"]["name"] == "member"
+        assert (await browser.read("actors?member=elsewhere:1"))["status"] == 404
+
+
+@pytest.mark.slow
+async def test_the_overview_checks_a_corruption_alarm_against_hashes():
+    network = MemoryNetwork()
+    async with open_node(NodeSettings()) as node, serve_clients(node, URL, network=network):
+        node.parts.alarms.activate(node.member_id, CORRUPT)
+        async with open_pages(network=network) as browser:
+            shown = json.dumps((await browser.read("overview"))["findings"])
+    assert "a corruption alarm is active, but all members have the same hash" in shown
+    assert "member remove" not in shown
+
+
+@pytest.fixture
+async def guarded():
+    """A cluster whose users log in, and a page that was given one of them."""
+    network = MemoryNetwork()
+    async with open_node(NodeSettings()) as node, serve_clients(node, URL, network=network):
+        async with open_client(URL, network=network) as client:
+            await client.auth.add_user("root", PASSWORD)
+            await client.auth.add_role("root")
+            await client.auth.grant_role("root", "root")
+            await client.auth.add_role("app")
+            await client.auth.grant("app", prefix="app/", access="read")
+            await client.auth.enable()
+        async with open_pages(network=network, flags=["--user", f"root:{PASSWORD}"]) as browser:
+            yield browser
+
+
+@pytest.mark.slow
+async def test_users_and_roles_are_shown_without_passwords(guarded: Browser):
+    payload = await guarded.read("access")
+    assert payload["enabled"]
+    assert {"name": "root", "roles": ["root"]} in payload["users"]
+    app = {"name": "app", "permissions": [{"access": "read", "keys": {"prefix": "app/"}}]}
+    assert app in payload["roles"]
+    await guarded.client.put("a", "1")
+    for what in READS:
+        response = await guarded.ask(f"/api/here/{what}?key=a&old=1&new=2", COOKIE)
+        assert PASSWORD not in response.body.decode()
+        assert json.loads(response.body)
+
+
+async def test_a_silent_cluster_is_reported_as_silent(autojump_clock):
+    """Nothing waits for it without end."""
+    async with open_pages(network=MemoryNetwork()) as browser:
+        for what in ("folder", "key?key=a", "leases", "access"):
+            payload = await browser.read(what)
+            assert (payload["status"], payload["error"][:27]) == (
+                504,
+                "The cluster does not answer",
+            )
+        for what in ("history?key=a", "search?text=a", "save?prefix=a&from=1&to=2&text="):
+            with trio.fail_after(60):
+                assert "does not answer" in (await browser.lines(what))[-1]["error"]
+        assert (await browser.read("health"))["health"] == "critical"

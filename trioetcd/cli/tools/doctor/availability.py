@@ -1,0 +1,271 @@
+"""Findings about members that do not serve: they are down, unreachable, or have no leader.
+
+Such a member fails many other checks too, so those examine only the members `in_service`.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from dataclasses import replace
+
+from trioetcd.cli.ctl.member_http import STARTING
+from trioetcd.cli.ctl.session import PEER_PORT
+from trioetcd.cli.tools.doctor import disk_space, histories, peers, stuck_members
+from trioetcd.cli.tools.doctor.findings import (
+    Finding,
+    Severity,
+    answering_members,
+    grouped,
+    name_of,
+)
+from trioetcd.cli.tools.doctor.mixed_cluster import runs_only_trioetcd
+from trioetcd.cli.tools.monitor.cluster_facts import (
+    HIDDEN_BY_PROXY,
+    NO_LOGIN,
+    OTHER_MEMBER,
+    ClusterFacts,
+    MemberFacts,
+)
+from trioetcd.wire.errors import (
+    AuthFailed,
+    InvalidAuthToken,
+    LogIncomplete,
+    MemberDamaged,
+    MemberDiskFull,
+    NotSupportedForLearner,
+    OtherHistory,
+    PermissionDenied,
+    UserEmpty,
+)
+from trioetcd.wire.pb import etcdserverpb
+
+MAY_BE_OLDER = (
+    "# if the others were bootstrapped or restored without it, only this member has the old data"
+)
+_ASK_VOTER = "# a learner does not list the members: name a voter in --endpoints"
+_START = "# check its log, and start it again"
+_START_EMPTY = (
+    "# if its data is lost, start it with its usual settings and an empty data directory: it "
+    "recovers from the others"
+)
+_IF_QUORUM_IS_LOST = (
+    "# if the quorum is lost for good, recover with --force-new-cluster, which can lose writes; "
+    "see trioetcd manual recovery 'The majority is lost'"
+)
+# Errors with which a member refuses clients.  Other modules report them.
+_REFUSALS = {error.text for error in (MemberDamaged, LogIncomplete, OtherHistory, MemberDiskFull)}
+_LOGIN_ERRORS = {
+    error.text for error in (UserEmpty, AuthFailed, PermissionDenied, InvalidAuthToken)
+}
+
+
+def answers(one: MemberFacts) -> bool:
+    """Whether the member has responded to a call, if only with a refusal."""
+    return one.status is not None or one.error in (*_REFUSALS, *_LOGIN_ERRORS, NO_LOGIN)
+
+
+def is_login_error(text: str) -> bool:
+    return text in _LOGIN_ERRORS
+
+
+def in_service(facts: ClusterFacts) -> ClusterFacts:
+    """The facts without the members and replicas that are reported as not serving."""
+    members, replicas = (
+        [
+            one
+            for one in some
+            if _may_serve(one) and not _lacks_leader(one) and not stuck_members.is_stuck(one, facts)
+        ]
+        for some in (facts.members, facts.replicas)
+    )
+    return replace(facts, members=members, replicas=replicas, unstarted=[])
+
+
+def _may_serve(one: MemberFacts) -> bool:
+    has_usable_disk = not (disk_space.is_aside(one) or one.has_hung_disk)
+    return (not one.error or one.error in _LOGIN_ERRORS) and has_usable_disk
+
+
+def _lacks_leader(one: MemberFacts) -> bool:
+    return one.status is not None and not one.status.leader
+
+
+def _is_majority_absent(facts: ClusterFacts) -> bool:
+    """Whether too few voters are left that may vote.  One with a damaged database still votes."""
+    voting = ("", MemberDamaged.text, MemberDiskFull.text, OTHER_MEMBER)
+    listed = [one for one in facts.members if one.member_id or facts.list_error]
+    absent = sum(one.error not in voting and not one.is_learner for one in listed)
+    return 2 * (absent + len(facts.unstarted_voters)) >= facts.voter_count > 0
+
+
+def _is_quorum_lost(facts: ClusterFacts) -> bool:
+    return _is_majority_absent(facts) and not facts.has_leader
+
+
+def absent_members(facts: ClusterFacts) -> Iterator[Finding]:
+    """Members that have given no status."""
+    yield from _starting(facts)
+    severity = Severity.CRITICAL if _is_quorum_lost(facts) else Severity.WARNING
+    silent = []
+    for one in facts.members:
+        if not one.error or one.error in _REFUSALS or one.error.startswith(STARTING):
+            continue
+        if stuck_members.is_stuck(one, facts):  # its login has timed out
+            continue
+        if running := _why_running(one, facts):
+            state, *fix = running
+            yield Finding.about(severity, ("", name_of(one), state), one.error, tuple(fix))
+        else:
+            silent.append(one)
+    yield from _silent(silent, severity, facts)
+    if not histories.have_split(facts):
+        yield from (_unstarted(added, severity, facts) for added in facts.unstarted)
+    is_explained = any(one.error for one in facts.members)
+    if facts.list_error not in ("", HIDDEN_BY_PROXY) and not is_explained:
+        advice = (_ASK_VOTER,) if facts.list_error == NotSupportedForLearner.text else ()
+        yield Finding(Severity.CRITICAL, "the members cannot be listed", facts.list_error, advice)
+
+
+def _starting(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report members that wait to start; their own reason says what ends the wait."""
+    for url, reason in facts.silent.items():
+        if reason.startswith(STARTING):
+            severity = Severity.WARNING if facts.has_leader else Severity.CRITICAL
+            what = "the member at ", url, " does not serve yet"
+            yield Finding.about(severity, what, reason.removeprefix(STARTING), ())
+
+
+def _why_running(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
+    """The state of a member that runs despite its error, and the fix; empty if it may be down."""
+    if "certificate has expired" in one.error:
+        return (
+            " has an expired certificate",
+            "# renew it on the machine that has the CA's key: trioetcd util certs renew NAME",
+            "# then copy the certificate and its key to the member",
+            "# also check that this machine's clock is correct",
+        )
+    if one.error == OTHER_MEMBER:
+        fix = "# if it runs, name an address that leads only to this member in --endpoints"
+        return " was not examined", fix
+    if PEER_PORT in one.error:
+        return (" is not a client port",)
+    if "tls: " in one.error:
+        fix = "# it is running, but TLS fails: check --cacert, --cert and --key"
+        return " cannot be reached over TLS", fix
+    if one.error in _LOGIN_ERRORS:
+        fix = "# it is running, but rejects this user: check --user and --password"
+        return " does not accept this user", fix
+    if one.error == NO_LOGIN:
+        fix = "# it is running, but has no quorum: start or reconnect the other members"
+        return " is running without a quorum", fix
+    # Without a majority the leader steps down.  So if there is a leader, silent members of the
+    # majority run, and only this client cannot reach them.
+    leaders = {status.leader for _, status in answering_members(facts)} - {0}
+    if (leaders and _is_majority_absent(facts)) or one.member_id in leaders:
+        return (
+            " cannot be reached from here, while the cluster has a leader",
+            f"# run doctor where {one.endpoint} is reachable, or name all members with --endpoints",
+        )
+    return ()
+
+
+def _silent(silent: list[MemberFacts], severity: Severity, facts: ClusterFacts) -> list[Finding]:
+    """Members that are down.  If they cost the cluster its quorum, that is part of the finding."""
+    found = [
+        Finding.about(
+            severity, ("", name_of(one), " does not answer"), one.error, _start_steps(one, facts)
+        )
+        for one in silent
+    ]
+    waiting = [one for one in facts.members if _lacks_leader(one)]
+    if not (found and waiting and _is_quorum_lost(facts)):
+        return found
+    [down] = grouped(found)
+    [leaderless] = grouped([_leaderless(one, "", ()) for one in waiting])
+    dials = [one.what for one in _failing_dials(facts, [*waiting, *silent])]
+    return [
+        Finding(
+            severity,
+            f"{down.what}, so the cluster has no quorum",
+            "; ".join((down.evidence, leaderless.what, *dials)),
+            (*down.fix, _IF_QUORUM_IS_LOST),
+        )
+    ]
+
+
+def _start_steps(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
+    if not facts.has_leader:
+        return _START, "# if it logs `no leader yet`, it is waiting for the members named there"
+    can_recover = not (disk_space.lacks_writing_majority(facts) or histories.have_split(facts))
+    if not (one.member_id and can_recover):
+        return (_START,)
+    if runs_only_trioetcd(facts):
+        return _START, _START_EMPTY
+    return _START, "# if its data is lost:", *etcd_replacement(one)
+
+
+def etcd_replacement(one: MemberFacts) -> tuple[str, ...]:
+    """etcd's procedure for a member without data, since Go's etcd cannot recover a lost log.
+
+    The steps are comments, because a user who pastes all lines must not run them.
+    """
+    urls = shlex.quote(",".join(one.peer_urls))
+    add = f"member add {shlex.quote(name_of(one))} --peer-urls={urls}"
+    return (
+        f"#   trioetcd ctl member remove {one.member_id:x}",
+        f"#   trioetcd ctl {add}{' --learner' if one.is_learner else ''}",
+        "#   and start it with an empty data directory and the variables that `member add` prints",
+    )
+
+
+def _unstarted(added: etcdserverpb.Member, severity: Severity, facts: ClusterFacts) -> Finding:
+    kind, counts = ("learner", "does not count") if added.isLearner else ("member", "counts")
+    fix = ["# start it with --join, or with the variables that `member add` printed"]
+    if added.name:  # an initial member; the others may have lost their data while it was down
+        fix = ["# start it with its usual settings", MAY_BE_OLDER]
+    elif facts.has_leader:
+        fix += ["# or remove it again:", f"#   trioetcd ctl member remove {added.ID:x}"]
+    elif not added.isLearner:
+        fix = ["# start it with the variables that `member add` printed", _IF_QUORUM_IS_LOST]
+    view = in_service(facts)
+    dials = _added_findings(view, replace(view, unstarted=[added]))
+    return Finding(
+        Severity.ADVICE if added.isLearner else severity,
+        f"a {kind} at {', '.join(added.peerURLs)} was added and has never started",
+        "; ".join((f"it {counts} towards the quorum", *(one.evidence for one in dials))),
+        tuple(fix),
+    )
+
+
+def no_leader(facts: ClusterFacts) -> Iterator[Finding]:
+    """Members without a leader, unless absent members or full disks are the reason."""
+    waiting = [one for one in facts.members if _lacks_leader(one) and _may_serve(one)]
+    if not waiting or _is_quorum_lost(facts) or disk_space.lacks_writing_majority(facts):
+        return
+    dials = _failing_dials(facts, waiting)
+    fix = tuple(dict.fromkeys(step for one in dials for step in one.fix))
+    if any(status.leader == status.header.member_id for _, status in answering_members(facts)):
+        fix = ("# the cluster has a leader: check the network between their peer URLs", *fix)
+    else:
+        connect = "# start members until a quorum (more than half) is running and connected"
+        fix = (connect, *fix) if facts.has_leader else (connect, *fix, _IF_QUORUM_IS_LOST)
+    terms = {one: status.raftTerm for one, status in answering_members(facts)}
+    [found] = grouped([_leaderless(one, f"term {terms[one]}", fix) for one in waiting])
+    yield replace(found, evidence="; ".join((found.evidence, *(one.what for one in dials))))
+
+
+def _leaderless(one: MemberFacts, evidence: str, fix: tuple[str, ...]) -> Finding:
+    what = "", name_of(one), " knows of no leader"
+    return Finding.about(Severity.CRITICAL, what, evidence, fix)
+
+
+def _failing_dials(facts: ClusterFacts, members: list[MemberFacts]) -> list[Finding]:
+    """The findings about connections from and to these members, which are not in service."""
+    view = in_service(facts)
+    return _added_findings(view, replace(view, members=[*view.members, *members]))
+
+
+def _added_findings(view: ClusterFacts, wider: ClusterFacts) -> list[Finding]:
+    reported = list(peers.findings(view))
+    return [one for one in peers.findings(wider) if one not in reported]

@@ -1,0 +1,108 @@
+"""Statistics of each member, from its status and its metrics, for `top` and the web page."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass, replace
+from typing import Any
+
+from trioetcd.cli.ctl.prometheus import Samples, quantile
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
+
+_HISTOGRAMS = {
+    "fsync": "etcd_disk_wal_fsync_duration_seconds",
+    "commit": "etcd_disk_backend_commit_duration_seconds",
+    "rtt": "etcd_network_peer_round_trip_time_seconds",
+}
+
+
+@dataclass(frozen=True)
+class MemberStats:
+    """Statistics of one member; unknown values are None, zero or empty."""
+
+    name: str
+    role: str  # "leader", "follower", "learner", "replica", "silent", "not started"
+    term: int = 0
+    index: int = 0  # index of the last applied entry
+    behind: int = 0  # entries behind the most advanced member
+    db_bytes: int = 0
+    used_bytes: int = 0
+    puts: float | None = None  # per second, since the last scrape
+    reads: float | None = None
+    p99: dict[str, float | None] | None = None  # seconds, by histogram
+    probe: float | None = None  # duration of one read, in seconds
+    watchers: float = 0
+    leases: float = 0
+    version: str = ""
+    error: str = ""
+    release: str = ""  # see `MemberFacts.release`
+
+
+def stats_of(facts: ClusterFacts, before: dict[str, Samples], seconds: float) -> list[MemberStats]:
+    """Statistics of all members, the leader first.
+
+    `before` has the last scrapes by endpoint, `seconds` ago; rates are computed from them.
+    """
+    furthest = max((one.status.raftAppliedIndex for one in facts.members if one.status), default=0)
+    rows = [_row(one, before.get(one.endpoint), seconds, furthest) for one in facts.members]
+    rows += [
+        _replica_row(one, before.get(one.endpoint), seconds, furthest) for one in facts.replicas
+    ]
+    rows += [MemberStats(", ".join(one.peerURLs), "not started") for one in facts.unstarted]
+    return sorted(rows, key=lambda row: (row.role != "leader", row.name))
+
+
+def heaviest_clients(facts: ClusterFacts) -> list[dict[str, Any]]:
+    """The clients that members list, each with its member's name, by the time they have used."""
+    rows = [
+        {"member": one.name or one.endpoint, **asdict(client)}
+        for one in (*facts.members, *facts.replicas)
+        for client in one.clients
+    ]
+    return sorted(rows, key=lambda row: -row["used_seconds"])
+
+
+def _replica_row(
+    one: MemberFacts, before: Samples | None, seconds: float, furthest: int
+) -> MemberStats:
+    if one.status is not None:
+        row = _row(one, before, seconds, furthest)
+        return replace(row, role="replica", behind=max(row.behind, 0))
+    if one.error or one.lag is None:
+        lag = "" if one.lag is None else f", {one.lag} entries behind"
+        return MemberStats(one.name, "silent", error=f"a replica{lag}: {one.error or 'no leader'}")
+    return MemberStats(one.name, "replica", index=furthest - one.lag, behind=one.lag)
+
+
+def _row(one: MemberFacts, before: Samples | None, seconds: float, furthest: int) -> MemberStats:
+    name, status = one.name or one.endpoint, one.status
+    if status is None:
+        return MemberStats(name, "silent", error=one.error)
+    leads = status.leader == status.header.member_id
+    role = "leader" if leads else "learner" if status.isLearner else "follower"
+    metrics = one.metrics or Samples()
+    if before is not None and before.member_ids != metrics.member_ids:
+        before = None  # a load balancer has led to another member
+    older = before or Samples()
+    has_rates = before is not None and seconds > 0
+    puts = metrics.number("etcd_mvcc_put_total") - older.number("etcd_mvcc_put_total")
+    reads = metrics.number("etcd_mvcc_range_total") - older.number("etcd_mvcc_range_total")
+    buckets = {key: metrics.buckets(name_) for key, name_ in _HISTOGRAMS.items()}
+    past = {key: older.buckets(name_) for key, name_ in _HISTOGRAMS.items()}
+    return MemberStats(
+        name,
+        role,
+        status.raftTerm,
+        status.raftAppliedIndex,
+        furthest - status.raftAppliedIndex,
+        status.dbSize,
+        status.dbSizeInUse,
+        puts / seconds if has_rates else None,
+        reads / seconds if has_rates else None,
+        {key: quantile(0.99, buckets[key], past[key]) for key in buckets},
+        one.probe_seconds,
+        metrics.number("etcd_debugging_mvcc_watcher_total"),
+        metrics.number("etcd_debugging_lease_granted_total")
+        - metrics.number("etcd_debugging_lease_revoked_total"),
+        status.version,
+        release=one.release,
+    )

@@ -1,0 +1,181 @@
+"""Finds the trouble of applications: failing schedules, dead letters and exhausted quotas.
+
+The cluster has no list of namespaces, so they are found by a search of a limited number of keys.
+A check that could not run, or has not seen everything, says so in the report.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+
+from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.tools.doctor.findings import Finding, Severity
+from trioetcd.cli.tools.jobs.inventory import Inventory
+from trioetcd.cli.tools.own_access import readable_prefixes
+from trioetcd.cli.tools.ui.protocol import JSONObject, refusal_of, text_of
+from trioetcd.cli.tools.ui.schedule_health import has_no_worker, is_failing
+from trioetcd.client import Client, Quota
+from trioetcd.client.values import prefix_range
+from trioetcd.wire.errors import EtcdError, PermissionDenied, Status
+from trioetcd.wire.support.tasks import split
+
+PAGE_KEYS = 1_000  # in one read of the search for namespaces
+SEARCHED_KEYS = 10_000  # after which that search stops
+MAX_NAMESPACES = 50  # that are checked
+TIGHT_SHARE = 0.9  # of a quota; a limit of bytes refuses writes before its last byte is used
+_JOB_KEY = re.compile(rb"(.*?)__(?:directory/schedules/|.*/dead/[0-9a-f-]{16})", re.DOTALL)
+
+# In the order in which the page shows them.
+EXHAUSTED = Finding(
+    Severity.WARNING,
+    "quotas are exhausted",
+    "writes that add to these prefixes are refused",
+    ("# see in Space what fills the prefix, and set a larger quota if it is all needed",),
+)
+FAILING = Finding(
+    Severity.WARNING,
+    "scheduled jobs are failing",
+    "",
+    ("# open a schedule to see its runs, and fix the error or start a worker",),
+)
+DEAD = Finding(
+    Severity.WARNING,
+    "queues have dead letters",
+    "these items are not tried again",
+    ("# open a queue to see the errors, fix their cause, and requeue or discard the letters",),
+)
+TIGHT = Finding(Severity.WARNING, "quotas are nearly exhausted", "", EXHAUSTED.fix)
+
+
+@dataclass
+class Report:
+    """For each finding, the links to what it concerns; and sentences on what was not checked."""
+
+    links: dict[Finding, list[JSONObject]] = field(
+        default_factory=lambda: {one: [] for one in (EXHAUSTED, FAILING, DEAD, TIGHT)}
+    )
+    unchecked: list[str] = field(default_factory=list)
+
+    def add(
+        self, finding: Finding, name: str, detail: str, view: str, /, **parameters: str
+    ) -> None:
+        link = {"name": name, "detail": detail, "view": view, "parameters": parameters}
+        self.links[finding].append(link)
+
+    @contextmanager
+    def checking(self, what: str) -> Iterator[None]:
+        """Record a failure of the block, so that the other checks still run.
+
+        Keys that only look like those of a job can cause a ValueError.
+        """
+        try:
+            yield
+        except Exception as error:
+            failures, rest = split(error, (EtcdError, CommandFailed, OSError, ValueError))
+            if failures is None or rest is not None:
+                raise
+            self.unchecked.append(f"{what} could not be checked: {_reason(failures)}")
+
+
+def _reason(error: BaseException) -> str:
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return str(refusal_of(error) if isinstance(error, EtcdError | CommandFailed) else error)
+
+
+async def check_applications(session: Session, client: Client, opened: list[bytes]) -> Report:
+    """Check the quotas, and the jobs of all namespaces that are found or that were `opened`."""
+    report = Report()
+    with report.checking("Quotas"):
+        for quota in await _quotas(session, client):
+            _check_quota(quota, report)
+    with report.checking("Queues and schedules"):
+        for namespace in await _namespaces(session, client, opened, report):
+            await _check_jobs(Inventory(session, client, namespace), report)
+    return report
+
+
+async def _quotas(session: Session, client: Client) -> list[Quota]:
+    try:
+        with session.limit():
+            return await client.maintenance.quotas()
+    except EtcdError as error:
+        if error.status is Status.UNIMPLEMENTED:  # etcd has none
+            return []
+        raise
+
+
+def _check_quota(quota: Quota, report: Report) -> None:
+    uses = (quota.used_keys, quota.max_keys, "keys"), (quota.used_bytes, quota.max_bytes, "bytes")
+    share, detail = max(
+        (
+            (used / limit if limit else 1.0, f"{used:,} of {limit:,} {unit}")
+            for used, limit, unit in uses
+            if limit is not None
+        ),
+        default=(0.0, ""),
+    )
+    if share >= TIGHT_SHARE:
+        name = text_of(quota.prefix) or "all keys"
+        report.add(EXHAUSTED if share >= 1 else TIGHT, name, detail, "quotas")
+
+
+async def _check_jobs(inventory: Inventory, report: Report) -> None:
+    namespace = text_of(inventory.namespace)
+    where = f" in {namespace}" if namespace else ""
+
+    def add(finding: Finding, name: str, detail: str, view: str) -> None:
+        report.add(finding, name + where, detail, view, namespace=namespace, name=name)
+
+    with report.checking(f"Schedules{where}"):
+        for schedule in await inventory.schedules():
+            if has_no_worker(schedule):
+                add(FAILING, schedule.name, "a run is due, but no worker starts it", "schedules")
+            elif is_failing(schedule):
+                add(FAILING, schedule.name, "its last run did not succeed", "schedules")
+    with report.checking(f"Queues{where}"):
+        for queue in await inventory.queues():
+            if queue.dead:
+                letters = "1 dead letter" if queue.dead == 1 else f"{queue.dead:,} dead letters"
+                add(DEAD, queue.name, letters, "queues")
+
+
+async def _namespaces(
+    session: Session, client: Client, opened: list[bytes], report: Report
+) -> list[bytes]:
+    """The namespaces to check, as far as the user may read them."""
+    try:
+        keys = await _first_keys(session, client, [b""])
+        outermost = [b""]
+    except PermissionDenied:
+        outermost = await readable_prefixes(session, b"")
+        if not outermost:
+            raise
+        keys = await _first_keys(session, client, outermost)
+    found = [match[1] for key in keys if (match := _JOB_KEY.match(key))]
+    is_cut = len(keys) >= SEARCHED_KEYS
+    namespaces = list(dict.fromkeys([*opened, *(outermost if is_cut else ()), *found]))
+    if is_cut or len(namespaces) > MAX_NAMESPACES:
+        report.unchecked.append(
+            "Queues and schedules may not have been checked in every namespace, because the "
+            "cluster has too many keys. To include a namespace, open it in one of those views."
+        )
+    return namespaces[:MAX_NAMESPACES]
+
+
+async def _first_keys(session: Session, client: Client, prefixes: list[bytes]) -> list[bytes]:
+    """About SEARCHED_KEYS keys under the prefixes, or all if there are fewer."""
+    keys: list[bytes] = []
+    for start, end in map(prefix_range, prefixes):
+        while len(keys) < SEARCHED_KEYS:
+            with session.limit():
+                page = await client.range(start, end, limit=PAGE_KEYS, keys_only=True)
+            keys += (kv.key for kv in page)
+            if not page.more:
+                break
+            start = keys[-1] + b"\0"
+    return keys

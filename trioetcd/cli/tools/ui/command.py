@@ -1,0 +1,82 @@
+"""ui: serves a web page about clusters to browsers on this machine."""
+
+from __future__ import annotations
+
+import secrets
+import signal
+import webbrowser
+from contextlib import AsyncExitStack
+
+import trio
+
+from trioetcd.cli.ctl.command import Command, Invocation
+from trioetcd.cli.errors import Misused
+from trioetcd.cli.pflag import Flag, Parsed
+from trioetcd.cli.tools.ui.cluster import open_cluster, parsed_of
+from trioetcd.cli.tools.ui.request_guard import Guard
+from trioetcd.cli.tools.ui.server import Pages, serving
+from trioetcd.wire.net.network import RealNetwork
+from trioetcd.wire.support import portability
+
+PORT = 2385  # fixed, so that links to the page can be shared
+SIGNALS = (signal.SIGINT, signal.SIGTERM)
+# Without a desktop a text browser would take the terminal.
+
+
+async def ui(invocation: Invocation) -> None:
+    """Serve the page until a signal."""
+    parsed, session = invocation.parsed, invocation.session
+    may_write = parsed.is_on("write")
+    if may_write and "read-only" in parsed.given and parsed.is_on("read-only"):
+        raise Misused("--read-only and --write cannot both be set")
+    named = {name: parsed_of(name, parsed, session.console) for name in invocation.arguments}
+    named = named or {parsed.text("profile") or "default": parsed}
+    async with AsyncExitStack() as clients:
+        clusters = [
+            await open_cluster(name, flags, session.console, clients, session.network)
+            for name, flags in named.items()
+        ]
+        guard = Guard(
+            secrets.token_urlsafe(), secrets.token_urlsafe(), f"ui-{secrets.token_hex(4)}"
+        )
+        pages = Pages(clusters, guard, may_write=may_write)
+        with trio.open_signal_receiver(*SIGNALS) as signals:
+            async with trio.open_nursery() as nursery:
+                for cluster in clusters:
+                    nursery.start_soon(cluster.monitor.run)
+                async with serving(pages, RealNetwork(), *_ports(parsed)) as port:
+                    _announce(invocation, f"http://127.0.0.1:{port}/?token={guard.token}")
+                    await anext(signals)
+                nursery.cancel_scope.cancel()
+
+
+def _ports(parsed: Parsed) -> tuple[int, ...]:
+    """The ports to try: the one that is asked for, or PORT and then any."""
+    return (parsed.number("port"),) if "port" in parsed.given else (parsed.number("port"), 0)
+
+
+def _announce(invocation: Invocation, address: str) -> None:
+    """Print the address, and open it in the browser if there is a desktop."""
+    console = invocation.session.console
+    console.print(f"{address}\n")
+    has_desktop = portability.has_desktop(console.environ)
+    if invocation.parsed.is_on("browser") and console.is_process and has_desktop:
+        webbrowser.open(address)
+
+
+COMMANDS = [
+    Command(
+        ("ui",),
+        "Opens a web page that shows clusters",
+        ui,
+        "[profile ...]",
+        "The page is served on this machine only, to the browser that opens the printed address.\n"
+        "Several profiles are shown side by side.",
+        {
+            "port": Flag(PORT, "port to listen on at 127.0.0.1 (0: any free port)"),
+            "write": Flag(False, "allow the page to change keys"),
+            "read-only": Flag(True, "reject all changes, unless --write is given"),
+            "browser": Flag(True, "open the page in a browser, where there is a desktop"),
+        },
+    )
+]

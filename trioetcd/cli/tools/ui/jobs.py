@@ -1,0 +1,81 @@
+"""Reads and steers queues and schedules."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from http import HTTPStatus
+
+from trioetcd.cli.tools.jobs.inventory import Inventory, ScheduleAction
+from trioetcd.cli.tools.jobs.schedule import times_text
+from trioetcd.cli.tools.ui.cluster import Cluster
+from trioetcd.cli.tools.ui.protocol import JSONObject, Query, Refusal, key_of, text_field, text_of
+from trioetcd.cli.tools.ui.schedule_health import has_no_worker, is_failing, unattended_seconds
+from trioetcd.client import DeadLetter, ScheduleStatus
+
+SHOWN_LETTERS = 20
+SHOWN_VALUE_BYTES = 400
+
+
+async def queues(cluster: Cluster, query: Query) -> JSONObject:
+    inventory, name = _inventory(cluster, query.text("namespace")), query.key("name")
+    found = [await inventory.queue_status(name)] if name else await inventory.queues()
+    if found:
+        cluster.monitor.include(inventory.namespace)
+    return {"queues": [asdict(one) for one in found]}
+
+
+async def dead_letters(cluster: Cluster, query: Query) -> JSONObject:
+    inventory = _inventory(cluster, query.text("namespace"))
+    stored = inventory.dead_letters(query.key("name"), SHOWN_LETTERS + 1, _id(query.text("after")))
+    letters = [_letter(letter) async for letter in stored]
+    return {"letters": letters[:SHOWN_LETTERS], "more": len(letters) > SHOWN_LETTERS}
+
+
+def _letter(letter: DeadLetter) -> JSONObject:
+    value, size = text_of(letter.value[:SHOWN_VALUE_BYTES]), len(letter.value)
+    return {**asdict(letter), "value": value, "size": size, "is_cut": size > SHOWN_VALUE_BYTES}
+
+
+async def remove_dead(cluster: Cluster, body: JSONObject, *, requeues: bool) -> JSONObject:
+    inventory = _inventory(cluster, text_field(body, "namespace"))
+    queue = await inventory.queue(key_of(text_field(body, "name")))
+    remove = queue.requeue if requeues else queue.discard
+    with cluster.session.limit():
+        if not await remove(_id(text_field(body, "id"))):
+            raise Refusal(HTTPStatus.NOT_FOUND, "This dead letter does not exist any more.")
+    return {}
+
+
+def _id(text: str) -> str:
+    """Raises Refusal."""
+    if not text.isascii():
+        raise Refusal(HTTPStatus.BAD_REQUEST, "this is not the ID of a dead letter")
+    return text
+
+
+async def schedules(cluster: Cluster, query: Query) -> JSONObject:
+    inventory, name = _inventory(cluster, query.text("namespace")), query.key("name")
+    found = [await inventory.schedule_status(name)] if name else await inventory.schedules()
+    if found:
+        cluster.monitor.include(inventory.namespace)
+    return {"schedules": list(map(_schedule, found))}
+
+
+def _schedule(status: ScheduleStatus) -> JSONObject:
+    return {
+        **asdict(status),
+        "times": times_text(status),
+        "is_failing": is_failing(status),
+        "has_no_worker": has_no_worker(status),
+        "unattended": unattended_seconds(status),
+    }
+
+
+async def steer(action: ScheduleAction, cluster: Cluster, body: JSONObject) -> JSONObject:
+    inventory = _inventory(cluster, text_field(body, "namespace"))
+    await inventory.steer(key_of(text_field(body, "name")), action)
+    return {}
+
+
+def _inventory(cluster: Cluster, namespace: str) -> Inventory:
+    return Inventory(cluster.session, cluster.client, key_of(namespace))

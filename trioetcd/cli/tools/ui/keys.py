@@ -1,0 +1,350 @@
+"""Reads and writes keys for the page: the tree, values, history, search and edits.
+
+Listing the tree skips a folder by starting the next read after its last possible key.  The number
+of keys in the folder is the difference of the two responses' counts.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from http import HTTPStatus
+
+import trio
+
+from trioetcd.cli.ctl.key_history import KeyHistory
+from trioetcd.cli.formatting import printable
+from trioetcd.cli.tools.attribution import attributions
+from trioetcd.cli.tools.own_access import readable_prefixes
+from trioetcd.cli.tools.ui.cluster import Cluster
+from trioetcd.cli.tools.ui.json_layout import formatted, in_stored_layout
+from trioetcd.cli.tools.ui.protocol import (
+    JSONObject,
+    Query,
+    Refusal,
+    Send,
+    key_of,
+    number_of,
+    text_field,
+    text_of,
+)
+from trioetcd.cli.tools.values.kubernetes import kind_of
+from trioetcd.cli.tools.values.value_views import compare, piece, readable, views_of
+from trioetcd.client import Client, KeyValue, Listing
+from trioetcd.client import key as condition_on
+from trioetcd.client.errors import MaybeApplied
+from trioetcd.client.txn import Operation, delete, get
+from trioetcd.client.values import prefix_end, prefix_range
+from trioetcd.wire.errors import PermissionDenied
+from trioetcd.wire.pb import etcdserverpb
+
+SEARCH_KEYS = 1_000  # keys in one read
+MAX_FOUND = 1_000  # matches after which a search stops
+PAGE_VERSIONS = 100  # of a key's history
+EXCERPT = 160  # characters of a value in a list
+LINE = 2_000  # characters of a line that differs
+EDITED_BYTES = 1 << 20  # largest value that can be edited in the page
+
+
+async def folder(cluster: Cluster, query: Query) -> JSONObject:
+    prefix = query.key("prefix")
+    try:
+        with cluster.session.limit():
+            found = await level(cluster.client, prefix, query.key("from"), query.number("revision"))
+    except PermissionDenied as error:
+        raise await refusal_to_read(cluster, prefix, error) from error
+    return {
+        "entries": [
+            {"path": text_of(one.path), "folder": one.is_folder, "keys": one.keys}
+            for one in found.entries
+        ],
+        "rest": text_of(found.rest),
+        "revision": found.revision,
+    }
+
+
+async def refusal_to_read(cluster: Cluster, prefix: bytes, error: PermissionDenied) -> Refusal:
+    """The refusal of a prefix, with the prefixes inside it to which the page can go instead."""
+    readable = await readable_prefixes(cluster.session, prefix)
+    return Refusal(HTTPStatus.BAD_GATEWAY, str(error), {"readable": list(map(text_of, readable))})
+
+
+async def key(cluster: Cluster, query: Query) -> JSONObject:
+    """A key's revisions and lease, and the first piece of its value."""
+    kv = await _read(cluster, query.key("key"), query.number("revision"))
+    views = views_of(kv.value)
+    payload = {**facts_of(kv), "views": views, "editable": _is_editable(kv.value)}
+    if kv.lease_id:
+        with cluster.session.limit():
+            left = await cluster.client.time_to_live(kv.lease_id)
+        payload |= {"remaining": left.remaining, "ttl": left.granted}
+    return payload
+
+
+def facts_of(kv: KeyValue) -> JSONObject:
+    return {
+        "key": text_of(kv.key),
+        "created": kv.create_revision,
+        "revision": kv.mod_revision,
+        "version": kv.version,
+        "lease": f"{kv.lease_id:x}" if kv.lease_id else "",
+        "size": len(kv.value),
+    }
+
+
+async def value(cluster: Cluster, query: Query) -> JSONObject:
+    """A piece of a value in one of its views; `view=edit` returns the whole text unchanged."""
+    kv = await _read(cluster, query.key("key"), query.number("revision"))
+    view = query.text("view", "text")
+    if view == "edit":
+        if not _is_editable(kv.value):
+            raise Refusal(HTTPStatus.BAD_REQUEST, "This value cannot be edited as text.")
+        text = kv.value.decode()
+        return {"text": text, "formatted": formatted(text), "rest": None}
+    found = piece(kv.value, view, query.number("at"))
+    return {"text": found.text, "rest": found.rest}
+
+
+def _is_editable(value: bytes) -> bool:
+    """Whether a browser can edit the value; it would change line breaks other than LF."""
+    try:
+        text = value.decode()
+    except UnicodeDecodeError:
+        return False
+    return len(value) <= EDITED_BYTES and "\r" not in text
+
+
+async def _read(cluster: Cluster, name: bytes, revision: int) -> KeyValue:
+    """The key at a revision (0: the present one).  Raises Refusal if it did not exist."""
+    kept = cluster.values.get(name, revision)
+    if kept is not None:
+        return kept
+    with cluster.session.limit():
+        found = await cluster.client.range(name, b"", revision=revision)
+    if not found.items:
+        when = f"at revision {revision}" if revision else "now"
+        details = {"absent": True, "revision": found.revision}
+        raise Refusal(HTTPStatus.NOT_FOUND, f"There is no such key {when}.", details)
+    cluster.values.keep(found.items[0])
+    return found.items[0]
+
+
+async def history(cluster: Cluster, query: Query, send_line: Send) -> None:
+    """The newest versions up to revision `last` (0: the present), in the order of their writes."""
+    kept = KeyHistory(cluster.session, query.key("key"))
+    versions = await kept.newest(PAGE_VERSIONS + 1, last=query.number("last"))
+    for one in versions[-PAGE_VERSIONS:]:
+        payload: JSONObject = {"revision": one.revision, "deleted": one.is_delete}
+        if not one.is_delete:
+            payload = {**facts_of(one.kv), **payload, "text": excerpt(one.kv.value)}
+        await send_line(payload)
+    await send_line({"complete": True, "more": len(versions) > PAGE_VERSIONS})
+
+
+async def changes(cluster: Cluster, query: Query) -> JSONObject:
+    """When and by whom consecutive revisions of a key were made."""
+    revisions = sorted(map(number_of, query.all("revision")))
+    found = await attributions(cluster.session, query.key("key"), revisions)
+    return {
+        "changes": [
+            {"revision": revision, **one.to_json(), "time": one.time}
+            for revision, one in found.items()
+        ]
+    }
+
+
+def excerpt(value: bytes) -> str:
+    """The beginning of a value, in one line; for protobuf objects of Kubernetes, their kind."""
+    if kind := kind_of(value):
+        return kind
+    text = " ".join(printable(value[: 4 * EXCERPT]).split())
+    is_whole = len(value) <= 4 * EXCERPT and len(text) <= EXCERPT
+    return text if is_whole else text[:EXCERPT] + "…"
+
+
+async def differences(cluster: Cluster, query: Query) -> JSONObject:
+    """The lines that differ between two revisions of a key, in its most readable view."""
+    sides = []
+    for name in ("old", "new"):
+        try:
+            sides.append((await _read(cluster, query.key("key"), query.number(name))).value)
+        except Refusal as refusal:
+            if not refusal.payload.get("absent"):
+                raise
+            sides.append(b"")
+    old, new = sides
+    if old == new:
+        return {"lines": [], "note": "Both revisions have the same value."}
+    texts = [readable(side) if side else "" for side in sides]
+    if texts[0] is None or texts[1] is None:
+        return {"lines": [], "note": f"Binary value: {len(old)} bytes before, {len(new)} after."}
+    lines = await trio.to_thread.run_sync(compare, texts[0], texts[1])
+    if lines is None:
+        return {"lines": [], "note": "Too many lines differ to be shown side by side."}
+    return {
+        "lines": [[one.kind, _line(one.text), one.old, one.new] for one in lines],
+        "note": "" if lines else "The values differ only in whitespace, which this view ignores.",
+    }
+
+
+def _line(text: str) -> str:
+    """A line, shortened: a value of 10 MB may be a single line."""
+    return printable(text[:LINE].encode()) + ("…" if len(text) > LINE else "")
+
+
+async def search(cluster: Cluster, query: Query, send_line: Send) -> None:
+    """Search for keys under a prefix that contain a text, in any case; also reports progress.
+
+    It pauses as long as each read has taken, so it causes at most half of the load that one client
+    can cause.
+    """
+    start, end = prefix_range(query.key("prefix"))
+    wanted = query.key("text").lower()
+    scanned = total = found = revision = 0
+    while True:
+        began = trio.current_time()
+        with cluster.session.limit():
+            page = await cluster.client.range(
+                start, end, limit=SEARCH_KEYS, revision=revision, keys_only=True
+            )
+        revision, total = revision or page.revision, total or page.count
+        scanned += len(page.items)
+        hits = [text_of(kv.key) for kv in page.items if wanted in kv.key.lower()]
+        hits = hits[: MAX_FOUND - found]
+        found += len(hits)
+        is_last = not page.more or found >= MAX_FOUND
+        await send_line({"found": hits, "scanned": scanned, "total": total, "complete": is_last})
+        if is_last:
+            return
+        start = page.items[-1].key + b"\0"
+        await trio.sleep(trio.current_time() - began)
+
+
+# The tree
+
+PAGE_ENTRIES = 100
+# Keys in one read; the number adapts to how many of them are shown.  Without folders, one read is
+# a page.
+FIRST_KEYS, LEAST_KEYS, MAX_KEYS = PAGE_ENTRIES, 4, 200
+# Slow reads make a page shorter; the first page has the smaller budget, since it shows first.
+BUDGET_SECONDS, LATER_BUDGET_SECONDS = 0.1, 0.5
+_FOLDER = re.compile(rb"/*[^/]+/")  # slashes at the beginning of a key make no level
+
+
+@dataclass
+class Entry:
+    path: bytes  # the whole key or prefix
+    is_folder: bool
+    keys: int = 1  # number of keys in a folder
+
+
+@dataclass(frozen=True)
+class Level:
+    entries: list[Entry]
+    rest: bytes  # start of the next page; empty at the end
+    revision: int
+
+
+async def level(client: Client, prefix: bytes, start: bytes = b"", revision: int = 0) -> Level:
+    """A page of the entries under a prefix from `start` on, at `revision`.  Raises EtcdError."""
+    entries: list[Entry] = []
+    first, end = prefix_range(prefix)
+    at, keys = start or first, FIRST_KEYS
+    ends = trio.current_time() + (LATER_BUDGET_SECONDS if start else BUDGET_SECONDS)
+    open_folder: tuple[Entry, int] | None = None  # and how many keys there were from its first on
+    while True:
+        found = await client.range(at, end, limit=keys, revision=revision, keys_only=True)
+        revision = revision or found.revision
+        if open_folder is not None:
+            folder, count = open_folder
+            folder.keys, open_folder = count - found.count, None
+        taken = _take(found, prefix, entries)
+        if not found.more:
+            return Level(entries, b"", revision)
+        last = entries[-1]
+        if last.is_folder:  # it may continue in the next read
+            open_folder = last, found.count - taken
+            at = prefix_end(last.path)
+        else:
+            at = last.path + b"\0"
+        if len(entries) >= PAGE_ENTRIES or trio.current_time() > ends:
+            if open_folder is not None:
+                rest = await client.range(at, end, limit=1, revision=revision, keys_only=True)
+                last.keys = found.count - taken - rest.count
+                at = at if rest.items else b""
+            return Level(entries, at, revision)
+        few = last.is_folder and taken == 0  # all of them were in one folder
+        keys = max(keys // 4, LEAST_KEYS) if few else min(keys * 2, MAX_KEYS)
+
+
+def _take(found: Listing, prefix: bytes, entries: list[Entry]) -> int:
+    """Add the entries of some keys; returns how many keys came before the last entry's first."""
+    taken = 0
+    for number, kv in enumerate(found.items):
+        folder = _FOLDER.match(kv.key, len(prefix))
+        path = kv.key[: folder.end()] if folder else kv.key
+        if folder and entries and entries[-1].path == path:
+            entries[-1].keys += 1
+            continue
+        entries.append(Entry(path, folder is not None))
+        taken = number
+    return taken
+
+
+# Edits: each succeeds only if the key is still as it was shown
+
+UNKNOWN = "The connection was lost, so the change may or may not have been applied. Reload the key."
+
+
+async def put(cluster: Cluster, body: JSONObject) -> JSONObject:
+    """Write a key, which keeps its lease.  Revision 0: the key must not exist.
+
+    `formatted_from` is the stored text, if the user has edited its formatted form.
+    """
+    name, revision, text = _key(body), revision_field(body), text_field(body, "value")
+    if "formatted_from" in body:
+        text = in_stored_layout(text, text_field(body, "formatted_from"))
+    request = etcdserverpb.PutRequest(key=name, value=key_of(text), ignore_lease=revision > 0)
+    return await _change(cluster, name, revision, etcdserverpb.RequestOp(request_put=request))
+
+
+async def remove(cluster: Cluster, body: JSONObject) -> JSONObject:
+    name, revision = _key(body), revision_field(body)
+    if not revision:
+        raise Refusal(HTTPStatus.BAD_REQUEST, "Deleting a key requires its current revision.")
+    return await _change(cluster, name, revision, delete(name))
+
+
+async def _change(cluster: Cluster, name: bytes, revision: int, change: Operation) -> JSONObject:
+    """Change a key.  Raises Refusal if it is not as it was shown."""
+    try:
+        with cluster.session.limit():
+            done = await cluster.client.txn(
+                when=[condition_on(name).mod_revision == revision],
+                then=[change],
+                otherwise=[get(name)],
+            )
+    except MaybeApplied as error:
+        raise Refusal(HTTPStatus.BAD_GATEWAY, UNKNOWN) from error
+    if done.succeeded:
+        return {"revision": done.revision}
+    found = done.results[0]
+    assert isinstance(found, Listing)
+    if found.items:
+        text = f"Another client changed this key at revision {found.items[0].mod_revision}."
+        raise Refusal(HTTPStatus.CONFLICT, text, {"conflict": facts_of(found.items[0])})
+    raise Refusal(HTTPStatus.CONFLICT, "Another client has deleted this key.", {"conflict": None})
+
+
+def _key(body: JSONObject) -> bytes:
+    name = key_of(text_field(body, "key"))
+    if not name:
+        raise Refusal(HTTPStatus.BAD_REQUEST, "A key cannot be empty.")
+    return name
+
+
+def revision_field(body: JSONObject, name: str = "revision") -> int:
+    found = body.get(name)
+    if not isinstance(found, int) or isinstance(found, bool) or not 0 <= found < 1 << 63:
+        raise Refusal(HTTPStatus.BAD_REQUEST, f"`{name}` is missing, or is not a valid revision")
+    return found

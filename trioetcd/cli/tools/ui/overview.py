@@ -1,0 +1,235 @@
+"""Monitors a cluster for the page: members, findings of `doctor`, and time series for charts.
+
+One task polls the cluster for all open pages, and rarely while no page is open.  Another checks the
+applications, whose reads wait for a quorum and must not delay the news that it is lost.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from contextlib import suppress
+from dataclasses import asdict
+from math import inf
+from typing import TYPE_CHECKING
+
+import trio
+
+from trioetcd.cli.ctl.member_http import fetch_page
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.tools.doctor import backup
+from trioetcd.cli.tools.doctor.advice import Shell
+from trioetcd.cli.tools.doctor.disk_space import quota_of
+from trioetcd.cli.tools.doctor.examination import examine
+from trioetcd.cli.tools.doctor.findings import Finding, Severity, answering_members, finding_json
+from trioetcd.cli.tools.monitor.cluster_facts import (
+    ClusterFacts,
+    MemberFacts,
+    add_hashes,
+    gather_facts,
+)
+from trioetcd.cli.tools.monitor.member_stats import MemberStats, heaviest_clients, stats_of
+from trioetcd.cli.tools.ui.applications import MAX_NAMESPACES, Report, check_applications
+from trioetcd.cli.tools.ui.protocol import JSONObject
+from trioetcd.client import Client
+from trioetcd.wire.support.tasks import background_tasks
+
+if TYPE_CHECKING:
+    from trioetcd.cli.ctl.command import Invocation
+
+# Between two polls, while a page is open and while none is.  A poll takes tens of milliseconds of a
+# member's CPU time, which other clients wait for.
+SECONDS, IDLE_SECONDS = 5.0, 30.0
+OPEN_SECONDS = 10.0  # a page counts as open for this long after its last request
+WAKE_SECONDS = 1.0  # pause after a page was opened, since the browser needs the CPU first
+CLIENTS = 10  # that the page lists
+SAMPLES = 120  # polls of ten minutes
+LINKS = 5  # of one finding about applications
+# The pause after a check of the applications is this many times as long as the check, but
+# between SECONDS and IDLE_SECONDS.
+PAUSE_FACTOR = 10
+_NOT_YET = "Queues, schedules and quotas have not been checked yet."
+_NO_LEADER = "Queues, schedules and quotas cannot be checked without a leader."
+
+
+class Monitor:
+    """Polls a cluster in `run`; `latest` returns the last result, and waits for the first."""
+
+    def __init__(self, invocation: Invocation, client: Client) -> None:
+        self._invocation = invocation
+        self._client = client
+        self._applications = Report(unchecked=[_NOT_YET])
+        self._namespaces: deque[bytes] = deque(maxlen=MAX_NAMESPACES)  # that pages have opened
+        self._has_leader = False
+        self._samples: deque[JSONObject] = deque(maxlen=SAMPLES)
+        self._event_json: JSONObject = {}
+        self._has_looked = trio.Event()
+        self._looked_at = -inf
+        self._asked_at = -OPEN_SECONDS
+        self._pause = trio.CancelScope()
+        self._has_actors: dict[str, bool] = {}  # by endpoint: whether trioetcd answers there
+
+    async def latest(self) -> JSONObject:
+        while not (found := self.cached()):
+            await self._has_looked.wait()
+        return found
+
+    def cached(self) -> JSONObject:
+        """The last result, without waiting; empty until there is a recent one."""
+        now = trio.current_time()
+        if not self._is_open:
+            self._pause.deadline = min(self._pause.deadline, now + WAKE_SECONDS)
+            if self._event_json and now - self._looked_at > SECONDS:  # an old "good" would mislead
+                self._event_json, self._has_looked = {}, trio.Event()
+        self._asked_at = now
+        if not self._event_json:
+            return {}
+        overview = _with_applications(self._event_json, self._applications)
+        return {**overview, "samples": list(self._samples), "now": now}
+
+    def include(self, namespace: bytes) -> None:
+        """Check the jobs of this namespace too, even if the search does not find it."""
+        if namespace not in self._namespaces:
+            self._namespaces.append(namespace)
+
+    @property
+    def actor_endpoints(self) -> list[str]:
+        """Endpoints of members that trioetcd runs."""
+        return [endpoint for endpoint, has_actors in self._has_actors.items() if has_actors]
+
+    async def run(self) -> None:
+        async with background_tasks(self._poll_applications):
+            await self._poll_members()
+
+    @property
+    def _is_open(self) -> bool:
+        return trio.current_time() - self._asked_at < OPEN_SECONDS
+
+    async def _poll_applications(self) -> None:
+        session, due = self._invocation.session, -inf
+        while True:
+            began = trio.current_time()
+            if not (self._is_open and self._has_leader):
+                is_leaderless = self._has_looked.is_set() and not self._has_leader
+                self._applications = Report(unchecked=[_NO_LEADER if is_leaderless else _NOT_YET])
+                due = -inf
+            elif began >= due:
+                opened = list(self._namespaces)
+                self._applications = await check_applications(session, self._client, opened)
+                now = trio.current_time()
+                due = now + min(max(SECONDS, PAUSE_FACTOR * (now - began)), IDLE_SECONDS)
+            await trio.sleep(WAKE_SECONDS)
+
+    async def _poll_members(self) -> None:
+        before: ClusterFacts | None = None
+        looked = trio.current_time()
+        while True:
+            try:
+                facts = await gather_facts(self._invocation.session)
+                # Hashes read every key, so they are requested only to explain an alarm.
+                if any(kind == "CORRUPT" for _, kind in facts.alarms):
+                    await add_hashes(self._invocation.session, facts)
+                now = trio.current_time()
+                await self._take(facts, before, now - looked)
+                before, looked = facts, now
+            except (
+                CommandFailed,
+                OSError,
+                ValueError,
+            ) as error:  # for example, a certificate file was deleted
+                what = Finding(
+                    Severity.CRITICAL, "cannot read the status of the cluster", str(error)
+                )
+                self._event_json = {
+                    "members": [],
+                    "findings": [_finding(what, Shell())],
+                    "health": "critical",
+                }
+            self._looked_at = trio.current_time()
+            self._has_looked.set()
+            with trio.CancelScope() as self._pause:
+                await trio.sleep(SECONDS if self._is_open else IDLE_SECONDS)
+
+    async def _take(self, facts: ClusterFacts, before: ClusterFacts | None, seconds: float) -> None:
+        asked = (*before.members, *before.replicas) if before else ()
+        older = {one.endpoint: one.metrics for one in asked}
+        scrapes = {at: metrics for at, metrics in older.items() if metrics is not None}
+        rows = stats_of(facts, scrapes, seconds)
+        if before is not None:
+            facts.compare_with(before)
+        found, shell = await examine(self._invocation, facts)
+        await self._check_actors(facts)
+        self._has_leader = facts.has_leader
+        by_name = {one.name or one.endpoint: one for one in facts.members}
+        self._samples.append(_sample(rows, trio.current_time()))
+        self._event_json = {
+            "members": [self._member(row, by_name.get(row.name)) for row in rows],
+            "clients": heaviest_clients(facts)[:CLIENTS],
+            "findings": [_finding(one, shell) for one in found],
+            "health": _health(facts, found),
+            "backup": backup.summary(facts),
+            "revision": max(
+                (status.header.revision for _, status in answering_members(facts)), default=0
+            ),
+        }
+
+    def _member(self, row: MemberStats, one: MemberFacts | None) -> JSONObject:
+        payload = {name: value for name, value in asdict(row).items() if value not in (None, "")}
+        if one is not None:
+            payload |= {"quota_bytes": quota_of(one), "endpoint": one.endpoint}
+            payload |= {
+                "id": f"{one.member_id:x}",
+                "actors": self._has_actors.get(one.endpoint, False),
+            }
+        return payload
+
+    async def _check_actors(self, facts: ClusterFacts) -> None:
+        """Ask each member for actors, once after it appears or returns."""
+        answering = {one.endpoint for one, _ in answering_members(facts)}
+        for endpoint in self._has_actors.keys() - answering:
+            del self._has_actors[endpoint]
+        for endpoint in answering - self._has_actors.keys():
+            with suppress(CommandFailed):
+                found = await fetch_page(self._invocation.session, endpoint, "/debug/actors")
+                self._has_actors[endpoint] = found.status == 200
+
+
+def _sample(rows: list[MemberStats], now: float) -> JSONObject:
+    """A sample for the charts: writes from one member, since all apply them, and reads from all."""
+    puts = [row.puts for row in rows if row.puts is not None]
+    reads = [row.reads for row in rows if row.reads is not None]
+    return {
+        "at": round(now, 1),
+        "puts": round(max(puts), 1) if puts else None,
+        "reads": round(sum(reads), 1) if reads else None,
+        "read_ms": {row.name: _ms(row.probe) for row in rows},
+        "fsync_ms": {row.name: _ms((row.p99 or {}).get("fsync")) for row in rows},
+    }
+
+
+def _ms(seconds: float | None) -> float | None:
+    return None if seconds is None else round(seconds * 1000, 2)
+
+
+def _finding(one: Finding, shell: Shell) -> JSONObject:
+    return {**finding_json(one), "steps": [shell.pieces(step) for step in one.fix]}
+
+
+def _with_applications(overview: JSONObject, report: Report) -> JSONObject:
+    """Add the findings about applications, behind the cluster's own of the same severity."""
+    added = [
+        {**_finding(one, Shell()), "links": links[:LINKS], "more_links": len(links[LINKS:])}
+        for one, links in report.links.items()
+        if links
+    ]
+    findings = sorted(
+        [*overview["findings"], *added], key=lambda one: -Severity[one["severity"].upper()]
+    )
+    health = "warning" if added and overview["health"] == "good" else overview["health"]
+    return {**overview, "findings": findings, "health": health, "unchecked": report.unchecked}
+
+
+def _health(facts: ClusterFacts, found: list[Finding]) -> str:
+    if not facts.has_leader:
+        return "critical"
+    worst = max((one.severity for one in found), default=Severity.ADVICE)
+    return "good" if worst is Severity.ADVICE else worst.name.lower()

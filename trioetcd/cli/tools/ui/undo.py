@@ -1,0 +1,85 @@
+"""Undo for the page: shows a plan, and makes the same plan again when it is confirmed."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from http import HTTPStatus
+
+from trioetcd.cli.ctl.revisions import revision_at
+from trioetcd.cli.errors import CommandFailed, Misused
+from trioetcd.cli.tools.ui.cluster import Cluster
+from trioetcd.cli.tools.ui.keys import excerpt, revision_field
+from trioetcd.cli.tools.ui.protocol import (
+    JSONObject,
+    Query,
+    Refusal,
+    key_of,
+    refusal_of,
+    text_field,
+    text_of,
+)
+from trioetcd.cli.tools.undo.plan import Change, Plan, Result, Selection
+from trioetcd.client import KeyValue
+
+SHOWN_KEYS = 200
+
+
+async def preview(cluster: Cluster, query: Query) -> JSONObject:
+    """The first changes that an undo would make, and the numbers of all."""
+    try:
+        revision = _past(await revision_at(cluster.session, query.text("to")))
+    except Misused as error:
+        raise Refusal(HTTPStatus.BAD_REQUEST, error.text) from error
+    keys: list[JSONObject] = []
+
+    def show(change: Change, now: KeyValue | None, old: KeyValue | None) -> None:
+        if len(keys) < SHOWN_KEYS:
+            values = {"now": now and excerpt(now.value), "then": old and excerpt(old.value)}
+            keys.append(_change_json(change) | values)
+
+    selection = _selection(query.key("prefix"), query.text("exact"), query.text("leased"))
+    with closing(Plan(cluster.session, selection, revision)) as plan:
+        await plan.compare(show)
+        return {**_numbers(plan, Result.PLANNED), "present": plan.present, "keys": keys}
+
+
+async def undo(cluster: Cluster, body: JSONObject) -> JSONObject:
+    """Write what was shown at revision `present`; returns the first keys that were left out."""
+    revision, present = (_past(revision_field(body, name)) for name in ("revision", "present"))
+    key = key_of(text_field(body, "prefix"))
+    selection = _selection(key, body.get("exact", ""), body.get("leased", ""))
+    with closing(Plan(cluster.session, selection, revision)) as plan:
+        await plan.compare(lambda *_: None, present=present)
+        stopped = ""
+        try:
+            await plan.write()
+        except CommandFailed as failure:
+            stopped = refusal_of(failure).payload["error"]
+        left_out = [change for change in plan.changes if change.why]
+        keys = [_change_json(change) for change in left_out[:SHOWN_KEYS]]
+        return {**_numbers(plan, Result.DONE), "stopped": stopped, "keys": keys}
+
+
+def _selection(key: bytes, exact: object, leased: object) -> Selection:
+    """Raises Refusal."""
+    if any(switch not in (True, "true", False, "false", "") for switch in (exact, leased)):
+        raise Refusal(HTTPStatus.BAD_REQUEST, "`exact` and `leased` must be true or false")
+    selection = Selection(key, exact in (True, "true"), leased in (True, "true"))
+    if selection.is_exact and not key:
+        raise Refusal(HTTPStatus.BAD_REQUEST, "A key cannot be empty.")
+    return selection
+
+
+def _past(revision: int) -> int:
+    if not revision:
+        raise Refusal(HTTPStatus.BAD_REQUEST, "The first revision is 1.")
+    return revision
+
+
+def _numbers(plan: Plan, result: Result) -> JSONObject:
+    left_out = sum(bool(change.why) for change in plan.changes)
+    return {"revision": plan.revision, "actions": plan.count(result), "left_out": left_out}
+
+
+def _change_json(change: Change) -> JSONObject:
+    return {"key": text_of(change.key), "action": change.action, "why": change.why}

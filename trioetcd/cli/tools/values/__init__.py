@@ -1,0 +1,1 @@
+"""Shows and compares values, including the objects of Kubernetes."""
