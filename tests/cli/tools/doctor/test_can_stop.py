@@ -12,12 +12,8 @@ from trioetcd.cli.ctl.session import TIMED_OUT
 from trioetcd.cli.tools.doctor.availability import absent_members
 from trioetcd.cli.tools.doctor.can_stop import decide
 from trioetcd.cli.tools.doctor.stuck_members import timeouts
-from trioetcd.cli.tools.monitor.cluster_facts import (
-    HIDDEN_BY_PROXY,
-    OTHER_MEMBER,
-    ClusterFacts,
-    MemberFacts,
-)
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.tools.monitor.member_endpoints import HIDDEN_BY_PROXY, OTHER_MEMBER
 from trioetcd.wire.errors import OtherHistory
 from trioetcd.wire.pb import etcdserverpb
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts, add_hashes
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.tools.monitor.gathering import add_hashes
 from trioetcd.wire.pb import etcdserverpb as pb
 
 LATEST, EARLIER = 877, 788  # compactions; nothing was written after the latest

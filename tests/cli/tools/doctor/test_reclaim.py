@@ -21,7 +21,7 @@ from trioetcd.cli.ctl.flags import GLOBAL
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.pflag import parse_flags
 from trioetcd.cli.tools.doctor import contents as prefixes
-from trioetcd.cli.tools.monitor import cluster_facts
+from trioetcd.cli.tools.monitor import member_endpoints
 from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.errors import NoSpace
 from trioetcd.wire.net.memory_network import MemoryNetwork
@@ -149,7 +149,7 @@ async def test_only_a_member_that_takes_writes_keeps_its_alarm(fate, autojump_cl
             async def reason(session: Session, endpoint: str) -> str:
                 return "no route to host" if "member2" in endpoint else ""
 
-            monkeypatch.setattr(cluster_facts, "unreachable_reason", reason)
+            monkeypatch.setattr(member_endpoints, "unreachable_reason", reason)
         await trio.sleep(65)
         here = Terminal(network)
         done = await here.run(*there, "reclaim")

@@ -12,12 +12,8 @@ from trioetcd.cli.tools.doctor import backup
 from trioetcd.cli.tools.doctor.findings import Severity
 from trioetcd.cli.tools.doctor.migrate import obstacles, outcome
 from trioetcd.cli.tools.doctor.mixed_cluster import runs_only_trioetcd
-from trioetcd.cli.tools.monitor.cluster_facts import (
-    HIDDEN_BY_PROXY,
-    ClusterFacts,
-    MemberFacts,
-    of_other_histories,
-)
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts, of_other_histories
+from trioetcd.cli.tools.monitor.member_endpoints import HIDDEN_BY_PROXY
 from trioetcd.cli.tools.monitor.member_stats import stats_of
 
 BACKUP = GOOD + 'trioetcd_backup_info{destination="d",key=""} 1\n'

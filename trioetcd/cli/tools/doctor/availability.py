@@ -20,13 +20,9 @@ from trioetcd.cli.tools.doctor.findings import (
     name_of,
 )
 from trioetcd.cli.tools.doctor.mixed_cluster import runs_only_trioetcd
-from trioetcd.cli.tools.monitor.cluster_facts import (
-    HIDDEN_BY_PROXY,
-    NO_LOGIN,
-    OTHER_MEMBER,
-    ClusterFacts,
-    MemberFacts,
-)
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.tools.monitor.gathering import NO_LOGIN
+from trioetcd.cli.tools.monitor.member_endpoints import HIDDEN_BY_PROXY, OTHER_MEMBER
 from trioetcd.wire.errors import (
     AuthFailed,
     InvalidAuthToken,

@@ -25,12 +25,8 @@ from itertools import combinations, permutations
 from trioetcd.cli.tools.doctor.availability import is_login_error
 from trioetcd.cli.tools.doctor.disk_space import is_aside, is_unmeasured
 from trioetcd.cli.tools.doctor.findings import answering_members, name_of
-from trioetcd.cli.tools.monitor.cluster_facts import (
-    OTHER_MEMBER,
-    ClusterFacts,
-    MemberFacts,
-    Program,
-)
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts, Program
+from trioetcd.cli.tools.monitor.member_endpoints import OTHER_MEMBER
 from trioetcd.wire.errors import AuthFailed, OtherHistory
 
 

@@ -23,12 +23,8 @@ from trioetcd.cli.tools.doctor.mixed_cluster import releases
 from trioetcd.cli.tools.doctor.performance import WATCH_SECONDS, needs_second_look
 from trioetcd.cli.tools.doctor.replicas import lag_of
 from trioetcd.cli.tools.doctor.stop_check import check_stop
-from trioetcd.cli.tools.monitor.cluster_facts import (
-    ClusterFacts,
-    gather_facts,
-    look_again,
-    wait_for_disks,
-)
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts
+from trioetcd.cli.tools.monitor.gathering import gather_facts, look_again, wait_for_disks
 from trioetcd.wire.errors import AuthFailed, EtcdError, OtherHistory
 from trioetcd.wire.pb import etcdserverpb
 

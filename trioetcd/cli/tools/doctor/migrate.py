@@ -27,12 +27,8 @@ from trioetcd.cli.tools.doctor.findings import (
     format_mib,
     name_of,
 )
-from trioetcd.cli.tools.monitor.cluster_facts import (
-    ClusterFacts,
-    MemberFacts,
-    Program,
-    gather_facts,
-)
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts, Program
+from trioetcd.cli.tools.monitor.gathering import gather_facts
 from trioetcd.server.config.certificate_check import warn_of_certificates
 from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import ConfigError, HelpAsked, UsageError, VersionAsked

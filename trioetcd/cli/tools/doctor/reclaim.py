@@ -37,7 +37,8 @@ from trioetcd.cli.tools.doctor.disk_space import (
 )
 from trioetcd.cli.tools.doctor.findings import format_mib, name_of
 from trioetcd.cli.tools.doctor.prefix_tree import KUBERNETES
-from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts, gather_facts
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.tools.monitor.gathering import gather_facts
 from trioetcd.server.storage.disk_policy import RESUME_BYTES
 from trioetcd.wire.errors import Compacted, EtcdError, Status
 from trioetcd.wire.pb import etcdserverpb

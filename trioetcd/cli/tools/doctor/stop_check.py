@@ -13,12 +13,8 @@ from trioetcd.cli.tools.doctor.advice import shell_for
 from trioetcd.cli.tools.doctor.can_stop import Verdict, decide, electors
 from trioetcd.cli.tools.doctor.findings import name_of
 from trioetcd.cli.tools.doctor.voter_links import add_links
-from trioetcd.cli.tools.monitor.cluster_facts import (
-    ClusterFacts,
-    MemberFacts,
-    gather_facts,
-    wait_for_disks,
-)
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.tools.monitor.gathering import gather_facts, wait_for_disks
 
 # Releases up to 0.10.0 close a silent link after 5 s and two election timeouts.  They do not report
 # that timeout, so this allows for five times its default.

@@ -14,7 +14,8 @@ from trioetcd.cli.ctl.prometheus import Samples
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import Table, binary_size, one_line
 from trioetcd.cli.pflag import Flag
-from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, gather_facts
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts
+from trioetcd.cli.tools.monitor.gathering import gather_facts
 from trioetcd.cli.tools.monitor.member_stats import MemberStats, heaviest_clients, stats_of
 
 ROWS = ("fsync", "commit", "rtt")

@@ -21,12 +21,8 @@ from trioetcd.cli.tools.doctor.advice import Shell
 from trioetcd.cli.tools.doctor.disk_space import quota_of
 from trioetcd.cli.tools.doctor.examination import examine
 from trioetcd.cli.tools.doctor.findings import Finding, Severity, answering_members, finding_json
-from trioetcd.cli.tools.monitor.cluster_facts import (
-    ClusterFacts,
-    MemberFacts,
-    add_hashes,
-    gather_facts,
-)
+from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.tools.monitor.gathering import add_hashes, gather_facts
 from trioetcd.cli.tools.monitor.member_stats import MemberStats, heaviest_clients, stats_of
 from trioetcd.cli.tools.ui.applications import MAX_NAMESPACES, Report, check_applications
 from trioetcd.cli.tools.ui.protocol import JSONObject

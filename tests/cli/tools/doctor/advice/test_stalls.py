@@ -153,7 +153,7 @@ async def test_the_stalls_of_doctors_own_hashes_are_no_finding(monkeypatch, auto
         for _ in range(SUSPICIOUS_STALLS):  # releases before 0.10.0 count these as reads
             timing.long_steps().ended("reads", trio.current_time() - 1)
 
-    monkeypatch.setattr("trioetcd.cli.tools.monitor.cluster_facts.add_hashes", hash_slowly)
+    monkeypatch.setattr("trioetcd.cli.tools.monitor.gathering.add_hashes", hash_slowly)
     async with open_terminal() as terminal:
         for _ in range(2):
             assert "nothing is wrong" in (await terminal.run("doctor")).out
