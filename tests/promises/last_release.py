@@ -14,6 +14,7 @@ from pathlib import Path
 
 from tests.architecture.source import ROOT
 from tests.promises.history import LAST_RELEASE, unpack
+from tests.promises.moved_modules import MOVED
 
 # The tests of what is public, by subject.
 SUBJECTS = {
@@ -72,7 +73,7 @@ def prepare(clone: Path) -> list[str]:
     for module in MODULES_OF_TODAY:
         path = f"{module.replace('.', '/')}.py"
         shutil.copy(ROOT / path, clone / path)
-    _replace(clone, RENAMED | STEADIED)
+    _replace(clone, MOVED | RENAMED | STEADIED)
     left_out = [f"--deselect={test}" if "::" in test else f"--ignore={test}" for test in EXPLAINED]
     excused = [f"--may-skip={test}" for test in MAY_SKIP]
     return [*(f"-p{plugin}" for plugin in PLUGINS), *left_out, *excused]
