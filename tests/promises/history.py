@@ -13,21 +13,25 @@ from tests.prerequisites import missing
 
 ROOT = Path(__file__).resolve().parents[2]
 
-# 0.1.0 to 0.11.0
-RELEASES = (
-    "61845ce",
-    "b1729a42",
-    "5515ef75",
-    "dc8c2036",
-    "a2ae131c",
-    "868cae57",
-    "0629bc0c",
-    "d3fb55cd",
-    "0ae74e2e",
-    "d318782b",
-    "4502566f",
-)
+COMMITS = {
+    "0.1.0": "61845ce",
+    "0.1.0-second": "b1729a42",
+    "0.3.0": "5515ef75",
+    "0.4.0": "dc8c2036",
+    "0.5.0": "a2ae131c",
+    "0.6.0": "868cae57",
+    "0.7.0": "0629bc0c",
+    "0.8.0": "d3fb55cd",
+    "0.9.0": "0ae74e2e",
+    "0.10.0": "d318782b",
+    "0.11.0": "4502566f",
+}
+RELEASES = tuple(COMMITS.values())
 LAST_RELEASE = RELEASES[-1]
+
+
+def minor_of(version: str) -> int:
+    return int(version.split(".")[1])
 
 
 def unpack(commit: str, folder: Path, *paths: str) -> None:
