@@ -1,4 +1,4 @@
-"""Programs of earlier releases and of this one meet at the same barriers."""
+"""Programs of the last release and of this one meet at the same barriers."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import pytest
 
 from tests.interop.processes import ROOT
 from tests.polling import wait_until
+from tests.promises.history import LAST_RELEASE
 from trioetcd import blocking
 
 pytestmark = pytest.mark.realtime
@@ -48,10 +49,10 @@ def wait_for_keys(client, prefix: str, count: int) -> None:
     )
 
 
-def test_three_releases_arrive_and_finish_in_any_order(sources, etcd):
+def test_both_releases_arrive_and_finish_in_any_order(sources, etcd):
     with ExitStack() as stack:
         client = stack.enter_context(blocking.open_client(etcd.url))
-        releases = sources["dc8c2036"], sources["a2ae131c"], ROOT
+        releases = sources[LAST_RELEASE], ROOT, ROOT
         programs = [stack.enter_context(participant(one, etcd.url)) for one in releases]
         orders = product(permutations(range(3)), [(0, 1, 2), (2, 1, 0)])
         for name, (arrivals, departures) in enumerate(orders):

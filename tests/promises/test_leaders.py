@@ -1,4 +1,4 @@
-"""Leaders of release 0.10.0 and the jobs of `run_as_leader` share an election."""
+"""Leaders of the last release and the jobs of `run_as_leader` share an election."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from queue import SimpleQueue
 import pytest
 
 from tests.polling import wait_until
+from tests.promises.history import LAST_RELEASE
 
-V0100 = "d318782b"
 SECONDS = 60
 CANDIDATE = """
-import sys, trioetcd
+import os, sys, trioetcd
 
+assert trioetcd.__file__.startswith(os.getcwd())
 with trioetcd.blocking.open_client(sys.argv[1]) as client:
-    assert not hasattr(client, "run_as_leader")
     for term in client.terms("chief", "old"):
         with term as leader:
             print(leader.token, flush=True)
@@ -38,7 +38,8 @@ def test_old_and_new_leaders_take_turns(sources, etcd):
         return [kv.text for kv in client.get_prefix("chief/", order_by="create")]
 
     command, pipe = [sys.executable, "-c", CANDIDATE, etcd.url], subprocess.PIPE
-    with subprocess.Popen(command, cwd=sources[V0100], stdin=pipe, stdout=pipe, text=True) as old:
+    source = sources[LAST_RELEASE]
+    with subprocess.Popen(command, cwd=source, stdin=pipe, stdout=pipe, text=True) as old:
         try:
             tokens.append(int(old.stdout.readline()))
             job = client.run_as_leader("chief", lead, value="new")
