@@ -157,6 +157,30 @@ def test_any_files_can_be_checked(certs, tmp_path):
     assert "root.pem: root: for clients, until " in refused.out
 
 
+@pytest.mark.parametrize(
+    ("subject", "extensions"),
+    [
+        ("/O=curl", ["extendedKeyUsage=clientAuth"]),
+        ("/C=DE/O=system:masters/OU=a/OU=b/CN=root", ["extendedKeyUsage=serverAuth"]),
+        ("/CN=a", ["subjectAltName=DNS:a,IP:::1,URI:spiffe://a/b,email:a@b"]),
+        ("/", ["subjectAltName=critical,DNS:a"]),
+    ],
+)
+def test_a_renewal_keeps_the_subject_the_names_and_the_uses(certs, subject, extensions):
+    folder = certs.folder
+    openssl(
+        *("req", "-x509", "-CA", folder / "ca.pem", "-CAkey", folder / "ca-key.pem", "-noenc"),
+        *("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-subj", subject),
+        *(word for one in ["basicConstraints=CA:FALSE", *extensions] for word in ("-addext", one)),
+        *("-keyout", folder / "own-key.pem", "-out", folder / "own.pem"),
+    )
+    show = ("x509", "-in", folder / "own.pem", "-noout", "-subject", "-serial", "-ext")
+    before = openssl(*show, "subjectAltName,extendedKeyUsage").splitlines()
+    assert certs("renew", "own").status == 0
+    after = openssl(*show, "subjectAltName,extendedKeyUsage").splitlines()
+    assert [line[:7] for line in set(before) ^ set(after)] == ["serial="] * 2
+
+
 def test_several_are_renewed_at_once_or_none_of_them(certs):
     files = [certs.folder / "root.pem", certs.folder / "infra0.pem"]
     before = [path.read_bytes() for path in files]

@@ -33,6 +33,7 @@ _LABEL = r"[A-Za-z0-9_](?:[A-Za-z0-9_-]*[A-Za-z0-9_])?"
 # A host name, or a wildcard for a domain.
 _NAME = re.compile(rf"(?:\*\.)?{_LABEL}(?:\.{_LABEL})*\.?")
 _SERVER, _CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
+_KEPT_EXTENSIONS = (x509.SubjectAlternativeName, x509.ExtendedKeyUsage)  # by a renewal
 
 
 class UnusableCertificate(Exception):
@@ -74,7 +75,7 @@ def new_key(algorithm: str) -> Key:
 
 def authority(name: str, algorithm: str, days: int, now: datetime.datetime) -> KeyPair:
     key = new_key(algorithm)
-    builder = _builder(name, _named(name), key, days, now)
+    builder = _builder(_named(name), _named(name), key, days, now)
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
     builder = builder.add_extension(_key_usage(is_ca=True), critical=True)
     return KeyPair(builder.sign(key, hashes.SHA256()).public_bytes(PEM), _key_pem(key))
@@ -95,41 +96,61 @@ def issue(
     Raises:
         UnusableCertificate: the CA's files or a host are unusable.
     """
-    issuer, issuer_key = _load(ca)
-    builder = _builder(name, _subject_of(issuer), key, days, now)
-    builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), True)
-    builder = builder.add_extension(_key_usage(is_ca=False), critical=True)
-    usages = [_SERVER, _CLIENT] if server else [_CLIENT]
-    builder = builder.add_extension(x509.ExtendedKeyUsage(usages), critical=False)
-    builder = builder.add_extension(
-        x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key()), False
-    )
+    extensions: list[x509.ExtensionType] = [
+        x509.ExtendedKeyUsage([_SERVER, _CLIENT] if server else [_CLIENT])
+    ]
     if hosts:
-        names = x509.SubjectAlternativeName([_host(host) for host in hosts])
-        builder = builder.add_extension(names, critical=False)
-    certificate = builder.sign(issuer_key, hashes.SHA256())
-    return KeyPair(certificate.public_bytes(PEM), _key_pem(key))
+        extensions.append(x509.SubjectAlternativeName([_host(host) for host in hosts]))
+    return _signed(ca, _named(name), extensions, key, days, now)
 
 
 def renewed(
     ca: KeyPair, old: KeyPair, *, new_key_too: bool, days: int, now: datetime.datetime
 ) -> KeyPair:
-    """Issue a certificate again with the same name, hosts and uses, valid from now on.
+    """Issue a certificate again with the same subject, hosts and uses, valid from now on.
 
     Raises:
         UnusableCertificate: see `issue`; or the certificate is a CA's.
     """
-    shown = inspect(old.certificate)
-    if shown.is_ca:
+    if inspect(old.certificate).is_ca:
         raise UnusableCertificate(
             "a CA cannot be renewed: create a new CA, and let the members trust both CAs until "
             "all certificates are replaced"
         )
-    _, key = _load(old)
+    certificate, key = _load(old)
     if new_key_too:
         key = new_key("rsa" if isinstance(key, rsa.RSAPrivateKey) else "ecdsa")
-    server = "server" in shown.usages
-    return issue(ca, shown.subject, shown.hosts, server=server, key=key, days=days, now=now)
+    try:
+        parsed = x509.load_der_x509_certificate(certificate.der)
+        subject, extensions = parsed.subject, [one.value for one in parsed.extensions]
+    except (ValueError, x509.InvalidVersion, x509.UnsupportedGeneralNameType) as error:
+        raise UnusableCertificate(f"cannot copy the certificate's names: {error}") from error
+    kept = [one for one in extensions if isinstance(one, _KEPT_EXTENSIONS)]
+    return _signed(ca, subject, kept, key, days, now)
+
+
+def _signed(
+    ca: KeyPair,
+    subject: x509.Name,
+    extensions: Sequence[x509.ExtensionType],
+    key: Key,
+    days: int,
+    now: datetime.datetime,
+) -> KeyPair:
+    """A certificate that is no CA's.  Raises UnusableCertificate."""
+    issuer, issuer_key = _load(ca)
+    builder = _builder(subject, _subject_of(issuer), key, days, now)
+    builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), True)
+    builder = builder.add_extension(_key_usage(is_ca=False), critical=True)
+    builder = builder.add_extension(
+        x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key()), False
+    )
+    for extension in extensions:
+        # Without a subject, the alternative names must be critical (RFC 5280 §4.2.1.6).
+        is_only_name = isinstance(extension, x509.SubjectAlternativeName) and not subject
+        builder = builder.add_extension(extension, critical=is_only_name)
+    certificate = builder.sign(issuer_key, hashes.SHA256())
+    return KeyPair(certificate.public_bytes(PEM), _key_pem(key))
 
 
 def inspect(pem: bytes) -> CertificateSummary:
@@ -157,7 +178,7 @@ def is_issued_by(pem: bytes, ca: bytes) -> bool:
 
 
 def _builder(
-    subject: str, issuer: x509.Name, key: Key, days: int, now: datetime.datetime
+    subject: x509.Name, issuer: x509.Name, key: Key, days: int, now: datetime.datetime
 ) -> x509.CertificateBuilder:
     """Raises UnusableCertificate: `days` is too large."""
     try:
@@ -166,7 +187,7 @@ def _builder(
         raise UnusableCertificate(str(error)) from error
     return (
         x509.CertificateBuilder()
-        .subject_name(_named(subject))
+        .subject_name(subject)
         .issuer_name(issuer)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
