@@ -24,24 +24,30 @@ BACKUP = (UNITS / "trioetcd-backup.service").read_text()
 @pytest.mark.parametrize(
     ("kept", "deleted"),
     [
-        (["1.db", "2.db", "3.db", "13.db", "0.db.part", "99.txt"], ["16.db", "1.db.part"]),
-        (["20 cut.db", "21 cut.db", "30.db", "31 by hand.db", "32.db"], ["33 by hand.db"]),
+        (["1", "2", "3", "13", "0.part", "99 own.txt"], ["16", "1.part"]),
+        (["20 cut", "21 cut", "30", "31", "32"], ["33"]),
+        (["1 own.db", "2 own.db", "30", "31", "32", "40 own.db", "40 own.db.part"], ["33"]),
     ],
 )
 def test_pruning_precedes_the_save_and_keeps_three_good_snapshots(tmp_path, kept, deleted):
-    """Each name begins with the file's age in days."""
+    """Each file is described by its age in days.  The unit has named all but the operator's own."""
     with running("trioetcd", tmp_path / "member") as server:
         snapshot = save(server, tmp_path / "snapshot").read_bytes()
     (backups := tmp_path / "backups").mkdir()
-    for name in kept + deleted:
-        (backups / name).write_bytes(snapshot[:5000] if "cut" in name else snapshot)
-        saved_at = time.time() - 86400 * int(re.match(r"\d+", name)[0])
-        os.utime(backups / name, (saved_at, saved_at))
+    [pattern] = re.findall(r"\$\(date \+(\S+)\)", BACKUP.replace("%%", "%"))
+    files = {}
+    for one in kept + deleted:
+        saved_at = time.time() - 86400 * int(re.match(r"\d+", one)[0])
+        date = time.strftime(pattern, time.gmtime(saved_at))
+        name = f"{date}-{one}" if "own" in one else f"{date}.db{'.part' * ('part' in one)}"
+        path = files[one] = backups / name
+        path.write_bytes(snapshot[:5000] if "cut" in one else snapshot)
+        os.utime(path, (saved_at, saved_at))
     unit = BACKUP.replace("\\\n", " ").replace("/var/backups/etcd", str(backups))
     unit = unit.replace("/opt/trioetcd/bin", str(Path(sys.executable).parent))
     for command in re.findall(r"^ExecStartPre=-(.*)", unit, re.MULTILINE):
         subprocess.run(shlex.split(command), env=clean_environment(), check=True)
-    assert sorted(path.name for path in backups.iterdir()) == sorted(kept)
+    assert [one for one, path in files.items() if path.exists()] == kept
 
 
 def test_the_backup_has_the_sandbox_of_the_member():
