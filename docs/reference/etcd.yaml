@@ -123,7 +123,7 @@ client-transport-security:
   #key-file: ''  # Path to the key of --cert-file.
   #client-cert-file: ''  # Certificate the server uses as a client of itself.
   #client-key-file: ''  # Key of --client-cert-file.
-  #client-cert-auth: false  # Require client certificates.
+  #client-cert-auth: false  # Require client certificates from --trusted-ca-file.
   #trusted-ca-file: ''  # Path to the CA of client certificates.
   #auto-tls: false  # Make a self-signed certificate for clients.
   #allowed-cn: ''  # Allowed common names of client certificates (trioetcd only).

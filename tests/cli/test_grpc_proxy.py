@@ -19,6 +19,8 @@ from trioetcd.cli.proxies.grpc_proxy_flags import FLAGS
         ("--experimental-serializable-ordering", "--experimental-serializable-ordering is not"),
         ("--experimental-leasing-prefix=a", "--experimental-leasing-prefix is not"),
         ("--experimental-enable-grpc-logging", "--experimental-enable-grpc-logging is not"),
+        ("--auto-tls --client-crl-file=a", "needs --trusted-ca-file"),
+        ("--auto-tls --trusted-ca-file=a", "must both be present"),
         ("--resolver-prefix=a", "invalid resolver-ttl 0"),
         ("--resolver-ttl=5", "invalid resolver-prefix"),
         ("--resolver-prefix=a --resolver-ttl=5 --advertise-client-url=", "invalid advertise-"),

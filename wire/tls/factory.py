@@ -64,6 +64,11 @@ class ServerTLS:
             from trioetcd.wire.tls.endpoint import Endpoint
 
         check_versions(settings)
+        if settings.client_cert_auth and not settings.trusted_ca_file:
+            raise TLSError(
+                "`client_cert_auth` needs `trusted_ca_file`, the CA whose certificates it should "
+                "accept"
+            )
         self.settings = settings
         warn = (deprecations or DeprecationLog(log)).warn
         self._endpoint = Endpoint(settings, log, warn, is_server=True)

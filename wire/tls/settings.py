@@ -35,7 +35,8 @@ class TLSSettings:
     # trust the system's CAs.
     trusted_ca_file: FileName = NO_FILE
     crl_file: FileName = NO_FILE  # A file with certificate revocation lists.
-    client_cert_auth: bool = False  # Require a certificate from every client of the port.
+    # Require a certificate from every client of the port.  This needs `trusted_ca_file`.
+    client_cert_auth: bool = False
     # If this is not empty, a client's certificate must have one of these common names.
     allowed_cn: Texts = NO_TEXTS
     # If this is not empty, a client's certificate must be valid for one of these hosts.

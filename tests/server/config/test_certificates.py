@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.server.config.loading import configured
+from trioetcd.server.config.server import load
 from trioetcd.server.config.sources import ConfigError
 
 HTTPS = ["--listen-client-urls=https://127.0.0.1:1", "--advertise-client-urls=https://h:1"]
@@ -12,6 +13,7 @@ HTTPS_PEERS = ["--listen-peer-urls=https://127.0.0.1:2"]
 HTTPS_METRICS = ["--listen-metrics-urls=https://127.0.0.1:3"]
 PAIR = ["--cert-file=c.pem", "--key-file=k.pem"]
 PEER_PAIR = ["--peer-cert-file=c.pem", "--peer-key-file=k.pem"]
+CA, PEER_CA = "--trusted-ca-file=ca.pem", "--peer-trusted-ca-file=ca.pem"
 
 
 @pytest.mark.parametrize(
@@ -108,13 +110,7 @@ def test_invalid_settings_get_etcds_message(arguments: list[str], words: str):
             {"peer_url": "http://localhost:2380"},
         ),
         (
-            ["--client-cert-auth"],
-            "scheme is HTTP while --client-cert-auth is enabled; "
-            "ignoring client cert auth for this URL",
-            {"client_url": "http://localhost:2379"},
-        ),
-        (
-            ["--peer-client-cert-auth"],
+            ["--peer-client-cert-auth", PEER_CA],
             "scheme is HTTP while --peer-client-cert-auth is enabled; "
             "ignoring client cert auth for this URL",
             {"peer_url": "http://localhost:2380"},
@@ -141,3 +137,85 @@ def test_certificates_that_no_url_needs_are_not_read():
 
 def test_peer_certificates_are_kept_for_outgoing_connections():
     assert configured(*PEER_PAIR).listen.peer_tls.cert_file == "c.pem"
+
+
+def clients_at(urls: str) -> list[str]:
+    return [f"--listen-client-urls={urls}", "--advertise-client-urls=https://h:1", *PAIR]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "remedy"),
+    [
+        (["--client-cert-auth"], "use https in --listen-client-urls"),
+        (["--client-cert-auth", *PAIR, CA, *HTTPS_METRICS], "use https in --listen-client-urls"),
+        (["--client-cert-auth", *clients_at("unix://a:1"), CA], "use https"),
+        (["--client-cert-auth", *HTTPS, *PAIR, PEER_CA], "as --trusted-ca-file"),
+        (["--client-cert-auth", *HTTPS, "--auto-tls"], "as --trusted-ca-file"),
+        (["--peer-client-cert-auth", CA], "as --peer-trusted-ca-file"),
+        (["--peer-client-cert-auth", *HTTPS_PEERS, "--peer-auto-tls"], "as --peer-trusted-ca-file"),
+        (["--ca-file=ca.pem", CA], "use https"),
+        (["--ca-file=ca.pem", *HTTPS, *PAIR], "as --trusted-ca-file"),
+        (["--peer-ca-file=ca.pem", *HTTPS_PEERS, *PEER_PAIR], "as --peer-trusted-ca-file"),
+    ],
+)
+def test_a_demand_for_certificates_that_keeps_no_caller_out_is_refused(arguments, remedy):
+    with pytest.raises(ConfigError, match=remedy):
+        configured(*arguments)
+
+
+@pytest.mark.parametrize("demand", ["--client-cert-auth", "--ca-file=ca.pem"])
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        clients_at("https://0.0.0.0:1,http://0.0.0.0:1"),
+        clients_at("unixs://a:1"),
+        [*HTTPS, "--auto-tls"],
+        ["--listen-client-http-urls=https://127.0.0.1:1", *PAIR],
+    ],
+)
+def test_one_url_with_tls_is_enough_for_a_demand_for_certificates(arguments, demand):
+    assert configured(*arguments, demand, CA).listen.client_tls.requires_client_certificate
+
+
+def test_a_plain_url_next_to_one_that_requires_certificates_gets_a_warning():
+    config = configured(*clients_at("https://0.0.0.0:1,http://[::1]:1"), "--client-cert-auth", CA)
+    [remark] = [one for one in config.remarks if "ignoring client cert auth" in one.message]
+    assert remark.fields == {"client_url": "http://[::1]:1"}
+
+
+@pytest.mark.parametrize(
+    ("top", "inner", "flags", "variables"),
+    [
+        ("", "client-cert-auth: true", [], {}),
+        ("", "ca-file: ca.pem", [], {}),
+        ("client-cert-auth: true", "", [], {}),
+        ("ca-file: ca.pem", "", [], {}),
+        ("", "", ["--client-cert-auth", CA], {}),
+        ("", "", [], {"ETCD_CLIENT_CERT_AUTH": "true"}),
+    ],
+)
+def test_a_demand_for_certificates_counts_wherever_it_is_next_to_a_file(
+    top, inner, flags, variables
+):
+    def with_file(more: str):
+        text = f"""
+            listen-client-urls: https://127.0.0.1:1
+            {top}
+            client-transport-security:
+              auto-tls: true
+              {inner}
+              {more}
+        """
+        return load(["--config-file=file", *flags], variables, lambda path: text)
+
+    with pytest.raises(ConfigError, match="trusted-ca-file under client-transport-security"):
+        with_file("")
+    assert with_file("trusted-ca-file: ca.pem").listen.client_tls.requires_client_certificate
+
+
+def test_empty_and_false_settings_demand_no_certificates():
+    text = "client-cert-auth: false\nclient-transport-security: {ca-file: , client-cert-auth: no}"
+    variables = {"ETCD_PEER_CLIENT_CERT_AUTH": "false", "ETCD_CA_FILE": ""}
+    for flags in (["--config-file=file"], ["--client-cert-auth=false"]):
+        config = load(flags, variables, lambda path: text)
+        assert not config.listen.client_tls.requires_client_certificate

@@ -41,6 +41,8 @@ NEEDS = {
     "repl": JOIN,
     "peer-cert-file": PEER_TLS,
     "peer-key-file": PEER_TLS,
+    "client-cert-auth": {"trusted-ca-file": "ca"},
+    "peer-client-cert-auth": {"peer-trusted-ca-file": "ca"},
     "peer-certs-dir": {
         "peer-certs-dir": "certs",
         "listen-peer-urls": "https://127.0.0.1:1",

@@ -58,7 +58,7 @@ def test_zero_concurrent_streams_means_no_limit():
     ],
 )
 def test_gos_forms_of_flags_mean_the_same(arguments: list[str]):
-    config = configured(*arguments)
+    config = configured(*arguments, "--peer-trusted-ca-file=ca.pem")
     assert config.node.name == "x"
     assert config.node.data_dir == Path("x.etcd")
     assert config.listen.peer_tls.client_cert_auth

@@ -87,6 +87,11 @@ def _check_resolver(parsed: Parsed) -> None:
 
 
 def _check_tls(parsed: Parsed) -> None:
+    if parsed.text("client-crl-file") and not parsed.text("trusted-ca-file"):
+        raise CommandFailed(
+            "--client-crl-file needs --trusted-ca-file, without which the proxy asks no client "
+            "for a certificate"
+        )
     if parsed.is_on("auto-tls") and not parsed.number("self-signed-cert-validity"):
         raise CommandFailed("--self-signed-cert-validity must be greater than 0")
     for name in ("tls-min-version", "tls-max-version"):

@@ -290,6 +290,10 @@ def _address(url: str) -> Address:
 
 TLS_VERSIONS = ("TLS1.2", "TLS1.3")
 KINDS = (("", "client"), ("peer-", "peer"))  # prefixes of `--…cert-file` and `--listen-…-urls`
+# Flags that ask for the certificates of callers, and their prefixes.  `ca-file` did so in etcd 3.3.
+REQUIRE_CERTIFICATES = {
+    f"{prefix}{name}": prefix for prefix, _ in KINDS for name in ("client-cert-auth", "ca-file")
+}
 
 
 def check_tls(given: Given) -> None:
@@ -302,6 +306,35 @@ def check_tls(given: Given) -> None:
     _check_allowed(given)
     _check_certificates(given)
     _check_pairs(given)
+    for flag, prefix in REQUIRE_CERTIFICATES.items():
+        if given.get(flag) or flag in given.misplaced:
+            _check_enforced(given, flag, prefix)
+
+
+def _check_enforced(given: Given, flag: str, prefix: str) -> None:
+    """Refuse a demand for certificates that would keep no caller out.  etcd starts with it.
+
+    Peer URLs may be plain, because a cluster that moves to TLS gets its certificates first.
+    """
+    if not (prefix or _secure(given, "listen-client-urls", "listen-client-http-urls")):
+        raise ConfigError(
+            f"--{flag} protects only https URLs, and this member has none for clients: use https "
+            "in --listen-client-urls, with --cert-file, --key-file and --trusted-ca-file, or "
+            f"remove --{flag} to serve clients without certificates"
+        )
+    if not given.get(f"{prefix}trusted-ca-file"):
+        setting = f"--{prefix}trusted-ca-file"
+        if given.from_file:
+            section = f"{prefix or 'client-'}transport-security"
+            setting = f"trusted-ca-file under {section} in the configuration file"
+        if flag.endswith("ca-file"):
+            raise ConfigError(
+                f"--{flag} is a flag of etcd 3.3, and requires no certificates here: give that "
+                f"file as {setting}"
+            )
+        raise ConfigError(
+            f"--{flag} needs the CA whose certificates it should accept: give that as {setting}"
+        )
 
 
 def _check_allowed(given: Given) -> None:

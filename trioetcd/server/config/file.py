@@ -47,6 +47,7 @@ _CLIENT_TLS = {
     "client-key-file": "client-key-file",
     "client-cert-auth": "client-cert-auth",
     "trusted-ca-file": "trusted-ca-file",
+    "ca-file": "ca-file",
     "auto-tls": "auto-tls",
     "allowed-cn": "client-cert-allowed-cn",
     "allowed-hostname": "client-cert-allowed-hostname",
@@ -58,6 +59,7 @@ _PEER_TLS = {
     "client-key-file": "peer-client-key-file",
     "client-cert-auth": "peer-client-cert-auth",
     "trusted-ca-file": "peer-trusted-ca-file",
+    "ca-file": "peer-ca-file",
     "auto-tls": "peer-auto-tls",
     "allowed-cn": "peer-cert-allowed-cn",
     "allowed-hostname": "peer-cert-allowed-hostname",
@@ -139,7 +141,8 @@ def read_file(contents: str | bytes, path: str) -> Given:
         {"path": path},
         is_warning=False,
     )
-    return Given(values, [remark, *remarks], names, from_file=True)
+    misplaced = {key for key in _IN_SECTIONS if top.get(key)}
+    return Given(values, [remark, *remarks], names, from_file=True, misplaced=misplaced)
 
 
 def _inner_sections(section: tuple[str, ...]) -> set[str]:

@@ -249,7 +249,7 @@ SECURITY = section(
     text("key-file", "", "Path to the key of --cert-file."),
     text("client-cert-file", "", "Certificate the server uses as a client of itself."),
     text("client-key-file", "", "Key of --client-cert-file."),
-    switch("client-cert-auth", False, "Require client certificates."),
+    switch("client-cert-auth", False, "Require client certificates from --trusted-ca-file."),
     text("client-crl-file", "", "Path to the certificate revocation list."),
     words(
         "client-cert-allowed-cn", "", "Allowed common names of client certificates (trioetcd only)."
@@ -292,8 +292,10 @@ SECURITY = section(
     text("tls-max-version", "", "Highest TLS version allowed."),
     OF_FIELDS["cors"],
     OF_FIELDS["host-whitelist"],
-    ignored("ca-file", parse_text, "", "Use --trusted-ca-file instead."),
-    ignored("peer-ca-file", parse_text, "", "Use --peer-trusted-ca-file instead."),
+    ignored("ca-file", parse_text, "", "Refused without --trusted-ca-file, which replaces it."),
+    ignored(
+        "peer-ca-file", parse_text, "", "Refused without --peer-trusted-ca-file, which replaces it."
+    ),
 )
 
 AUTH = section(

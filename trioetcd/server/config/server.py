@@ -45,6 +45,7 @@ from trioetcd.server.config.sources import (
     read_environment,
 )
 from trioetcd.wire.errors import BadURL
+from trioetcd.wire.go import BadValue
 from trioetcd.wire.http2.limits import MAX_STREAMS, KeepAlive, Limits
 from trioetcd.wire.tls.factory import TLSSettings
 
@@ -84,6 +85,11 @@ def load(
     if path:
         given = _from_file(path, read_contents)
         given.remarks += _overridden(path, values, environment)
+        given.misplaced |= {
+            name
+            for name in checks.REQUIRE_CERTIFICATES
+            if values.get(name) or _is_on(name, environment.get(variable(name), ""))
+        }
         # Ignoring this setting like the others would leave a new cluster open.
         if password_file := values.get(FILE_FLAG) or environment.get(variable(FILE_FLAG)):
             given.values[FILE_FLAG] = given.get(FILE_FLAG) or password_file
@@ -93,6 +99,14 @@ def load(
     checks.check_v2_deprecation(given, command_line)
     given.remarks += checks.deprecation_remarks(given) + checks.without_effect(given)
     return build(given, find_root_password(given, environment, read_contents))
+
+
+def _is_on(name: str, text: str) -> bool:
+    """Whether a variable's text is neither empty nor false."""
+    try:
+        return bool(text and BY_NAME[name].parse(text))
+    except BadValue:
+        return True
 
 
 def _from_file(path: str, read_contents: Callable[[str], str | bytes]) -> Given:

@@ -73,6 +73,8 @@ class Given:
     remarks: list[Remark] = field(default_factory=list)
     names: Names = field(default_factory=Names)
     from_file: bool = False
+    # Flags that were given where they do not count: next to a file, or outside their section in it.
+    misplaced: set[str] = field(default_factory=set)
 
     def get(self, name: str) -> Any:
         """The value of a flag, or its default."""
