@@ -115,6 +115,7 @@ class HTTPRequest:
     peer: Peer = field(default_factory=Peer)
     asks_for_websocket: bool = False
     holder: StreamHolder | None = field(default=None, compare=False)  # only over HTTP/2
+    stamp: int = 0  # of its arrival, only over HTTP/2; see `Stamped`
 
     @property
     def path(self) -> str:

@@ -72,6 +72,10 @@ class WatchHub:
         self.watches: WatchSet | None = None  # for the metrics
         self._opened = 0
 
+    def revision(self) -> int:
+        """The store's current revision; 0 before the actor has started."""
+        return 0 if self.watches is None else self.watches.store.revision
+
     def open(self, sink: ResponseSink, client: Client) -> Stream:
         """Open a stream.  The caller closes it when its client has gone."""
         self._opened += 1

@@ -13,7 +13,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterable, Iterator
-from typing import Protocol
+from itertools import filterfalse
+from typing import NamedTuple, Protocol
 
 from sortedcontainers import SortedDict
 
@@ -45,12 +46,25 @@ OFFERS_PER_TURN = 500  # responses offered between two passes of the event loop:
 PLACED_PER_TURN = 1000  # watchers moved between two passes of the event loop: 1 to 2 ms
 SHARED_FRAMES = 16  # of one batch, kept while it is sent; one for each watch id
 WATCHERS_PER_STREAM = 1_000_000
+DEFERRED_PROGRESS = 100  # requests of one stream that wait for a catch-up; further ones are ignored
 
 EMPTY_RANGE = "mvcc: watcher range is empty"
 DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream"
 
+
+class FromArrival(NamedTuple):
+    """A request for a watch without a start revision, and the store's revision at its arrival.
+
+    The watch begins there, so it does not miss a write that its client has sent after it.
+    """
+
+    request: etcdserverpb.WatchCreateRequest
+    revision: int
+
+
 Request = (
-    etcdserverpb.WatchCreateRequest
+    FromArrival
+    | etcdserverpb.WatchCreateRequest
     | etcdserverpb.WatchCancelRequest
     | etcdserverpb.WatchProgressRequest
     | str  # the reason why a watch must not be created
@@ -116,7 +130,9 @@ class WatchSet:
             if stream.is_closed:
                 continue
             self.open(stream)
-            if isinstance(request, etcdserverpb.WatchCreateRequest):
+            if isinstance(request, FromArrival):
+                self.create(stream, request.request, now, request.revision)
+            elif isinstance(request, etcdserverpb.WatchCreateRequest):
                 self.create(stream, request, now)
             elif isinstance(request, etcdserverpb.WatchCancelRequest):
                 self.cancel(stream, request.watch_id)
@@ -125,8 +141,10 @@ class WatchSet:
             else:
                 self.progress(stream)
 
-    def create(self, stream: Stream, request: etcdserverpb.WatchCreateRequest, now: float) -> None:
-        """Create a watch, or send the reason why it is refused."""
+    def create(
+        self, stream: Stream, request: etcdserverpb.WatchCreateRequest, now: float, arrival: int = 0
+    ) -> None:
+        """Create a watch, or send the reason why it is refused.  `arrival`: see `FromArrival`."""
         key, end = request.key or b"\0", request.range_end
         if end not in (b"", b"\0") and end <= key:
             return self.refuse(stream, EMPTY_RANGE)
@@ -136,23 +154,26 @@ class WatchSet:
         if len(stream.watchers) >= WATCHERS_PER_STREAM:
             return self.refuse(stream, TooManyRequests.text)
         watch_id = watch_id or stream.free_id()
-        first = self._first_revision(request.start_revision)
+        present = self.store.revision
+        if 0 < arrival < present and arrival + 1 >= self.store.compact_revision:
+            present = arrival
+        first = self._first_revision(request.start_revision, present)
         watcher = Watcher(stream, watch_id, key, None if end == b"\0" else end, first, request)
         stream.watchers[watch_id] = watcher
         self.watchers += 1
         if request.progress_notify:
             self.progress_schedule.add(watcher, now)
-        self._answer(stream, watcher.id_field + CREATED)
+        self._answer(stream, watcher.id_field + CREATED, present)  # clients resume after it
         self._place(watcher)
 
-    def _first_revision(self, start: int) -> int:
+    def _first_revision(self, start: int, present: int) -> int:
         """Return the first revision that a watch receives.
 
         A negative start is below any compaction, like other old revisions.  On a store that was
         never compacted -1 is not, and such a watch receives no history (as in 3.4.23 and 3.5.1).
         """
         if start == 0 or 0 > start >= self.store.compact_revision:
-            return self.store.revision + 1
+            return present + 1
         return start
 
     def refuse(self, stream: Stream, reason: str) -> None:
@@ -172,9 +193,21 @@ class WatchSet:
         Watches that compaction has cancelled do not count, and a stream without watches gets a
         response, as in 3.4.23 and 3.5.1.  A watch that has yet to start prevents the response, as
         in 3.6, because its client could resume too early otherwise.
+
+        A client cannot know that a watch without a start revision is behind (see `FromArrival`), so
+        the response then follows the catch-up.
         """
-        if all(map(self._is_settled, stream.watchers.values())):
-            stream.sink.push(frame(self.header(self.position), id_field(NO_ID)))
+        stream.deferred_progress = min(stream.deferred_progress + 1, DEFERRED_PROGRESS)
+        self._answer_progress(stream)
+
+    def _answer_progress(self, stream: Stream) -> None:
+        unsettled = next(filterfalse(self._is_settled, stream.watchers.values()), None)
+        if unsettled is None:
+            for _ in range(stream.deferred_progress):
+                stream.sink.push(frame(self.header(self.position), id_field(NO_ID)))
+        elif unsettled.state is State.BEHIND and not unsettled.start_revision:
+            return
+        stream.deferred_progress = 0
 
     def _is_settled(self, watcher: Watcher) -> bool:
         """Return whether a watcher has started and received everything up to `position`.
@@ -197,9 +230,9 @@ class WatchSet:
         for watcher in blocked:
             self.behind.add(watcher)
 
-    def _answer(self, stream: Stream, fields: bytes) -> None:
+    def _answer(self, stream: Stream, fields: bytes, revision: int = 0) -> None:
         self.served.append(stream)
-        stream.sink.push(frame(self.header(self.store.revision), fields))
+        stream.sink.push(frame(self.header(revision or self.store.revision), fields))
 
     # -- Collections of watchers
 
@@ -344,6 +377,9 @@ class WatchSet:
             self._block(watcher)
         for watcher in outcome.compacted:
             self._cancel_compacted(watcher)
+        for stream in dict.fromkeys(watcher.stream for watcher in outcome.caught_up):
+            if stream.deferred_progress:
+                self._answer_progress(stream)
 
     def _cancel_compacted(self, watcher: Watcher) -> None:
         """Cancel a watch whose history was compacted.

@@ -72,6 +72,7 @@ class Stream:
     __slots__ = (
         "blocked",
         "client",
+        "deferred_progress",
         "is_closed",
         "next_id",
         "next_progress",
@@ -90,6 +91,7 @@ class Stream:
         self.next_id = 0
         self.blocked: dict[Watcher, None] = {}  # if there are any, the sink counts as full
         self.notified: dict[Watcher, None] = {}  # watchers that want progress messages
+        self.deferred_progress = 0  # progress requests that wait for a catch-up
         self.next_progress = 0.0  # time of the next progress message, if there are such watchers
 
     def free_id(self) -> int:

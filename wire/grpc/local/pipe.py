@@ -17,7 +17,7 @@ from trioetcd.wire.grpc.local.stream import LocalStream
 from trioetcd.wire.grpc.local.unary import call_unary
 from trioetcd.wire.grpc.server.handlers import UnaryTasks, wait_for_admission
 from trioetcd.wire.grpc.server.request_headers import CallHeaders
-from trioetcd.wire.grpc.server.service import GRPC, Method, Registry
+from trioetcd.wire.grpc.server.service import GRPC, Method, Registry, stamped
 from trioetcd.wire.grpc.server.unary_calls import response_head, trailers_of
 from trioetcd.wire.http2.client_stream import ClientStream
 from trioetcd.wire.http2.limits import Limits
@@ -95,7 +95,7 @@ class StreamPipe(LocalStream):
         except EtcdError as fault:
             self._fault, messages = fault, []
         self._registry.received_bytes += sum(map(len, messages))
-        self.add_requests(messages, are_last=is_last)
+        self.add_requests(stamped(messages, self._registry.stamp()), are_last=is_last)
 
     def _put(self, data: bytes, rest: Sequence[bytes]) -> None:
         if self.client_call.headers is None:

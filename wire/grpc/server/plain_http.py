@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import trio
 
 from trioetcd.wire.back_pressure.backlog import Account
@@ -52,7 +54,7 @@ class HTTPCall(BufferedStream):
         if self._kept > self._limit or self._streams.admission.is_full:
             self._refuse()
         elif self.ended:
-            self._streams.transport.start_task(self._run)
+            self._streams.transport.start_task(partial(self._run, self._streams.registry.stamp()))
         else:
             self._check_window()
 
@@ -79,7 +81,7 @@ class HTTPCall(BufferedStream):
     def expire(self) -> None:
         self.reset(Code.NO_ERROR)
 
-    def _request(self) -> HTTPRequest:
+    def _request(self, stamp: int = 0) -> HTTPRequest:
         found = dict(self._headers)
         headers = tuple(pair for pair in self._headers if not pair[0].startswith(b":"))
         host = found.get(b":authority")  # counts in place of `host`, RFC 9113 §8.3.1
@@ -89,15 +91,15 @@ class HTTPCall(BufferedStream):
         body = b"".join(self._body)
         self._body.clear()
         method, target = (found[name].decode("ascii", "replace") for name in (b":method", b":path"))
-        return HTTPRequest(method, target, headers, body, self._peer, holder=self)
+        return HTTPRequest(method, target, headers, body, self._peer, holder=self, stamp=stamp)
 
     # -- The response
 
-    async def _run(self) -> None:
+    async def _run(self, stamp: int) -> None:
         """Call the handler and send its response."""
         if self.is_closed:
             return
-        request = self._request()
+        request = self._request(stamp)
         with self._scope:
             try:
                 response = self._response = await self._handler(request)

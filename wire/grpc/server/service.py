@@ -43,6 +43,28 @@ class Context:
     content_type: bytes = GRPC  # which the response repeats
 
 
+class Stamped(bytes):
+    """A message of a stream, with what `Registry.stamp` returned when it arrived.
+
+    A stream's handler runs in a task, so calls that arrive later can be served before it.  The
+    stamp lets the handler act as of the message's arrival, and no call has to wait for it.
+    """
+
+    stamp: int
+
+
+def stamped(messages: list[bytes], stamp: int) -> list[bytes]:
+    """Return the messages as `Stamped`, or as they are if the stamp is 0."""
+    if not stamp:
+        return messages
+    copies: list[bytes] = []
+    for message in messages:
+        copy = Stamped(message)
+        copy.stamp = stamp
+        copies.append(copy)
+    return copies
+
+
 class Responder(Protocol):
     """The connection that a call came in on, as far as the call's handler needs it."""
 
@@ -316,6 +338,7 @@ class Registry:
         self.received_bytes = 0  # of request messages
         self.sent_bytes = 0  # of response messages
         self.admits_streams = True  # False: every stream has to pass `Method.stream`
+        self.stamp: Callable[[], int] = lambda: 0  # see `Stamped`
 
     @property
     def services(self) -> frozenset[str]:
@@ -324,7 +347,9 @@ class Registry:
 
     def without_methods(self) -> Registry:
         """The registry for a port of the same server that has only HTTP endpoints."""
-        return Registry(fast_path=self.fast_path, backlogs=self.backlogs)
+        registry = Registry(fast_path=self.fast_path, backlogs=self.backlogs)
+        registry.stamp = self.stamp
+        return registry
 
     def add(self, method: Method) -> None:
         self.methods[method.path.encode()] = method

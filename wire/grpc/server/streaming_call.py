@@ -19,7 +19,7 @@ from trioetcd.wire.grpc.server.handlers import wait_for_admission
 from trioetcd.wire.grpc.server.message_calls import MessageCalls
 from trioetcd.wire.grpc.server.request_admission import BUFFER_FULL
 from trioetcd.wire.grpc.server.request_headers import CallHeaders
-from trioetcd.wire.grpc.server.service import ServerStream
+from trioetcd.wire.grpc.server.service import ServerStream, stamped
 from trioetcd.wire.grpc.server.streams import Stream, Streams
 from trioetcd.wire.grpc.server.unary_calls import response_head, trailers_of
 from trioetcd.wire.support.invariant import invariant
@@ -274,6 +274,8 @@ class StreamingCall(Stream):
         except EtcdError as error:
             fault, messages = error, list(self._reader.before_error)
         if messages:
+            if self._calls is None:
+                messages = stamped(messages, self._streams.registry.stamp())
             self._messages += messages
             self._unanswered += len(messages)
             self._request.counts.received += len(messages)

@@ -41,7 +41,7 @@ from trioetcd.wire.back_pressure.request_limits import LARGE_BYTES
 from trioetcd.wire.errors import EtcdError, Refused, Status, TooManyOperations
 from trioetcd.wire.grpc.framing import too_large
 from trioetcd.wire.grpc.local.unary import call_unary
-from trioetcd.wire.grpc.server.service import Context, Method, Registry
+from trioetcd.wire.grpc.server.service import Context, Method, Registry, stamped
 from trioetcd.wire.http import HTTPRequest, HTTPResponse, ResponseHolder
 from trioetcd.wire.pb.etcdserverpb import TxnRequest
 
@@ -147,7 +147,7 @@ class Gateway:
         messages: list[bytes],
     ) -> HTTPResponse:
         stream = GatewayStream(context, self._registry.backlogs, request.holder)
-        stream.add_requests(messages, are_last=True)
+        stream.add_requests(stamped(messages, request.stamp), are_last=True)
         return _streamed_response(method, StreamedCall(method, convert, stream))
 
     async def _unary(

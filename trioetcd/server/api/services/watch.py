@@ -2,7 +2,8 @@
 
 A client usually waits for each watch before it creates the next.  So requests are checked in the
 step that reads them, and those of all connections go to the hub as one batch.  A stream's task
-runs only for a request that has to wait.
+runs only for a request that has to wait.  A watch without a start revision begins at the revision
+that the store had when its request arrived, however long the request waits.
 Source: etcd server/etcdserver/api/v3rpc/watch.go.
 """
 
@@ -16,14 +17,14 @@ import trio
 from trioetcd.actors.cluster.versions import is_below
 from trioetcd.actors.kernel import ActorStopped, Continuation
 from trioetcd.actors.watch.actor import Requests, WatchHub
-from trioetcd.actors.watch.hub import Request
+from trioetcd.actors.watch.hub import FromArrival, Request
 from trioetcd.actors.watch.watcher import Stream
 from trioetcd.server.api.pipeline.clients import Client
 from trioetcd.server.api.pipeline.permissions import NotYetApplied, Permissions
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
 from trioetcd.wire.errors import Compacted, EtcdError, Status, Stopped
-from trioetcd.wire.grpc.server.service import Registry, ServerStream
+from trioetcd.wire.grpc.server.service import Registry, ServerStream, Stamped
 from trioetcd.wire.grpc.server.streaming_call import consume
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.invariant import invariant
@@ -48,6 +49,7 @@ class WatchService:
 
     def register(self, registry: Registry) -> None:
         registry.stream("/etcdserverpb.Watch/Watch", self.watch, "bidi_stream", long_lived=True)
+        registry.stamp = self._hub.revision
 
     async def watch(self, stream: ServerStream) -> None:
         client = self._reads.clients.of(stream.context)
@@ -81,10 +83,13 @@ class WatchService:
             return trio.lowlevel.checkpoint
         request = getattr(parsed, kind)
         if kind == "create_request":
-            if request.start_revision < 0 and self._rejects_negative_revisions:
+            create = request
+            if not create.start_revision and isinstance(message, Stamped):
+                request = FromArrival(create, message.stamp)
+            if create.start_revision < 0 and self._rejects_negative_revisions:
                 request = Compacted.text
-            elif self._permissions.auth.enabled and not self._is_allowed_now(stream, request):
-                return partial(self._check_and_send, stream, hub_stream, request)
+            elif self._permissions.auth.enabled and not self._is_allowed_now(stream, create):
+                return partial(self._check_and_send, stream, hub_stream, create, request)
         has_capacity = len(self._batch) < BATCH_REQUESTS and self._hub.inbox.has_capacity
         if stream.unsent >= UNSENT_BYTES or not has_capacity:
             return partial(self._send, stream, hub_stream, request)
@@ -113,11 +118,11 @@ class WatchService:
         return not self._reads.is_lagging_leader
 
     async def _check_and_send(
-        self, stream: ServerStream, hub_stream: Stream, request: _CreateRequest
+        self, stream: ServerStream, hub_stream: Stream, create: _CreateRequest, request: Request
     ) -> None:
         """Check a watch after the changes of permissions that are committed and not applied yet."""
         await self._reads.leader_applied()  # an error closes the stream, which the client reopens
-        key, end = request.key or b"\0", request.range_end
+        key, end = create.key or b"\0", create.range_end
         try:
             await self._permissions.require_read(stream.context, key, end)
         except EtcdError as refusal:
