@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
+from tests.promises.interface import RECORD
 from trioetcd.cli.ctl.command import CATALOG as CTL
 from trioetcd.cli.util.command import CATALOG as UTIL
 
-INTERFACES = sorted(Path(__file__).parent.glob("interface-*.json"))
 # The words that etcd's programs have.  Their abbreviations were promised before any release.
 ETCD_WORDS = {
     "ctl": "alarm auth check compaction completion defrag del downgrade elect endpoint get lease "
     "lock make-mirror member move-leader options put role snapshot txn user version watch",
     "util": "completion defrag hashkv migrate snapshot version",
+}
+# The words that each release after the first has added, from the latest to the earliest.
+ADDED_WORDS = {
+    "ctl": ["du", "job-metrics queue schedule", "locks", "quota undo", "migrate reclaim ui"],
+    "util": ["du", "link-etcd3", "salvage", "backup link"],
 }
 
 
@@ -31,10 +35,11 @@ def abbreviations(words: set[str]) -> Iterator[tuple[str, str]]:
 @pytest.mark.parametrize(("program", "catalog"), [("ctl", CTL), ("util", UTIL)])
 def test_abbreviations_keep_their_meaning(program: str, catalog):
     """If this fails for a new command, set its `since` to the coming release."""
-    releases = [[(word,) for word in ETCD_WORDS[program].split()]]
-    for file in INTERFACES:
-        names = map(str.split, json.loads(file.read_text()))
-        releases.append([tuple(name[2:]) for name in names if name[:2] == ["trioetcd", program]])
+    names = map(str.split, json.loads(RECORD.read_text("utf-8")))
+    releases = [[tuple(name[2:]) for name in names if name[:2] == ["trioetcd", program] != name]]
+    for added in ADDED_WORDS[program]:
+        releases.append([path for path in releases[-1] if path[0] not in added.split()])
+    releases.append([(word,) for word in ETCD_WORDS[program].split()])
     promised = {
         ((*group, short), (*group, word))
         for paths in releases

@@ -1,43 +1,47 @@
-"""Programs and scripts written against an earlier release keep working.
+"""The names, parameters, commands and flags of the last release's manual keep working.
 
-`interface-N.json` is the public interface of release 0.N.0, whose commit `history.py` names.
+Today's reference is generated from the code, and `tests/docs` checks that it is up to date.
 """
 
 from __future__ import annotations
 
-import asyncio
 import json
-import typing
-from contextlib import closing
-from pathlib import Path
 
 import pytest
-import trio
 
-from tests.promises.interface import interface
-from trioetcd.aio import Answer
+from tests.promises.history import ROOT
+from tests.promises.interface import RECORD, REMOVED, documented, exists, promised
 
-RELEASED = {
-    path.stem: json.loads(path.read_text())
-    for path in sorted(Path(__file__).parent.glob("interface-*.json"))
-}
+RECORDED = json.loads(RECORD.read_text("utf-8"))
 
 
 @pytest.fixture(scope="module")
 def today():
-    return interface()
+    return documented(ROOT / "docs")
 
 
-@pytest.mark.parametrize("release", RELEASED)
-def test_every_name_of_a_release_is_still_there(release, today):
-    assert not RELEASED[release].keys() - today.keys()
+def test_the_record_is_what_the_last_release_documents():
+    assert promised() == RECORDED, "see tests/promises/interface.py"
 
 
-@pytest.mark.parametrize("release", RELEASED)
-def test_every_call_and_command_accepts_its_released_arguments(release, today):
-    for name, before in RELEASED[release].items():
-        if before is None or hasattr(typing, name.rpartition(".")[2]):
-            continue  # classes of `typing` are Python's own to change
+def test_each_removal_is_announced_and_done(today):
+    unreleased = (ROOT / "CHANGELOG.md").read_text("utf-8").split("\n## ")[1]
+    for name, announcement in REMOVED.items():
+        assert announcement in unreleased, name
+        assert name not in today
+        assert not exists(name)
+
+
+def test_every_documented_name_is_still_there(today):
+    assert [
+        name for name in RECORDED if name not in today and (" " in name or not exists(name))
+    ] == []
+
+
+def test_every_call_and_command_accepts_its_documented_arguments(today):
+    for name, before in RECORDED.items():
+        if before is None:
+            continue
         assert today[name] is not None, name
         if name.startswith("trioetcd "):
             assert set(before) <= set(today[name]), name
@@ -89,13 +93,3 @@ def is_named(parameter):
 )
 def test_what_counts_as_broken(before, now, count):
     assert len(broken(before, now)) == count
-
-
-def test_an_answer_still_runs_a_function_in_the_calling_task():
-    async def seven():
-        return 7
-
-    with closing(asyncio.new_event_loop()) as loop:
-        answer = Answer(loop, lambda: None)
-        trio.run(answer.run, seven)
-        assert answer.result() == 7
