@@ -11,7 +11,8 @@ from tests.architecture.source import ROOT
 
 SUITE = """
 import trio
-from trioetcd import NodeSettings, open_node
+from tests.seams import open_node
+from trioetcd import NodeSettings
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 class Steps(trio.abc.Instrument):

@@ -14,6 +14,7 @@ from tests.interop.etcd_programs import EtcdFailed, EtcdLate
 from tests.interop.processes import DIFFERENT_DATA
 from tests.polling import NotInTime, late_means, retry, until
 from tests.retries import ONLY_DEADLINES_MISSED, is_missed_deadline
+from tests.seams import open_client
 from tests.sim.checks.final_checks import Findings
 from tests.sim.checks.history import WatchRecord
 from tests.sim.checks.serializability import log_of
@@ -21,7 +22,7 @@ from tests.sim.checks.violations import Divergence, LostWrite, MissedEvent
 from tests.sim.workloads.client import UNRECORDED, event_of
 from tests.system.cluster import Cluster, cluster_of
 from tests.system.load import Load
-from trioetcd import errors, open_client
+from trioetcd import errors
 from trioetcd.server.node.duties import comparison
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.pb import mvccpb

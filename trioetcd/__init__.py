@@ -41,6 +41,7 @@ if TYPE_CHECKING:
         TLSSettings,
         open_client,
     )
+    from trioetcd.embedding.trio_node import Node, open_node
     from trioetcd.process.signals import leave_signals_alone
     from trioetcd.server.config.node_settings import (
         CompactionSettings,
@@ -50,8 +51,6 @@ if TYPE_CHECKING:
     )
     from trioetcd.server.errors import StartError
     from trioetcd.server.node.embedded_node import NodeStopped
-    from trioetcd.server.node.running_node import Node
-    from trioetcd.server.startup.start import open_node
 
     __version__: str
 
@@ -65,7 +64,7 @@ _HOMES = {
         "trioetcd.client",
     ),
     "leave_signals_alone": "trioetcd.process.signals",
-    "Node": "trioetcd.server.node.running_node",
+    "Node": "trioetcd.embedding.trio_node",
     "NodeStopped": "trioetcd.server.node.embedded_node",
     "open_node": "trioetcd.embedding.trio_node",
     "StartError": "trioetcd.server.errors",

@@ -32,7 +32,6 @@ CLIENT = ROOT / "trioetcd" / "client"
 TARGET = ROOT / "trioetcd" / "blocking" / "interface.pyi"
 HEAD = '''"""The blocking client's types.  Made by scripts/generate/blocking.py; do not edit."""
 
-import random
 {imports}
 T = TypeVar("T")
 A = TypeVar("A", bound=Message)
@@ -60,10 +59,8 @@ ELSEWHERE = {  # names that no class tells the module of
     "Lock": "trioetcd.blocking.lock",
     "Startable": "trioetcd.blocking.startable",
     "etcdserverpb": "trioetcd.wire.pb",
-    "ChannelOptions": "trioetcd.wire.grpc.client.channel",
     "EtcdError": "trioetcd.errors",
     "Kind": "trioetcd.client.transport.endpoints",
-    "Network": "trioetcd.wire.net.network",
     "TLSSettings": "trioetcd.wire.tls.factory",
 }
 SPECIAL = {
@@ -191,6 +188,8 @@ def signature(function: Callable[..., Any]) -> str:
     shown: list[str] = []
     is_named = False
     for one in found.parameters.values():
+        if one.name.startswith("_"):
+            continue
         if one.kind is one.KEYWORD_ONLY and not is_named:
             shown.append("*")
         is_named = is_named or one.kind in (one.KEYWORD_ONLY, one.VAR_POSITIONAL)

@@ -60,18 +60,12 @@ PARTS = {  # public for the client's other classes alone
     "Pages": {"aclose"},
     "Watch": {"aclose"},
     "Lease": {"ends_at", "loss", "lose", "renewed", "renewed_at", "run_out", "scope"},
-    "Node": {
-        *("defragment_at_start", "hand_over", "handing_over", "hasten_election", "run"),
-        *("has_entered", "leaving_if_replica", "publish", "publisher"),
-        *("block", "end_block", "stop_reason", "why_removed"),
-        *("log", "parts", "registry", "services", "transport", "tree", "web"),
-    },
     "NodeSettings": {
         *("bootstrap_cluster", "fast_path", "gates", "has_peers", "inline_steps"),
         *("adds_itself", "joins_itself"),
     },
     "Client": {"keep_alive_response", "watch_responses"},
-    "Cluster": {"answers", "call", "run_member"},
+    "Cluster": {"answers", "call"},
     "SnapshotChunks": {"begin", "stream"},
     "Startable": {"is_used", "mark_used"},
     "STM": {"beaten_to", "commit"},
@@ -80,13 +74,6 @@ PARTS = {  # public for the client's other classes alone
     "Retry": {"pause"},
 }
 SIBLINGS = {"PriorityQueue": "Queue"}  # the second class shows the methods that both inherit
-SEAMS = {  # parameters for the project's own tests and commands, whose types are not public
-    "open_client": {"network", "options", "rng"},
-    "open_node": {
-        *("built", "disk", "engine", "log", "network", "password_worker", "peer_tls", "rng"),
-        *("serve_early", "serve_lobby"),
-    },
-}
 ACCEPTED_TYPES = {  # of the fields that convert their values
     "_OptionalPath": "str | Path | None",
     "FileName": "str | Path",
@@ -158,8 +145,8 @@ def signature(name: str, function: Callable[..., Any]) -> str:
     """As in a definition, in lines of a readable width; `async with` before what is a block."""
     found = inspect.signature(function)
     before, returned = _manner(function, _word(found.return_annotation))
-    hidden = {"self", *SEAMS.get(name, ())}
-    shown = list(_parameters(one for key, one in found.parameters.items() if key not in hidden))
+    public = (one for key, one in found.parameters.items() if key != "self" and key[0] != "_")
+    shown = list(_parameters(public))
     line = f"{before}{name}({', '.join(shown)}){returned}"
     if len(line) <= WIDTH:
         return line

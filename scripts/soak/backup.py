@@ -29,8 +29,9 @@ import trio
 
 from tests.actors.backup.s3_server import s3_server
 from tests.interop.processes import clean_environment
+from tests.seams import open_node
 from tests.system.cluster import Cluster, cluster_of
-from trioetcd import NodeSettings, open_node
+from trioetcd import NodeSettings
 from trioetcd.client import Client, open_client, put
 from trioetcd.errors import EtcdError
 

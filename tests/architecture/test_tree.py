@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.architecture.source import ROOT, module_name, sources
-from trioetcd import open_node
+from tests.seams import open_node
 from trioetcd.server.node import tree
 
 # The class of each child, according to the picture in the module's docstring.

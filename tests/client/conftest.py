@@ -14,8 +14,10 @@ import trio
 from tests.interop.etcd_programs import VERSIONS
 from tests.interop.processes import etcd_process
 from tests.interop.secure_cluster import secure_cluster
-from trioetcd import Client, Node, NodeSettings, open_client, open_node
+from tests.seams import open_client, open_node
+from trioetcd import Client, NodeSettings
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 SERVERS = ("trioetcd", *(pytest.param(one, marks=pytest.mark.realtime) for one in VERSIONS))
@@ -73,7 +75,7 @@ async def client(url_and_opener):
 
 
 @asynccontextmanager
-async def over_http2(node: Node, **login: str) -> AsyncIterator[Client]:
+async def over_http2(node: RunningNode, **login: str) -> AsyncIterator[Client]:
     """Like `node.client()`, with HTTP/2 on a network in memory."""
     network = MemoryNetwork()
     async with (
@@ -83,7 +85,7 @@ async def over_http2(node: Node, **login: str) -> AsyncIterator[Client]:
         yield client
 
 
-def in_process(node: Node, **login: str) -> AbstractAsyncContextManager[Client]:
+def in_process(node: RunningNode, **login: str) -> AbstractAsyncContextManager[Client]:
     return node.client(**login)
 
 

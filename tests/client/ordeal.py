@@ -18,7 +18,8 @@ import trio
 
 from tests.client.blows import Blow
 from tests.client.fault_proxy import SILENCE_SECONDS, FaultProxy
-from trioetcd.client import STM, Cache, Client, LeaseLost, MaybeApplied, NotApplied, open_client
+from tests.seams import open_client
+from trioetcd.client import STM, Cache, Client, LeaseLost, MaybeApplied, NotApplied
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.channel import Backoff, ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive

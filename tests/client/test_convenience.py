@@ -7,7 +7,7 @@ from enum import IntEnum
 import pytest
 
 from tests.client.conftest import CHANNELS
-from trioetcd import open_node
+from tests.seams import open_node
 from trioetcd.client import GrantedLease, op
 
 

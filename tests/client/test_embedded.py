@@ -8,7 +8,8 @@ import sys
 import pytest
 import trio
 
-from trioetcd import NodeSettings, open_client, open_node
+from tests.seams import open_client, open_node
+from trioetcd import NodeSettings
 from trioetcd.client import LeaseLost
 from trioetcd.server.node.embedded_node import open_node_client, serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork

@@ -11,7 +11,8 @@ import pytest
 import trio
 
 from tests.client.conftest import Outlet, cut_off, over_http2
-from trioetcd import Client, op, open_client, open_node
+from tests.seams import open_client, open_node
+from trioetcd import Client, op
 from trioetcd.client import Lease, LeaseLost, Retry
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork

@@ -10,7 +10,8 @@ import pytest
 import trio
 
 from tests.client.conftest import cut_off
-from trioetcd import EtcdError, blocking, open_node
+from tests.seams import open_node
+from trioetcd import EtcdError, blocking
 from trioetcd.testing import open_cluster, serve
 
 

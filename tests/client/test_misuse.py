@@ -8,8 +8,9 @@ import sys
 import pytest
 
 from tests.client.conftest import CHANNELS
+from tests.seams import open_node
 from tests.wire.ca_files import Authority
-from trioetcd import StartError, TLSSettings, open_client, open_node
+from trioetcd import StartError, TLSSettings, open_client
 from trioetcd.client import key, put
 from trioetcd.wire.errors import BadURL
 

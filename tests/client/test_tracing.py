@@ -15,7 +15,8 @@ from tests.client.conftest import CHANNELS, over_http2
 from tests.client.interception import intercept
 from tests.polling import until, wait_until
 from tests.prerequisites import require_module
-from trioetcd import NodeSettings, aio, blocking, errors, op, open_client, open_node
+from tests.seams import open_client, open_node
+from trioetcd import NodeSettings, aio, blocking, errors, op
 from trioetcd.client import Tracing
 from trioetcd.wire.net.memory_network import MemoryNetwork
 

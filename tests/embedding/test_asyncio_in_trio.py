@@ -10,7 +10,8 @@ import pytest
 import trio
 
 from tests import asyncio_in_trio
-from trioetcd import LeaseLost, NodeStopped, aio, open_node
+from tests.seams import open_node
+from trioetcd import LeaseLost, NodeStopped, aio
 
 
 @pytest.fixture

@@ -17,8 +17,9 @@ import trio
 
 from tests.embedding.event_loop import PATIENCE, run
 from tests.free_port import free_port
-from trioetcd import Node, NodeSettings, NodeStopped, StartError, aio, blocking, errors, open_client
+from trioetcd import NodeSettings, NodeStopped, StartError, aio, blocking, errors, open_client
 from trioetcd.embedding.member_thread import FORKED
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.testing import serve
 from trioetcd.testing.nodes import _until
 
@@ -284,7 +285,7 @@ def test_a_leader_hands_over_before_it_stops(monkeypatch):
         handed_over.add(node.member_id)
 
     handed_over = set()
-    monkeypatch.setattr(Node, "hand_over", hand_over)
+    monkeypatch.setattr(RunningNode, "hand_over", hand_over)
     with pytest.raises(SystemExit), blocking.open_node() as node:
         sys.exit()
     assert handed_over == {node.member_id}

@@ -30,7 +30,9 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 
 # Internal names that the tests use and that have changed since, as replacements of text.  Prefer
 # this list to the next one, because the tests keep running.
-RENAMED: dict[str, str] = {}
+RENAMED: dict[str, str] = {
+    'Node, "hand_over"': '"trioetcd.server.node.running_node.RunningNode.hand_over"',
+}
 # Setups that depend on chance or on a corrected fault, as replacements of text.  They must
 # leave the assertions as they are.
 STEADIED: dict[str, str] = {}
@@ -60,9 +62,9 @@ if sys.version_info >= (3, 14):  # trio-asyncio cannot be imported there
 
 OF_THE_RELEASE = ("conftest.py", "docs", "examples", "tests")  # some tests run the manual's code
 OF_TODAY = (".venv", "actors", "deploy", "pyproject.toml", "scripts", "trioetcd", "wire")
-# Today's rules for second runs, hangs, skips and ports.
-PLUGINS = ("tests.retries", "tests.hangs", "tests.promises.skips")
-MODULES_OF_TODAY = (*PLUGINS, "tests.polling", "tests.free_port")
+# Today's rules for second runs, hangs, skips and ports, and the seams as the release had them.
+PLUGINS = ("tests.retries", "tests.hangs", "tests.promises.skips", "tests.promises.old_seams")
+MODULES_OF_TODAY = (*PLUGINS, "tests.seams", "tests.polling", "tests.free_port")
 
 
 def prepare(clone: Path) -> list[str]:

@@ -14,11 +14,11 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
+from tests.seams import open_node
 from tests.server.api.authentic import done, enable, log_in
 from tests.server.api.gateway.gateways import gateway_of
 from tests.server.node.caller import Caller
 from tests.wire.hostile.peer import attacked, block, data, message, raw, request_fields
-from trioetcd import open_node
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.wal import actor as wal_actor
 from trioetcd.actors.wal.disk import DiskFull, RealDisk

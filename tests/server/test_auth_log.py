@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from tests.seams import open_node
 from tests.server.node.caller import Caller
 from tests.wire.ports import LinesLog
-from trioetcd import open_node
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.wire.pb import etcdserverpb
 

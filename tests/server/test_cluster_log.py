@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from tests.polling import until
+from tests.seams import open_node
 from tests.wire.ports import LinesLog
-from trioetcd import open_node
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.raft.status import RaftStatus

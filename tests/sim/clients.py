@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
 
+from tests.seams import open_client
 from tests.sim.cluster import Cluster
 from tests.sim.member import FaultyMember
 from trioetcd.client import Client as Library
-from trioetcd.client import open_client
 
 
 def library(

@@ -19,9 +19,10 @@ from unittest.mock import patch
 
 import trio
 
+from tests.seams import open_node
 from tests.sim.clock import SimulatedClock
 from tests.sim.cluster import rare_collections
-from trioetcd import EtcdError, NoAnswer, NodeSettings, NodeStopped, StartError, op, open_node
+from trioetcd import EtcdError, NoAnswer, NodeSettings, NodeStopped, StartError, op
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.process.trio_internals import repeatable
 from trioetcd.server.node import seams

@@ -12,13 +12,13 @@ from tests.sim.disk_thread import DiskThread
 from tests.sim.peer_port import start_listening_node
 from tests.sim.process import PausableProcess, current_process
 from tests.sim.real_storage import MirroredDisk, MountedLMDB
-from trioetcd import Node
 from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, META
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_files import has_database
 from trioetcd.actors.kernel import describe
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount
@@ -55,7 +55,7 @@ class FaultyMember(Member):
         self.logs_lost = 0  # how often a fault has replaced or damaged its log
         self.flipped_bits = 0
         self._errors_at_boot = 0
-        self._nodes: list[Node] = []  # of all boots that have served
+        self._nodes: list[RunningNode] = []  # of all boots that have served
         super().__init__(environment, settings, rng)
         self.turn_seconds = 0.0  # that its event loop is busy, on average, when a task is woken
 
@@ -108,7 +108,7 @@ class FaultyMember(Member):
 
     def _start_node(
         self, seams: Seams, databases: Databases, log: TraceLog
-    ) -> AbstractAsyncContextManager[Node]:
+    ) -> AbstractAsyncContextManager[RunningNode]:
         if not (self.listen_urls or self.has_certificate):
             return super()._start_node(seams, databases, log)
         return start_listening_node(

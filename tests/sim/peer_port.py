@@ -15,11 +15,11 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from trioetcd import Node
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.listening import bound
 from trioetcd.server.node.ports import PeerTLS, serve_lobby_at, start_peer_ports
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.server.startup.start import StartupHooks, start_node
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.wire.support.log import Log, NullLog
@@ -35,12 +35,12 @@ async def start_listening_node(
     *,
     listen_urls: Sequence[str],
     has_certificate: bool,
-) -> AsyncIterator[Node]:
+) -> AsyncIterator[RunningNode]:
     """Like `start_node`, but listen at `listen_urls`, whatever the settings advertise."""
     tls = _with_certificate() if has_certificate else _without_certificate()
     async with AsyncExitStack() as listeners:
 
-        async def serve_peers(node: Node, nursery: trio.Nursery) -> None:
+        async def serve_peers(node: RunningNode, nursery: trio.Nursery) -> None:
             places = await listeners.enter_async_context(bound(seams.network, listen_urls))
             await start_peer_ports(node.parts, node.services, node.transport, places, tls.server)
 

@@ -8,15 +8,17 @@ from functools import partial
 
 import trio
 
+from tests.seams import open_node
 from tests.sim import cluster as simulated
 from tests.sim.clients import library
 from tests.sim.cluster import Cluster, replica_settings
 from tests.sim.joining import outcome
 from tests.sim.member import FaultyMember
-from trioetcd import Node, NodeSettings, open_node
+from trioetcd import NodeSettings
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal.memory_disk import MemoryDisk
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.testing.trace import TraceLog
 from trioetcd.wire.http import HTTPRequest
 
@@ -43,7 +45,7 @@ async def replicas(cluster: Cluster, *names: str, **more) -> list[FaultyMember]:
 @asynccontextmanager
 async def embedded(
     cluster: Cluster, name: str, port: int = 2380, disk: MemoryDisk | None = None, **more
-) -> AsyncIterator[Node]:
+) -> AsyncIterator[RunningNode]:
     """A replica inside an application, in memory unless it is given a `disk`."""
     urls = {"peer_urls": (f"http://app:{port}",), "client_urls": NodeSettings.client_urls}
     async with open_node(

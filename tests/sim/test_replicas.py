@@ -18,12 +18,12 @@ from tests.sim.cluster import Cluster, until
 from tests.sim.joining import joining, kill, outcome, roles, writing
 from tests.sim.member import FaultyMember
 from tests.sim.replicas import SHORT_LOG, embedded, page, put, replicas, run_scenario, settings_of
-from trioetcd import Node
 from trioetcd.actors.backend.buckets import MEMBERS
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal import tail
 from trioetcd.server.node.listening import bound
 from trioetcd.server.node.ports import start_peer_ports
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.server.peer import snapshots
 from trioetcd.server.startup.start import StartupHooks, start_node
 from trioetcd.testing.network import Route
@@ -176,7 +176,7 @@ def test_a_replica_that_is_cut_off_says_so_and_serves_serializable_reads():
 
 @pytest.mark.slow
 def test_a_replica_of_serve_that_starts_while_it_is_cut_off_does_the_same(monkeypatch):
-    async def serve_early(node: Node, nursery: trio.Nursery) -> None:
+    async def serve_early(node: RunningNode, nursery: trio.Nursery) -> None:
         async def serve_peers(task_status) -> None:
             parts = node.parts
             async with bound(parts.seams.network, parts.settings.peer_urls) as places:

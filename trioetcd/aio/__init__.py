@@ -42,8 +42,8 @@ if TYPE_CHECKING:
     # Type checkers see the same types as for Trio.
     from trioetcd.client.client import Client as Client
     from trioetcd.client.transport.tracing import Tracing
+    from trioetcd.embedding.trio_node import Node as TrioNode
     from trioetcd.server.config.node_settings import NodeSettings
-    from trioetcd.server.node.running_node import Node as TrioNode
     from trioetcd.wire.tls.settings import TLSSettings
 
 Ts = TypeVarTuple("Ts")

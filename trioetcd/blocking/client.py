@@ -296,7 +296,7 @@ def open_client(*urls: str, allow_plain: bool = False, **options: Any) -> Any:
     user = User(options.get("user", ""), options.get("password", ""))
     has_tls = options.get("tls") is not None
     addresses, _ = addresses_and_user(urls, user, has_tls=has_tls, allow_plain=allow_plain)
-    check_proxy(options.get("network") or with_proxy(RealNetwork(), os.environ), addresses)
+    check_proxy(with_proxy(RealNetwork(), os.environ), addresses)
     opened = partial(trio_client.open_client, *urls, allow_plain=allow_plain, **options)
     trio_client.timeout_seconds(options.get("timeout"))
     trio_client.endpoints_factory(options.get("tracing", False))

@@ -1,6 +1,5 @@
 """The blocking client's types.  Made by scripts/generate/blocking.py; do not edit."""
 
-import random
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from datetime import timedelta, tzinfo
@@ -28,8 +27,6 @@ from trioetcd.client.txn import AnyCondition, Deleted, Operation, Order, Put, Tx
 from trioetcd.client.values import AnyLease, Data, KeyValue, Listing, Value
 from trioetcd.client.watch import Batch, WatchRange
 from trioetcd.errors import EtcdError
-from trioetcd.wire.grpc.client.channel import ChannelOptions
-from trioetcd.wire.net.network import Network
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.tls.factory import TLSSettings
 from types import TracebackType
@@ -1631,10 +1628,7 @@ def open_client(
     tls: TLSSettings | None = None,
     allow_plain: bool = False,
     timeout: float | timedelta | None = None,
-    network: Network | None = None,
     retry: Retry | None = None,
-    options: ChannelOptions | None = None,
-    rng: random.Random | None = None,
     tracing: bool | Tracing = False,
 ) -> Client:
     """Return a blocking client of the cluster at these URLs.

@@ -34,6 +34,7 @@ from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks, Term
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob, start_scheduled_job
 from trioetcd.client.recipes.settings import Settings, open_settings
 from trioetcd.client.recipes.stm import MAX_ATTEMPTS, STM, Isolation, RetryOrder, run_stm
+from trioetcd.client.seams import ClientSeams
 from trioetcd.client.transport.channels import ServerChannel
 from trioetcd.client.transport.credentials import Credentials, GivenToken
 from trioetcd.client.transport.endpoints import Endpoints, Retry
@@ -46,7 +47,7 @@ from trioetcd.process.trio_internals import keep_clock_running
 from trioetcd.wire.grpc.client.channel import Backoff, Channel, ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.http1.proxy import check_proxy, with_proxy
-from trioetcd.wire.net.network import Network, RealNetwork
+from trioetcd.wire.net.network import RealNetwork
 from trioetcd.wire.support.fork_guard import delaying_forks
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
@@ -716,11 +717,9 @@ async def open_client(
     tls: TLSSettings | None = None,
     allow_plain: bool = False,
     timeout: float | timedelta | None = None,  # noqa: ASYNC109 - for each later call
-    network: Network | None = None,
     retry: Retry | None = None,
-    options: ChannelOptions | None = None,
-    rng: random.Random | None = None,
     tracing: bool | Tracing = False,
+    _seams: ClientSeams | None = None,
 ) -> AsyncIterator[Client]:
     """Open a client of the cluster at these URLs for the duration of the `async with` block.
 
@@ -753,7 +752,8 @@ async def open_client(
     """
     if not is_in_trio():
         raise RuntimeError("this client needs Trio: in an asyncio program, use trioetcd.aio")
-    rng = rng or random.Random()
+    seams = _seams or ClientSeams()
+    rng = seams.rng or random.Random()
     addresses, login = addresses_and_user(
         urls, User(user, password), has_tls=tls is not None, allow_plain=allow_plain
     )
@@ -761,10 +761,10 @@ async def open_client(
     secure = (
         ClientTLS(tls or TLSSettings(), NullLog()) if any(a.secure for a in addresses) else None
     )
-    options = options or OPTIONS
-    if network is None:  # what a simulation sends must follow from its seed
+    options = seams.options or OPTIONS
+    if seams.network is None:  # what a simulation sends must follow from its seed
         options = with_process(options)
-    network = network or with_proxy(RealNetwork(), os.environ)
+    network = seams.network or with_proxy(RealNetwork(), os.environ)
     check_proxy(network, addresses)
     channels = [
         Channel(network, a, rng, secure if a.secure else None, options, logging_failures)

@@ -14,6 +14,7 @@ import trio
 
 from trioetcd.client.client import OPTIONS, Client, open_client, with_process
 from trioetcd.client.errors import LeaseLost
+from trioetcd.client.seams import ClientSeams
 from trioetcd.embedding.member_thread import MemberThread, log_stop
 from trioetcd.embedding.socket_pairs import SocketPairs
 from trioetcd.process import gevent_support
@@ -24,7 +25,7 @@ from trioetcd.wire.support.tasks import background_tasks, split
 if TYPE_CHECKING:
     from trioetcd.client.transport.tracing import Tracing
     from trioetcd.server.config.node_settings import NodeSettings
-    from trioetcd.server.node.running_node import Node
+    from trioetcd.server.node.running_node import RunningNode
     from trioetcd.wire.tls.settings import TLSSettings
 
 URL = "http://node:2379"  # it only appears in messages
@@ -37,7 +38,7 @@ class ThreadedNode:
 
     def __init__(self) -> None:
         self.thread = MemberThread()
-        self.node: Node  # once `start` has returned
+        self.node: RunningNode  # once `start` has returned
         self.has_left = False
         self._removed = trio.Event()  # `start` replaces it with the member's event
         self._network: SocketPairs
@@ -57,17 +58,10 @@ class ThreadedNode:
                 await self.thread.call(partial(self._serve_direct_reads, direct))
 
         self.thread.require_running()
-        options = with_process(OPTIONS)
+        seams = ClientSeams(self._network, with_process(OPTIONS))
         direct = ThreadConnection(self.thread.portal.loop.token.run_sync_soon)
         async with (
-            open_client(
-                URL,
-                user=user,
-                password=password,
-                network=self._network,
-                options=options,
-                tracing=tracing,
-            ) as client,
+            open_client(URL, user=user, password=password, tracing=tracing, _seams=seams) as client,
             background_tasks(close_with_member, keep_direct_reads),
         ):
             client._direct = None if tracing else direct  # that path makes no spans
@@ -110,15 +104,16 @@ class ThreadedNode:
     @asynccontextmanager
     async def _open(
         self, settings: NodeSettings | None, listen: Sequence[str], tls: TLSSettings | None
-    ) -> AsyncIterator[Node]:
+    ) -> AsyncIterator[RunningNode]:
         # Imported on this thread, because loading the server would block the program's loop.
         from trioetcd.server.node.embedded_node import serve_clients
-        from trioetcd.server.startup.start import open_node
+        from trioetcd.server.node.seams import NodeSeams
+        from trioetcd.server.startup.start import open_running_node
 
         self._network, node = SocketPairs(), None
         try:
             async with (
-                open_node(settings, listen=listen, tls=tls) as node,
+                open_running_node(settings, listen, tls, NodeSeams()) as node,
                 serve_clients(node, URL, network=self._network),
             ):
                 yield node

@@ -26,7 +26,7 @@ import pytest
 
 if TYPE_CHECKING:
     from trioetcd.client import Client
-    from trioetcd.server.node.running_node import Node
+    from trioetcd.embedding.trio_node import Node
     from trioetcd.testing.nodes import Cluster
     from trioetcd.testing.server import Server
 
@@ -138,9 +138,11 @@ def _etcd_trio() -> None:
 @pytest.fixture
 async def etcd_node(_etcd_trio: None) -> AsyncIterator[Node]:
     from trioetcd.actors.kernel import InlineExecutor
-    from trioetcd.server.startup.start import open_node
+    from trioetcd.embedding.trio_node import open_node
+    from trioetcd.server.node.seams import NodeSeams
 
-    async with open_node(password_worker=InlineExecutor()) as node:  # no clock jumps past a thread
+    seams = NodeSeams(password_worker=InlineExecutor())  # no clock jumps past a thread
+    async with open_node(_seams=seams) as node:
         yield node
 
 

@@ -18,7 +18,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import Answers, PeerTLS, make_port
-from trioetcd.server.node.running_node import Node
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.server.startup.start import may_start_again, start_node
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.testing.disk import SimulatedDisk
@@ -58,7 +58,7 @@ class Member:
     ) -> None:
         self.name = settings.name
         self.settings = settings
-        self.node: Node | None = None  # while it serves
+        self.node: RunningNode | None = None  # while it serves
         self._rng = rng
         self.disk = self.new_disk()
         self.may_fail = False  # a fault of its disk may end it, which is no failure
@@ -226,7 +226,7 @@ class Member:
 
     def _start_node(
         self, seams: Seams, databases: Databases, log: TraceLog
-    ) -> AbstractAsyncContextManager[Node]:
+    ) -> AbstractAsyncContextManager[RunningNode]:
         return start_node(self.settings, seams, databases, log=log, tls=PeerTLS())
 
 

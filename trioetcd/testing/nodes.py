@@ -24,11 +24,12 @@ from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.client.client import Client, open_client
+from trioetcd.client.seams import ClientSeams
 from trioetcd.embedding.member_thread import log_stop
-from trioetcd.embedding.trio_node import open_node
+from trioetcd.embedding.trio_node import Node, open_node
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.embedded_node import NodeStopped, StandardLog, serve_clients
-from trioetcd.server.node.running_node import Node
+from trioetcd.server.node.seams import NodeSeams
 from trioetcd.wire.net.memory_network import MemoryNetwork, MemoryStream
 from trioetcd.wire.net.network import Address, NetworkError
 from trioetcd.wire.support.tasks import background_tasks
@@ -52,6 +53,12 @@ class _Member:
     scope: trio.CancelScope | None = None  # while it starts or runs
     node: Node | None = None  # while it serves
     side: int = 0  # members reach only those on the same side of a partition
+
+    @property
+    def seams(self) -> NodeSeams:
+        if self.settings.data_dir is not None:
+            return NodeSeams(log=StandardLog(LOGGER))
+        return NodeSeams(log=StandardLog(LOGGER), disk=self.disk, engine=self.engine)
 
 
 class Cluster:
@@ -96,8 +103,8 @@ class Cluster:
         """
         for node in self:
             side = self._side_of(self._member(node))
-            followed = {one.node.parts.raft.status.leader for one in side if one.node is not None}
-            is_leader = node.parts.raft.status.is_leader
+            followed = {one.node._running.parts.raft.status.leader for one in side if one.node}
+            is_leader = node._running.parts.raft.status.is_leader
             if is_leader and followed == {node.member_id} and self._is_majority(side):
                 return node
         raise LookupError("the cluster has no leader")
@@ -157,11 +164,11 @@ class Cluster:
     async def client(self) -> AsyncIterator[Client]:
         """Open a client that reaches all members without a socket.  Use `async with`."""
         urls = [_client_url(name) for name in self.names]
-        async with open_client(*urls, network=self._network.host("client")) as client:
+        async with open_client(*urls, _seams=ClientSeams(self._network.host("client"))) as client:
             yield client
 
     def _member(self, node: Node | str) -> _Member:
-        name = node.parts.settings.name if isinstance(node, Node) else node
+        name = node._running.parts.settings.name if isinstance(node, Node) else node
         if name not in self._members:
             raise ValueError(
                 f"there is no member {name!r}; the members are {', '.join(self.names)}"
@@ -184,7 +191,7 @@ class Cluster:
 
     # -- The task of a member
 
-    async def run_member(
+    async def _run_member(
         self,
         settings: NodeSettings,
         listen: tuple[str, ...],
@@ -215,20 +222,16 @@ class Cluster:
 
     @asynccontextmanager
     async def _open(self, member: _Member) -> AsyncIterator[Node]:
-        name, in_memory = member.settings.name, member.settings.data_dir is None
+        name = member.settings.name
+        seams = replace(
+            member.seams, network=_PeerNetwork(self, name), password_worker=InlineExecutor()
+        )
         async with (
-            open_node(
-                member.settings,
-                log=StandardLog(LOGGER),
-                disk=member.disk if in_memory else None,
-                engine=member.engine if in_memory else None,
-                network=_PeerNetwork(self, name),
-                password_worker=InlineExecutor(),
-            ) as node,
-            serve_clients(node, _client_url(name), network=self._network.host(name)),
-            serve_clients(node, *member.listen) as urls,
+            open_node(member.settings, _seams=seams) as node,
+            serve_clients(node._running, _client_url(name), network=self._network.host(name)),
+            serve_clients(node._running, *member.listen) as urls,
         ):
-            node.client_urls = tuple(urls)
+            node.client_urls = node._running.client_urls = tuple(urls)
             yield node
 
 
@@ -237,14 +240,7 @@ class SingleNode(Cluster):
 
     @asynccontextmanager
     async def _open(self, member: _Member) -> AsyncIterator[Node]:
-        in_memory = member.settings.data_dir is None
-        async with open_node(
-            member.settings,
-            listen=member.listen,
-            log=StandardLog(LOGGER),
-            disk=member.disk if in_memory else None,
-            engine=member.engine if in_memory else None,
-        ) as node:
+        async with open_node(member.settings, listen=member.listen, _seams=member.seams) as node:
             yield node
 
 
@@ -311,10 +307,10 @@ async def open_members(
         try:
             async with trio.open_nursery() as starting:
                 for own, urls in zip(settings, listen, strict=True):
-                    starting.start_soon(nursery.start, cluster.run_member, own, tuple(urls))
+                    starting.start_soon(nursery.start, cluster._run_member, own, tuple(urls))
         except ExceptionGroup as failures:  # most likely the same for all members
             raise failures.exceptions[0] from None
-        if kind is Cluster:  # a single node may be part of a cluster with a leader elsewhere
+        if kind is not SingleNode:  # which may be part of a cluster with a leader elsewhere
             await cluster.wait_leader()
         yield cluster
 

@@ -24,9 +24,9 @@ from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.thread import Portal
 from trioetcd.client.client import Client, open_client
 from trioetcd.embedding.member_thread import MemberThread
+from trioetcd.embedding.trio_node import Node
 from trioetcd.process import gevent_support
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.running_node import Node
 from trioetcd.testing.nodes import (
     LEADER_SECONDS,
     Cluster,

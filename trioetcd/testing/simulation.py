@@ -17,6 +17,7 @@ import trio
 import trio.testing
 
 from trioetcd.client.client import Client, open_client
+from trioetcd.client.seams import ClientSeams
 from trioetcd.process.trio_internals import bypass_gevent, repeatable
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.member import Environment, Member, find_leader
@@ -70,7 +71,7 @@ class SimulatedCluster:
         self._clients[name] = None
         urls = [f"http://{member.address}" for member in self._members.values()]
         host = self._network.host(name)
-        async with open_client(*urls, network=host, rng=self._new_rng()) as client:
+        async with open_client(*urls, _seams=ClientSeams(host, rng=self._new_rng())) as client:
             yield client
 
     async def wait_leader(self) -> str:

@@ -6,7 +6,7 @@ import pytest
 import trio
 import trio.testing
 
-from trioetcd import open_node
+from tests.seams import open_node
 from trioetcd.actors.apply.actor import SLICE_ENTRIES
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, KEY, META

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from trioetcd import open_node
+from tests.seams import open_node
 from trioetcd.server.config.node_settings import NodeSettings
 
 

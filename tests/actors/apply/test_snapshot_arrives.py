@@ -5,7 +5,7 @@ from __future__ import annotations
 import trio
 import trio.testing
 
-from trioetcd import Node, open_node
+from tests.seams import open_node
 from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, META
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.raft.types import (
@@ -15,11 +15,12 @@ from trioetcd.actors.raft.types import (
 )
 from trioetcd.actors.snapshot.transfer import store_rows
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.running_node import RunningNode
 
 TERM = 2
 
 
-async def install(node: Node, index: int) -> None:
+async def install(node: RunningNode, index: int) -> None:
     """The member's own state, as a leader would send it that had come to `index`."""
     parts = node.parts
     await parts.backend.flush()

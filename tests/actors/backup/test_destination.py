@@ -9,7 +9,8 @@ from tests.actors.backup.minio import minio
 from tests.actors.backup.s3_server import s3_server
 from tests.polling import until
 from tests.prerequisites import require_module, require_program
-from trioetcd import NodeSettings, open_node
+from tests.seams import open_node
+from trioetcd import NodeSettings
 from trioetcd.actors.backup.archive import open_archive
 from trioetcd.actors.backup.destination import FileMissing
 from trioetcd.cli.util.archive_points import PointRequest, keys_at

@@ -12,6 +12,7 @@ from unittest.mock import patch
 
 import trio
 
+from tests.seams import open_client
 from tests.sim.checks.observer import Observer
 from tests.sim.cluster import Cluster, run_scenario
 from tests.sim.member import FaultyMember
@@ -22,7 +23,7 @@ from trioetcd.actors.backup.chain import Chain
 from trioetcd.actors.backup.destination import DestinationError, Directory
 from trioetcd.actors.mvcc.hash import KVHash
 from trioetcd.cli.util.archive_points import Moment, PointRequest, restored
-from trioetcd.client import Client, delete, key, open_client, put
+from trioetcd.client import Client, delete, key, put
 from trioetcd.errors import EtcdError
 from trioetcd.server.offline.archive_replay import ArchiveReport, open_replay
 from trioetcd.server.storage.state import ReplicatedState

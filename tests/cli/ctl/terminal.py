@@ -7,7 +7,8 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from io import BytesIO
 from typing import NamedTuple
 
-from trioetcd import Client, NodeSettings, open_client, open_node
+from tests.seams import open_client, open_node
+from trioetcd import Client, NodeSettings
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.main import run_ctl

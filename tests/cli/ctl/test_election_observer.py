@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from tests.cli.ctl.terminal import URL
-from trioetcd import open_node
+from tests.seams import open_node
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.main import run_ctl
 from trioetcd.server.node.embedded_node import serve_clients

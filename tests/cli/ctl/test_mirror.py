@@ -9,7 +9,8 @@ import pytest
 import trio
 
 from tests.cli.ctl.terminal import Terminal
-from trioetcd import Client, NodeSettings, open_client, open_node
+from tests.seams import open_client, open_node
+from trioetcd import Client, NodeSettings
 from trioetcd.cli.ctl.commands.mirror import Mirror, Plan
 from trioetcd.client.txn import delete, put
 from trioetcd.server.node.embedded_node import serve_clients

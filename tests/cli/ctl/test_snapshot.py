@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.cli.ctl.terminal import Terminal, open_terminal
-from trioetcd import NodeSettings, open_node
+from tests.seams import open_node
+from trioetcd import NodeSettings
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.server.node.embedded_node import open_node_client
 from trioetcd.wire.net.memory_network import MemoryNetwork

@@ -19,7 +19,8 @@ from tests.cli.ctl.terminal import Terminal, open_terminal, say
 from tests.cli.ctl.users import ROOT, enable_users
 from tests.client.conftest import SERVERS
 from tests.interop.processes import etcd_process
-from trioetcd import Client, NodeSettings, open_client, open_node
+from tests.seams import open_node
+from trioetcd import Client, NodeSettings, open_client
 from trioetcd.actors.wal.disk import RealDisk, Space
 from trioetcd.cli.tools.du import command, measure
 from trioetcd.cli.util.main import util

@@ -6,7 +6,8 @@ import pytest
 import trio
 
 from tests.cli.ctl.terminal import URL, Terminal
-from trioetcd import NodeSettings, open_node
+from tests.seams import open_node
+from trioetcd import NodeSettings
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork

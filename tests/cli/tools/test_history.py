@@ -16,8 +16,9 @@ from tests.cli.ctl.users import ROOT, enable_users
 from tests.cli.used_store.meter import Meter
 from tests.client.conftest import SERVERS, open_server
 from tests.polling import until
+from tests.seams import open_client
 from tests.wire.ca_files import Authority
-from trioetcd import NodeSettings, open_client, open_node
+from trioetcd import NodeSettings, open_node
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl import key_history, replay
 from trioetcd.cli.ctl.flags import GLOBAL

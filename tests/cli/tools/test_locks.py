@@ -10,7 +10,8 @@ import trio
 
 from tests.cli.ctl.terminal import Terminal, open_terminal
 from tests.free_port import free_port
-from trioetcd import NodeSettings, open_client, open_node
+from tests.seams import open_node
+from trioetcd import NodeSettings, open_client
 from trioetcd.server.api.observe.lease_holders import MIN_PRUNE, LeaseHolders
 from trioetcd.wire.support.tasks import background_tasks
 

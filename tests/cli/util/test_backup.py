@@ -18,8 +18,9 @@ from tests.actors.backup.world import World
 from tests.cli.tools.doctor.advice.reader import run_util
 from tests.interop.etcd_programs import program
 from tests.polling import until
+from tests.seams import open_node
 from tests.writing import expect_keys, under_writes
-from trioetcd import NodeSettings, open_node
+from trioetcd import NodeSettings
 from trioetcd.actors.backup import retention, shipping
 from trioetcd.actors.backup.layout import SNAPSHOT, Position
 from trioetcd.actors.cluster.member import cluster_id, member_id

@@ -6,10 +6,12 @@ import pytest
 
 from tests.interop.processes import GO
 from tests.interop.snapshots import restored
-from trioetcd import Node, NodeSettings, open_client, open_node
+from tests.seams import open_node
+from trioetcd import NodeSettings, open_client
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.backend.buckets import MAX_NAME_BYTES
 from trioetcd.client import Client
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 
@@ -94,7 +96,7 @@ async def test_data_converts_to_etcd_and_back(tmp_path, kind):
             await check(client)
 
 
-async def applied(node: Node, entry: str, request) -> None:
+async def applied(node: RunningNode, entry: str, request) -> None:
     data = wrap(tag_of(entry), request.SerializeToString(), header_field(1 << 40))
     await node.parts.proposals.propose_entry(data)
 

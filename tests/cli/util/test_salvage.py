@@ -12,7 +12,8 @@ import pytest
 import trio
 
 from tests.cli.util.conftest import live
-from trioetcd import NodeSettings, open_node
+from tests.seams import open_node
+from trioetcd import NodeSettings
 from trioetcd.actors.backend.buckets import ALL, META
 from trioetcd.actors.bolt.snapshot_contents import rows_for_new_cluster
 from trioetcd.actors.bolt.snapshot_file import open_database

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.seams import open_node
 from tests.server.node.caller import Caller
-from trioetcd import open_node
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.bolt.snapshot_contents import buckets_of
 from trioetcd.actors.bolt.writer import BoltWriter

@@ -10,7 +10,8 @@ import pytest
 from tests.cli.util.conftest import live
 from tests.interop.processes import running
 from tests.polling import until
-from trioetcd import NodeSettings, open_node
+from tests.seams import open_node
+from trioetcd import NodeSettings
 from trioetcd.actors.backend.buckets import (
     AUTH_USERS,
     KEY,

@@ -8,8 +8,8 @@ import pytest
 import trio
 
 from tests.client.conftest import in_process, over_http2
+from tests.seams import open_node
 from tests.wire.grpc.client.scripted import METHOD, scene
-from trioetcd import open_node
 from trioetcd.wire.grpc.client.connection import ChannelConnection
 from trioetcd.wire.grpc.local.connection import LocalConnection
 from trioetcd.wire.http2.client_connection import ClientConnection

@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from tests.client.conftest import over_http2
+from tests.seams import open_client, open_node
 from tests.wire.grpc.client.scripted import METHOD, scene
-from trioetcd import open_client, open_node
 from trioetcd.client import MaybeApplied, NotApplied, Retry
 from trioetcd.client.errors import fate_of_write
 from trioetcd.client.transport.endpoints import WRITE, Endpoints

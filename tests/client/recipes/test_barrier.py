@@ -9,7 +9,7 @@ import trio
 
 from tests.client.conftest import cut_off
 from tests.client.interception import intercept
-from trioetcd import open_client, open_node
+from tests.seams import open_client, open_node
 from trioetcd.client import BarrierFull, BarrierHeld, LeaseLost, NotAcquired
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork

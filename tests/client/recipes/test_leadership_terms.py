@@ -8,7 +8,8 @@ import pytest
 import trio
 
 from tests.client.conftest import Outlet, cut_off
-from trioetcd import errors, open_client, open_node
+from tests.seams import open_client
+from trioetcd import errors, open_node
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 

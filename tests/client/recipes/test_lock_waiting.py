@@ -11,7 +11,8 @@ import pytest
 import trio
 
 from tests.client.conftest import CHANNELS, cut_off, open_server
-from trioetcd import errors, open_client, open_node
+from tests.seams import open_client, open_node
+from trioetcd import errors
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.net.network import parse_url
 

@@ -8,7 +8,8 @@ import pytest
 import trio
 
 from tests.client.conftest import Outlet, cut_off, open_server, restored_store
-from trioetcd import errors, open_client, open_node
+from tests.seams import open_client, open_node
+from trioetcd import errors
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.client import key, op
 from trioetcd.wire.net.memory_network import MemoryNetwork

@@ -13,7 +13,8 @@ import trio
 from tests.client.conftest import cut_off
 from tests.client.faces import KINDS, SECONDS, open_face
 from tests.client.lifecycle.process import output_of
-from trioetcd import NodeSettings, open_node
+from tests.seams import open_node
+from trioetcd import NodeSettings
 from trioetcd.actors.kernel import InlineExecutor
 
 

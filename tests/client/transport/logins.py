@@ -6,7 +6,8 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from trioetcd import NodeSettings, open_client, open_node
+from tests.seams import open_client, open_node
+from trioetcd import NodeSettings
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork

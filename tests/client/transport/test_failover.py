@@ -10,9 +10,9 @@ import trio
 import trio.testing
 
 from tests.client.conftest import cut_off
+from tests.seams import open_client, open_cluster, open_node
 from tests.server.peer.members import Breakable, Door
 from tests.wire.ca_files import Authority
-from trioetcd import open_client, open_node
 from trioetcd.client import (
     LeaseLost,
     MaybeApplied,
@@ -26,7 +26,6 @@ from trioetcd.client import (
 )
 from trioetcd.client.errors import fate_of_write
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
-from trioetcd.testing import open_cluster
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.errors import Unavailable
 from trioetcd.wire.http2.frames import Type, frame

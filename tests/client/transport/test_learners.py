@@ -13,7 +13,8 @@ import trio
 
 from tests.client.membership import changed
 from tests.interop.processes import etcd_member, etcd_process
-from trioetcd import NodeSettings, errors, open_client, open_node
+from tests.seams import open_client, open_node
+from trioetcd import NodeSettings, errors
 from trioetcd.client import op
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.testing import open_cluster

@@ -9,7 +9,8 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from tests.client.conftest import CHANNELS, in_process, over_http2
-from trioetcd import MaybeApplied, NodeSettings, open_node
+from tests.seams import open_node
+from trioetcd import MaybeApplied, NodeSettings
 from trioetcd.client.errors import CallTimeout
 from trioetcd.server.api.observe.interceptors import observe
 from trioetcd.wire.errors import EtcdError, NoAnswer, PermissionDenied, Status

@@ -7,9 +7,9 @@ import trio
 
 from tests.client.transport.logins import with_users
 from tests.interop.processes import GO, Server, running
-from trioetcd import NodeSettings, open_client, open_node
+from tests.seams import open_client, open_node
+from trioetcd import NodeSettings
 from trioetcd.actors.kernel import InlineExecutor
-from trioetcd.client import open_client as open_memory_client
 from trioetcd.server.config.node_settings import SimpleTokenSettings
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.errors import AuthFailed, AuthOldRevision, PermissionDenied, UserEmpty
@@ -107,7 +107,7 @@ async def test_authentication_may_be_switched_on_and_off_under_way(process):
 async def test_a_call_is_repeated_while_users_change_also_without_a_token():
     """Whoever is known by a certificate has none to renew."""
     network = MemoryNetwork()
-    async with open_memory_client(INSIDE, network=network) as client:
+    async with open_client(INSIDE, network=network) as client:
         refusals = [AuthOldRevision() for _ in range(5)]
 
         async def call(metadata: Headers) -> str:
@@ -167,9 +167,7 @@ async def test_a_waiting_call_logs_in_when_the_first_login_is_cancelled(autojump
     network = MemoryNetwork()
     async with quick_node() as node, node.client() as nobody:
         await with_users(nobody)
-        async with open_memory_client(
-            INSIDE, user="root", password="first", network=network
-        ) as client:
+        async with open_client(INSIDE, user="root", password="first", network=network) as client:
             with trio.move_on_after(1):  # nobody is there yet: the first one gives up
                 await client.get("a")
             async with trio.open_nursery() as nursery:

@@ -10,7 +10,8 @@ import trio
 import trio.testing
 
 from tests.client.conftest import cut_off
-from trioetcd import errors, open_client
+from tests.seams import open_client
+from trioetcd import errors
 from trioetcd.client import put
 from trioetcd.testing import open_cluster
 from trioetcd.wire.errors import Status

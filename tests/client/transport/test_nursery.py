@@ -12,7 +12,8 @@ import trio
 
 from tests.client.transport import logins
 from tests.client.transport.logins import Broken, client_with_password_function, fail
-from trioetcd import blocking, open_client, open_node
+from tests.seams import open_client, open_node
+from trioetcd import blocking
 from trioetcd.errors import LeaseLost, NoAnswer
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork

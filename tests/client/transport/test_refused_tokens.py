@@ -9,7 +9,8 @@ import pytest
 import trio
 
 from tests.client.conftest import Outlet
-from trioetcd import NodeSettings, open_client, open_node
+from tests.seams import open_client, open_node
+from trioetcd import NodeSettings
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.client import NotApplied, Retry
 from trioetcd.server.api.pipeline.permissions import Permissions

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from tests.client.slow_link import SlowLink
-from trioetcd import open_client, open_node
+from tests.seams import open_client, open_node
 from trioetcd.client import MaybeApplied
 from trioetcd.errors import NoAnswer
 from trioetcd.grpc_proxy.server import ProxySettings, open_proxy

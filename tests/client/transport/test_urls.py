@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from tests.seams import open_node
 from tests.wire.ca_files import Authority
-from trioetcd import TLSSettings, errors, open_client, open_node
+from trioetcd import TLSSettings, errors, open_client
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.client import Retry
 from trioetcd.client.errors import advise

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.server.node.caller import Caller
-from trioetcd import Node
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import authpb, etcdserverpb
 
@@ -46,18 +46,18 @@ async def enable(caller: Caller) -> None:
     await done(caller, "AuthEnable")
 
 
-async def log_in(node: Node, name: str, password: str | None = None) -> Caller:
+async def log_in(node: RunningNode, name: str, password: str | None = None) -> Caller:
     """Somebody with a token."""
     password = PASSWORDS[name] if password is None else password
     answer = await done(Caller(node), "Authenticate", name=name, password=password)
     return with_token(node, answer.token)
 
 
-def with_token(node: Node, token: str) -> Caller:
+def with_token(node: RunningNode, token: str) -> Caller:
     return Caller(node, {"token": (token.encode(),)})
 
 
-def with_certificate(node: Node, common_name: str, **metadata: bytes) -> Caller:
+def with_certificate(node: RunningNode, common_name: str, **metadata: bytes) -> Caller:
     """Somebody whose certificate was verified."""
     given = {name.replace("_", "-"): (value,) for name, value in metadata.items()}
     return Caller(node, given, Peer("127.0.0.1:1", common_name, secure=True))

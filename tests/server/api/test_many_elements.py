@@ -13,10 +13,10 @@ import pytest
 import trio
 
 from tests.actors.mvcc.transactions import check_txn
+from tests.seams import open_node
 from tests.server.api.gateway.gateways import gateway_of
 from tests.server.api.gateway.websocket_service import Service, connected, create, nth, result
 from tests.server.node.caller import Caller, FakeStream
-from trioetcd import open_node
 from trioetcd.actors.watch.watcher import NO_DELETIONS, options_of
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
 from trioetcd.server.config.node_settings import NodeSettings

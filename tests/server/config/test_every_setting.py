@@ -25,8 +25,9 @@ import trio
 import trio.testing
 
 from tests.free_port import free_port
+from tests.seams import open_node
 from tests.server.config.loading import configured
-from trioetcd import CompactionSettings, NodeSettings, Retention, open_node
+from trioetcd import CompactionSettings, NodeSettings, Retention
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.cli.log_output import open_log
 from trioetcd.server.config import log, node_settings, server, server_settings

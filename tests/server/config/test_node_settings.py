@@ -10,7 +10,8 @@ from unittest.mock import Mock
 import pytest
 
 import trioetcd
-from trioetcd import CompactionSettings, NodeSettings, open_node
+from tests.seams import open_node
+from trioetcd import CompactionSettings, NodeSettings
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.config.embedded_checks import log_doubtful_settings
 from trioetcd.server.config.node_settings import TracingSettings

@@ -11,8 +11,9 @@ from contextlib import nullcontext
 import pytest
 import trio
 
-from trioetcd import Node, open_node
+from tests.seams import open_cluster, open_node
 from trioetcd.server.healing import identity
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.server.peer.protocol import (
     HEAL,
     IDENTIFY,
@@ -23,7 +24,6 @@ from trioetcd.server.peer.protocol import (
     Introduction,
     greeting,
 )
-from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.errors import EtcdError, NotLeader, Refused, Status
 from trioetcd.wire.replica_ids import replica_id
 
@@ -40,7 +40,7 @@ async def nodes():
             yield leader, *(node for node in cluster if node is not leader)
 
 
-def introduction(sender: Node, to: Node, **changes: object) -> Introduction:
+def introduction(sender: RunningNode, to: RunningNode, **changes: object) -> Introduction:
     """Return what `sender` sends with a new stream, with some fields of its standing changed."""
     standing = sender.parts.self_report.standing()._replace(**changes)
     ids = sender.parts.cluster_id, sender.parts.core.id, to.parts.core.id

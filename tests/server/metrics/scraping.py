@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from trioetcd import Node
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.http import HTTPRequest
 
 _SAMPLE = re.compile(r"(\w+)(?:\{(.*)\})? (\S+)")
@@ -46,7 +46,7 @@ class Scrape:
         )
 
 
-async def scrape(node: Node) -> Scrape:
+async def scrape(node: RunningNode) -> Scrape:
     response = await node.web.handle(HTTPRequest("GET", "/metrics"))
     assert response.status == 200
     assert dict(response.headers)[b"content-type"].startswith(b"text/plain; version=0.0.4")

@@ -9,10 +9,11 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.server.metrics.scraping import scrape
-from trioetcd import Node, open_node
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.ports import Answers, make_port
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import Channel, open_channel
 from trioetcd.wire.http2.limits import KeepAlive, Limits
@@ -26,7 +27,7 @@ ADDRESS = Address("server", 2379)
 
 
 @asynccontextmanager
-async def served(**settings: bool) -> AsyncIterator[tuple[Node, Channel]]:
+async def served(**settings: bool) -> AsyncIterator[tuple[RunningNode, Channel]]:
     """A member, and a channel to it over a network in memory."""
     network = MemoryNetwork("test")
     async with open_node(NodeSettings(**settings)) as node, trio.open_nursery() as nursery:

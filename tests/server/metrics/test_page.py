@@ -13,11 +13,11 @@ import trio
 import trio.testing
 
 from tests.architecture.source import ROOT
+from tests.seams import open_node
 from tests.server.metrics.names import ABSENT, ETCD_3_5, MIXIN, PEERS
 from tests.server.metrics.scraping import Scrape, scrape
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
-from trioetcd import open_node
 from trioetcd.server.config.feature_gates import all_gates
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.wire.http import HTTPRequest

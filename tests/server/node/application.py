@@ -10,7 +10,8 @@ from unittest.mock import patch
 import trio
 
 from tests.polling import until
-from trioetcd import NodeSettings, open_node
+from tests.seams import open_node
+from trioetcd import NodeSettings
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.wal.memory_disk import MemoryDisk

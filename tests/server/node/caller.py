@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import trio
 
-from trioetcd import Node
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.back_pressure.backlog import Backlog
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.framing import PREFIX_BYTES
@@ -28,7 +28,7 @@ class Caller:
     """Makes calls as a connection does."""
 
     def __init__(
-        self, node: Node, metadata: Metadata | None = None, peer: Peer | None = None
+        self, node: RunningNode, metadata: Metadata | None = None, peer: Peer | None = None
     ) -> None:
         self.node = node
         self.backlog = Backlog()

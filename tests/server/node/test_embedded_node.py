@@ -18,9 +18,10 @@ import trio.testing
 
 import trioetcd
 from tests.cancelling import cancelled_at
+from tests.seams import open_node
 from tests.wire.ca_files import Authority
 from tests.wire.ports import read_all
-from trioetcd import NodeSettings, StartError, open_client, open_node
+from trioetcd import NodeSettings, StartError, open_client
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.actor import Retention

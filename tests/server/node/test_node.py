@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.server.node.caller import Caller
-from trioetcd import open_node
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.mvcc.ranges import Reading
 from trioetcd.actors.wal.sync_policy import SyncPolicy

@@ -9,8 +9,8 @@ import pytest
 import trio
 import trio.testing
 
+from tests.seams import open_node
 from tests.wire.ports import read_all
-from trioetcd import open_node
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.net.network import parse_url

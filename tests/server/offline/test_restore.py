@@ -7,8 +7,8 @@ from contextlib import nullcontext
 
 import pytest
 
+from tests.seams import open_node
 from tests.server.node.caller import Caller
-from trioetcd import open_node
 from trioetcd.actors.backend.buckets import META, SCHEDULED_COMPACTION
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.mvcc.rows import row_key

@@ -11,12 +11,12 @@ import trio
 from tests.polling import until
 from tests.server.node.caller import Caller
 from tests.wire.ports import LinesLog
-from trioetcd import Node
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import PeerTLS
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.server.startup.start import start_node
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.testing.disk import SimulatedDisk
@@ -31,7 +31,7 @@ class Member:
 
     def __init__(self, cluster: Cluster, settings: NodeSettings, seed: int) -> None:
         self.settings = settings
-        self.node: Node | None = None
+        self.node: RunningNode | None = None
         self._cluster = cluster
         self._seed = seed
         self.disk = SimulatedDisk(random.Random(seed))

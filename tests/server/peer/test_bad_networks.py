@@ -8,9 +8,9 @@ import pytest
 import trio
 
 from tests.cli.ctl.terminal import Terminal, say
+from tests.seams import open_client
 from tests.sim.cluster import Cluster, replica_settings, run_scenario, simple_settings
 from tests.sim.member import FaultyMember
-from trioetcd import open_client
 from trioetcd.server.peer.direct_calls import DirectCalls
 
 

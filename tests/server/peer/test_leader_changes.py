@@ -11,12 +11,12 @@ import pytest
 import trio
 
 from tests.polling import until
+from tests.seams import open_cluster, open_node
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
-from trioetcd import Node, open_node
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.testing.nodes import open_cluster
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import Channel, open_channel
 from trioetcd.wire.grpc.client.errors import Unavailable
@@ -131,7 +131,7 @@ async def test_members_are_added_and_removed_while_the_leadership_moves(autojump
     async with open_cluster(3, settings=NodeSettings(strict_reconfig_check=False)) as cluster:
         changes: list[object] = []
 
-        async def change(node: Node) -> None:
+        async def change(node: RunningNode) -> None:
             caller = Caller(node)
             for number in range(10):
                 url = f"http://{node.member_id}-{number}:2380"
@@ -191,7 +191,7 @@ class Member:
     def __init__(self, name: str, names: list[str], network: MemoryNetwork) -> None:
         urls = {one: (f"http://{one}:2380",) for one in names}
         self.url = f"http://{name}:2379"
-        self.node: Node | None = None
+        self.node: RunningNode | None = None
         self._settings = NodeSettings(
             name=name, peer_urls=urls[name], client_urls=(self.url,), initial_cluster=urls
         )

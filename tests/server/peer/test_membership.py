@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 import trio
 
+from tests.seams import open_cluster
 from tests.server.peer.cluster import PATIENCE, three_members
 from tests.server.peer.membership import REMOVE, add_member
-from trioetcd.testing import open_cluster
 from trioetcd.wire.errors import LearnerNotReady
 from trioetcd.wire.pb import etcdserverpb
 

@@ -9,9 +9,10 @@ from unittest.mock import Mock
 import pytest
 import trio
 
+from tests.seams import open_client
 from tests.server.node.application import application, leave, stop
 from tests.writing import expect_keys, under_writes
-from trioetcd import NodeSettings, NodeStopped, StartError, errors, open_client
+from trioetcd import NodeSettings, NodeStopped, StartError, errors
 from trioetcd.server.startup.disk_state import Condition, DiskState
 from trioetcd.server.startup.lobby import Lobby
 from trioetcd.wire.errors import Status

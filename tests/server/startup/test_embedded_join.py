@@ -11,7 +11,8 @@ import pytest
 import trio
 
 from tests.free_port import free_port
-from trioetcd import NoAnswer, NodeSettings, StartError, TLSSettings, open_client, open_node
+from tests.seams import open_node
+from trioetcd import NoAnswer, NodeSettings, StartError, TLSSettings, open_client
 from trioetcd.client import Retry
 from trioetcd.server.config.server import load
 from trioetcd.server.config.sources import ConfigError

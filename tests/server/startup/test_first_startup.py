@@ -9,10 +9,11 @@ import pytest
 import trio
 
 from tests.polling import until
+from tests.seams import open_node
 from tests.server.peer.cluster import PATIENCE, Cluster, Member, three_members
 from tests.server.startup.storage import open_storage
 from tests.wire.ports import LinesLog
-from trioetcd import StartError, open_node
+from trioetcd import StartError
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.raft.types import Entry, EntryType
 from trioetcd.server.config.node_settings import NodeSettings

@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.sim.real_storage import small_segments
-from trioetcd import NodeSettings, StartError, open_node
+from trioetcd import NodeSettings, StartError
 from trioetcd.actors.backend.lmdb_engine import NewDatabase
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.server.offline.restore import RestoreTask, restore

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.seams import open_cluster
 from tests.server.storage.crash_states import crash_states, put_back
 from tests.server.storage.directories import is_linked, restore, shell, snap_of, value_in, write
 from trioetcd import NodeSettings, StartError, open_node
@@ -18,7 +19,6 @@ from trioetcd.actors.backend.database_link import PLACEHOLDER
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.cli.util.main import util
-from trioetcd.testing import open_cluster
 
 pytestmark = pytest.mark.slow
 

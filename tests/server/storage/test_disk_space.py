@@ -12,8 +12,9 @@ import trio
 
 from tests.cli.ctl.terminal import URL, Terminal
 from tests.polling import until
+from tests.seams import open_node
 from tests.server.startup.storage import situation_of
-from trioetcd import NodeSettings, open_node
+from trioetcd import NodeSettings
 from trioetcd.actors.wal.disk import DiskFull, RealDisk, Space
 from trioetcd.errors import NoSpace
 from trioetcd.server.errors import StartError

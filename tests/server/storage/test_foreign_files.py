@@ -11,6 +11,7 @@ import pytest
 
 from tests.interop.processes import Server
 from tests.polling import wait_until
+from tests.seams import open_node
 from tests.server.startup.storage import situation_of
 from tests.server.storage.file_names import (
     FIRST_SEGMENT,
@@ -20,7 +21,7 @@ from tests.server.storage.file_names import (
     look_alikes,
 )
 from tests.wire.ports import LinesLog
-from trioetcd import NodeSettings, StartError, open_node
+from trioetcd import NodeSettings, StartError
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.backend.lmdb_files import kept_name
 from trioetcd.actors.wal.disk import RealDisk

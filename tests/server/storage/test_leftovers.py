@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.seams import open_node
 from tests.server.startup.storage import situation_of
 from tests.server.storage.file_names import UNFINISHED, create
-from trioetcd import NodeSettings, StartError, open_node
+from trioetcd import NodeSettings, StartError
 from trioetcd.actors.backend.lmdb_files import kept_name
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.snapshot.recovery import recover

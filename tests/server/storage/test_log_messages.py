@@ -5,11 +5,12 @@ from __future__ import annotations
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.server.node.caller import Caller
 from tests.wire.ports import LinesLog, said
-from trioetcd import Node, open_node
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.pb import etcdserverpb as pb
 
 SIZES = {
@@ -20,7 +21,7 @@ SIZES = {
 }
 
 
-async def compact(node: Node, revision: int) -> None:
+async def compact(node: RunningNode, revision: int) -> None:
     request = pb.CompactionRequest(revision=revision, physical=True)
     answer = await Caller(node).call("/etcdserverpb.KV/Compact", request, pb.CompactionResponse)
     assert not isinstance(answer, str), answer

@@ -13,14 +13,14 @@ import trio
 
 from tests.cli.ctl.terminal import URL, Terminal
 from tests.polling import until
-from trioetcd import NodeSettings, StartError, open_node
+from tests.seams import open_cluster, open_node
+from trioetcd import NodeSettings, StartError
 from trioetcd.actors.backend import checksums
 from trioetcd.actors.backend.lmdb_environment import LIB_VERSION
 from trioetcd.actors.raft.types import ConfState, SnapshotMetadata
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.errors import MemberDamaged
 from trioetcd.server.node.embedded_node import serve_clients
-from trioetcd.testing import open_cluster
 from trioetcd.wire.errors import Refused
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.pb import etcdserverpb

@@ -6,6 +6,7 @@ import pytest
 import trio
 
 import trioetcd
+from tests.seams import open_node
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.actors.wal.segments import SEGMENT_BYTES
@@ -27,7 +28,7 @@ class SlowRemovals(RealDisk):
 async def test_writes_continue_while_a_segment_is_removed(tmp_path):
     disk, value = SlowRemovals(), bytes(1 << 20)
     settings = trioetcd.NodeSettings(data_dir=str(tmp_path), retention=Retention(max_wals=1))
-    async with trioetcd.open_node(settings, disk=disk) as node, node.client() as client:
+    async with open_node(settings, disk=disk) as node, node.client() as client:
         try:
             for _ in range(SEGMENT_BYTES // len(value) + 2):
                 await client.put("large", value)

@@ -11,9 +11,9 @@ import trio
 
 from tests.server.peer.cluster import Cluster, Member, three_members
 from tests.wire.ports import said
-from trioetcd import Node
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.errors import EtcdError, NoSpace, UnhealthyCluster
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.pb import etcdserverpb as pb
 
@@ -22,7 +22,7 @@ PLENTY = 1000 * MIB
 SECONDS = 4  # within which a member notices, and the cluster has settled
 
 
-def node_of(member: Member) -> Node:
+def node_of(member: Member) -> RunningNode:
     assert member.node is not None
     return member.node
 

@@ -10,9 +10,10 @@ from pathlib import Path
 import pytest
 
 from tests.polling import until
+from tests.seams import open_cluster, open_node
 from tests.server.storage.crash_states import crash_states, put_back
 from tests.server.storage.directories import is_linked, restore, shell, snap_of, value_in, write
-from trioetcd import NodeSettings, StartError, errors, op, open_node
+from trioetcd import NodeSettings, StartError, errors, op
 from trioetcd.actors.backend.database_link import PLACEHOLDER
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal.disk import RealDisk
@@ -21,7 +22,6 @@ from trioetcd.cli.util.main import util
 from trioetcd.server.node.seams import real_databases
 from trioetcd.server.storage import rebuild
 from trioetcd.server.storage.data_directory import DataDirectory
-from trioetcd.testing import open_cluster
 from trioetcd.wire.support.log import NullLog
 
 pytestmark = pytest.mark.slow

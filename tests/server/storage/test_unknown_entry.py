@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from trioetcd import open_node
+from tests.seams import open_node
 from trioetcd.actors.apply.v2_request import UnknownEntry
 from trioetcd.errors import Stopped
 from trioetcd.server.config.node_settings import NodeSettings

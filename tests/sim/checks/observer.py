@@ -18,9 +18,9 @@ from tests.sim.checks.history import Event
 from tests.sim.checks.serializability import FIRST_REVISION
 from tests.sim.checks.violations import Divergence, TwoLeaders, Violation
 from tests.sim.member import FaultyMember
-from trioetcd import Node
 from trioetcd.actors.mvcc.change_feed import Event as StoredEvent
 from trioetcd.actors.mvcc.store import Store
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.pb import mvccpb
 
 MAX_EVENTS = 1 << 20  # read at once: all there are
@@ -33,7 +33,7 @@ class Observer:
     def __init__(self, members: Sequence[FaultyMember]) -> None:
         self._members = members
         self._leaders: dict[int, str] = {}  # by term
-        self._seen: dict[str, tuple[Node, int]] = {}  # of each member: up to which revision
+        self._seen: dict[str, tuple[RunningNode, int]] = {}  # of each member: up to which revision
         self.log: dict[int, tuple[Event, ...]] = {}
         self.revision = FIRST_REVISION
 
@@ -73,14 +73,14 @@ class Observer:
         last = {event.key: event for at in self.log if at <= revision for event in self.log[at]}
         return {key: event for key, event in last.items() if event.value is not None}
 
-    def _note_leader(self, name: str, node: Node) -> None:
+    def _note_leader(self, name: str, node: RunningNode) -> None:
         status = node.parts.raft.status
         if status.is_leader and self._leaders.setdefault(status.term, name) != name:
             raise TwoLeaders(
                 f"{self._leaders[status.term]} and {name} both lead in term {status.term}"
             )
 
-    def _note_events(self, name: str, node: Node) -> None:
+    def _note_events(self, name: str, node: RunningNode) -> None:
         store = node.parts.store
         if node.parts.repair.damage:
             self._seen.pop(name, None)  # it may continue from an earlier revision

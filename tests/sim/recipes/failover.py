@@ -12,10 +12,11 @@ from itertools import cycle
 
 import trio
 
+from tests.seams import open_client
 from tests.sim.cluster import Cluster, until
 from tests.sim.member import FaultyMember
 from tests.sim.recipes.violations import NoFailover
-from trioetcd import Client, NoAnswer, open_client
+from trioetcd import Client, NoAnswer
 from trioetcd.grpc_proxy.server import ProxySettings, open_proxy
 from trioetcd.wire.http import not_found
 from trioetcd.wire.net.network import Address, Network

@@ -16,11 +16,12 @@ from math import inf
 import trio
 
 from tests.client.interception import intercept
+from tests.seams import open_client
 from tests.sim.process import PausableProcess
 from tests.sim.recipes.requests import RequestFaults
 from tests.sim.recipes.store import NAMESPACE
 from tests.sim.recipes.world import World
-from trioetcd import Client, aio, open_client
+from trioetcd import Client, aio
 from trioetcd.testing.asyncio_programs import run_in_asyncio
 
 AFTERMATH_SECONDS = 3.0  # after a fault, in which a client may still be reconnecting

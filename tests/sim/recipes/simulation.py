@@ -27,6 +27,7 @@ from unittest.mock import patch
 import trio
 import trio.testing
 
+from tests.seams import open_client
 from tests.sim.clock import SimulatedClock
 from tests.sim.cluster import Cluster, run_cluster, simple_settings, until
 from tests.sim.recipes.faults import (
@@ -43,7 +44,6 @@ from tests.sim.recipes.workloads import RECIPES
 from tests.sim.recipes.workloads.base import Workload
 from tests.sim.recipes.world import TTL, World
 from tests.sim.simulation import Outcome
-from trioetcd import open_client
 from trioetcd.client.errors import log
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.support.tasks import background_tasks

@@ -9,9 +9,10 @@ import pytest
 import trio
 
 from tests.client.transport.logins import with_users
+from tests.seams import open_client
 from tests.sim.cluster import Cluster, run_scenario
 from tests.sim.recipes.failover import ROUTES, SICKNESSES, check_failover, open_witness
-from trioetcd import NoAnswer, open_client
+from trioetcd import NoAnswer
 from trioetcd.client.transport.endpoint import Endpoint
 from trioetcd.client.transport.prober import Prober
 from trioetcd.client.watch import Watch

@@ -14,10 +14,10 @@ from itertools import pairwise
 
 import trio
 
+from tests.seams import open_client
 from tests.sim.checks.history import NEVER
 from tests.sim.checks.violations import Violation
 from tests.sim.workloads.rpc import User
-from trioetcd.client import open_client
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import Backoff, ChannelOptions

@@ -22,12 +22,12 @@ import trio
 
 from tests.actors.backup.world import World
 from tests.polling import until
+from tests.seams import open_cluster, open_node
 from tests.system.power.drives import MOUNT_OPTIONS, Drive, open_drive
-from trioetcd import NodeSettings, StartError, open_node
+from trioetcd import NodeSettings, StartError
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.cli.util.main import util
 from trioetcd.server.startup import spare_database
-from trioetcd.testing import open_cluster
 
 KEYS = 10
 OWNER = 1234

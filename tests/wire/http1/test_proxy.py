@@ -10,7 +10,8 @@ import pytest
 import trio
 
 from tests.cli.ctl.terminal import Terminal
-from trioetcd import NoAnswer, blocking, open_client, open_node
+from tests.seams import open_client
+from trioetcd import NoAnswer, blocking, open_node
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.http1.client import MAX_HEAD_BYTES
 from trioetcd.wire.http1.proxy import NO_PROXY_VARIABLES, PROXY_VARIABLES, with_proxy

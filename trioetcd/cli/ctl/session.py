@@ -30,6 +30,7 @@ from trioetcd.cli.formatting import FORMATS
 from trioetcd.cli.pflag import Parsed
 from trioetcd.client import Client, Retry, open_client
 from trioetcd.client.errors import MaybeApplied, NotApplied
+from trioetcd.client.seams import ClientSeams
 from trioetcd.client.transport.endpoints import Kind
 from trioetcd.client.transport.urls import is_list, url_of, without_password
 from trioetcd.wire.errors import BadURL, EtcdError, Refused, Status
@@ -120,9 +121,8 @@ async def connect(
                     token=access.token,
                     tls=access.tls_for(urls),
                     allow_plain=True,  # each endpoint is used with its own scheme
-                    network=network,
                     retry=RETRY_FOREVER,
-                    options=access.options,
+                    _seams=ClientSeams(network, access.options),
                 )
             )
         except BadURL as error:

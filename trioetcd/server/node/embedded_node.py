@@ -58,8 +58,8 @@ class NodeStopped(Exception):
     """The member has stopped, which ended the `open_node` block.  The message gives the reason."""
 
 
-class RunningNode(Protocol):
-    """The part of `Node` that its client ports need."""
+class ServingNode(Protocol):
+    """The part of `RunningNode` that its client ports need."""
 
     parts: Components
     services: Services
@@ -106,7 +106,7 @@ class StandardLog:
 
 
 @asynccontextmanager
-async def ending_with(node: RunningNode, *, is_embedded: bool) -> AsyncIterator[None]:
+async def ending_with(node: ServingNode, *, is_embedded: bool) -> AsyncIterator[None]:
     """Cancel the block when the member stops without a failure.
 
     Next to another history an embedded member stops; `serve` runs on, to tell `doctor` its origin.
@@ -171,7 +171,7 @@ def peer_tls_of(settings: NodeSettings, log: Log) -> PeerTLS:
 
 @asynccontextmanager
 async def accepting(
-    node: RunningNode, sockets: Sequence[Bound], tls: ServerTLS | None
+    node: ServingNode, sockets: Sequence[Bound], tls: ServerTLS | None
 ) -> AsyncIterator[None]:
     """Serve clients while the block runs: gRPC, JSON and the HTTP endpoints.
 
@@ -205,7 +205,7 @@ async def accepting(
 
 @asynccontextmanager
 async def serve_clients(
-    node: RunningNode, *urls: str, network: Network | None = None, tls: ServerTLS | None = None
+    node: ServingNode, *urls: str, network: Network | None = None, tls: ServerTLS | None = None
 ) -> AsyncIterator[list[str]]:
     """Serve clients at more URLs while the block runs.  Yields the URLs, as `bound` does.
 
@@ -219,7 +219,7 @@ async def serve_clients(
 @explained(NODE_CLIENT)
 @asynccontextmanager
 async def open_node_client(
-    node: RunningNode, *, user: str = "", password: str = "", tracing: bool | Tracing = False
+    node: ServingNode, *, user: str = "", password: str = "", tracing: bool | Tracing = False
 ) -> AsyncIterator[Client]:
     """Open a client of a node in this program, without a socket.  It closes with the node."""
     # Servers without clients need not load them.
@@ -243,7 +243,7 @@ async def open_node_client(
 
 
 @asynccontextmanager
-async def serve_locally(node: RunningNode) -> AsyncIterator[LocalConnection]:
+async def serve_locally(node: ServingNode) -> AsyncIterator[LocalConnection]:
     """Serve one connection of a client in this program while the block runs."""
     from trioetcd.client.client import OPTIONS, with_process
     from trioetcd.wire.grpc.local.connection import LocalConnection
@@ -254,5 +254,5 @@ async def serve_locally(node: RunningNode) -> AsyncIterator[LocalConnection]:
         yield connection
 
 
-def _limits(node: RunningNode) -> Limits:
+def _limits(node: ServingNode) -> Limits:
     return Limits(message_bytes=node.parts.settings.max_request_bytes + REQUEST_OVERHEAD_BYTES)

@@ -66,8 +66,8 @@ class _Departure(Enum):
     LEFT = auto()
 
 
-class Node:
-    """A running member of a cluster, as returned by `open_node`."""
+class RunningNode:
+    """A running member of a cluster with all of its parts.  Programs get a `trioetcd.Node`."""
 
     def __init__(self, parts: Components, log: Log, peer_tls: ClientTLS | None = None) -> None:
         self.parts = parts
@@ -75,8 +75,8 @@ class Node:
         self.registry = services.registry
         if parts.settings.founders:
             _admit_members(parts, services)
-        self.member_id = parts.member_id  # The member's id, as in `client.cluster.members()`.
-        self.cluster_id = parts.cluster_id  # The cluster's id, which is the same on all members.
+        self.member_id = parts.member_id
+        self.cluster_id = parts.cluster_id
         self.tree = TreeNode("member")
         self.web = ClientPages(
             self.tree,
@@ -103,11 +103,9 @@ class Node:
             log,
         )
         self.has_entered = trio.Event()  # set at the end of its startup
-        # An event that is set once the member has been removed from its cluster and has stopped.
-        self.stopped = trio.Event()
-        # The error that stopped the member, if any.  It names the part that failed.
+        self.stopped = trio.Event()  # set once it has been removed from its cluster and has stopped
         self.failure: ExceptionGroup | None = None
-        self.client_urls: tuple[str, ...] = ()  # The URLs at which the member listens for clients.
+        self.client_urls: tuple[str, ...] = ()
         self.block = trio.CancelScope()  # of the block of `open_node`
         self.stop_reason = ""  # why `block` was cancelled
         self._departure = _Departure.STAYING
@@ -119,19 +117,7 @@ class Node:
         return open_node_client(self, user=user, password=password, tracing=tracing)
 
     async def leave(self) -> None:
-        """Remove this member from its cluster permanently.
-
-        If the member is the leader, it first transfers the leadership.  Make this call the last
-        statement in the `open_node` block.  If the block continues, it is cancelled and raises
-        `NodeStopped`.
-
-        Raises:
-            RuntimeError: the member is the only voter, or the last of the `founders` in the
-                cluster.
-            UnhealthyCluster: the other members would have no majority without this member, and that
-                has not changed for 21 s.  The member stays in the cluster.
-            NoAnswer: the cluster did not respond.  It may still remove the member.
-        """
+        """Remove this member from its cluster permanently.  See `trioetcd.Node.leave`."""
         parts = self.parts
         deadline = trio.current_time() + parts.links.timeouts.join_progress
         self._departure = _Departure.LEAVING

@@ -6,12 +6,13 @@ import random
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
 import trio
 
-from trioetcd.actors.backend.engine import MemoryEngine
+from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.backend.lmdb_files import has_database
 from trioetcd.actors.kernel import (
@@ -27,6 +28,7 @@ from trioetcd.server.api.services.auth import THREADS as PASSWORD_THREADS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError
 from trioetcd.server.node.components import Seams
+from trioetcd.server.node.ports import PeerTLS
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.wire.net.network import Network
 from trioetcd.wire.support import portability
@@ -39,31 +41,42 @@ if TYPE_CHECKING:
 BACKUP_THREADS = 8  # three work at most; the others may hang at a dead destination
 
 
+@dataclass(frozen=True)
+class NodeSeams:
+    """What our tests and test tools replace in an embedded member.  None selects the real thing."""
+
+    log: Log | None = None
+    rng: random.Random | None = None
+    disk: Disk | None = None
+    engine: Engine | None = None
+    network: Network | None = None
+    password_worker: Executor | None = None
+    peer_tls: PeerTLS | None = None
+
+
 @asynccontextmanager
 async def real_seams(
     settings: NodeSettings,
     network: Network,
     peer_tls: ClientTLS | None,
-    disk: Disk | None,
-    password_executor: Executor | None,
-    rng: random.Random | None,
+    given: NodeSeams,
 ) -> AsyncIterator[Seams]:
     """Open a member's seams, with the caller's where given; the threads stop with the block."""
     async with AsyncExitStack() as stack:
         yield Seams(
             network,
             peer_tls,
-            disk or _disk(settings),
+            given.disk or _disk(settings),
             await _executor("wal", settings, stack),
             await _executor("backend", settings, stack),
-            password_executor or ThreadExecutor(PASSWORD_THREADS),
-            rng or random.Random(),
-            rng or random.SystemRandom(),
+            given.password_worker or ThreadExecutor(PASSWORD_THREADS),
+            given.rng or random.Random(),
+            given.rng or random.SystemRandom(),
             time.time,
             _steady_clock(),
             _backup(settings),
             await _executor("files", settings, stack),
-            disk or RealDisk(fsync=settings.fsync),
+            given.disk or RealDisk(fsync=settings.fsync),
             time.thread_time,
         )
 

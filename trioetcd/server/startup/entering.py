@@ -11,7 +11,7 @@ from trioetcd.actors.kernel import ActorStopped
 from trioetcd.server.errors import StartError
 from trioetcd.server.node.duties.corruption import Inconsistent
 from trioetcd.server.node.publication import RETRY_SECONDS
-from trioetcd.server.node.running_node import Node
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.server.peer.dialing.link_settings import LISTEN_SECONDS
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.tasks import background_tasks, move_on_when
@@ -21,10 +21,15 @@ if TYPE_CHECKING:
 
 
 class Entrance:
-    """Takes a node into its cluster, and then sets `Node.has_entered`."""
+    """Takes a node into its cluster, and then sets `RunningNode.has_entered`."""
 
     def __init__(
-        self, node: Node, join_request: JoinRequest | None, *, has_joined: bool, is_copy: bool
+        self,
+        node: RunningNode,
+        join_request: JoinRequest | None,
+        *,
+        has_joined: bool,
+        is_copy: bool,
     ) -> None:
         """`join_request` has just added the member.  For `has_joined` see `record_join`."""
         self._node = node

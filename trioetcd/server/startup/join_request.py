@@ -23,6 +23,7 @@ from trioetcd.actors.cluster.join_checks import (
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.client.client import Client, open_client
+from trioetcd.client.seams import ClientSeams
 from trioetcd.client.transport.endpoints import Retry
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error
@@ -82,9 +83,8 @@ class _Access:
                         password=self.password,
                         tls=self.tls,
                         allow_plain=True,
-                        network=seams.network,
                         retry=Retry(rounds=1),
-                        rng=seams.rng,
+                        _seams=ClientSeams(seams.network, rng=seams.rng),
                     )
                 )
             except (ValueError, TLSError) as error:

@@ -38,8 +38,8 @@ from trioetcd.server.node.ports import (
     start_peer_ports,
     tls_at,
 )
-from trioetcd.server.node.running_node import Node
-from trioetcd.server.node.seams import real_databases, real_seams
+from trioetcd.server.node.running_node import RunningNode
+from trioetcd.server.node.seams import NodeSeams, real_databases, real_seams
 from trioetcd.server.startup.start import StartupHooks, start_node
 from trioetcd.server.startup.waiting_port import WaitingProtocols
 from trioetcd.wire.grpc.server.service import Registry
@@ -80,7 +80,7 @@ class _Certificates:
 @asynccontextmanager
 async def serve_node(
     config: ServerConfig, log: Log, *, is_new: bool, ready: Callable[[], None]
-) -> AsyncIterator[Node]:
+) -> AsyncIterator[RunningNode]:
     """Serve a member on the configured URLs, and call `ready` once it serves clients.
 
     Raises:
@@ -108,7 +108,7 @@ async def serve_node(
         hooks.serve_lobby = partial(_serve_lobby, places, tls, log)
         databases = real_databases(settings, log)
         async with (
-            real_seams(settings, network, tls.peers.client, None, None, None) as seams,
+            real_seams(settings, network, tls.peers.client, NodeSeams()) as seams,
             start_node(settings, seams, databases, log=log, tls=tls.peers, hooks=hooks) as node,
             ending_with(node, is_embedded=False),
         ):
@@ -158,7 +158,7 @@ async def _serve_early(
     tls: _Certificates,
     log: Log,
     probes: AsyncExitStack,
-    node: Node,
+    node: RunningNode,
     nursery: trio.Nursery,
 ) -> None:
     """Serve other members and monitoring, before this member has joined its cluster."""
@@ -197,14 +197,14 @@ class _ClientPorts:
         ]
         self.group = PortGroup(ports)
 
-    def open(self, config: ServerConfig, node: Node) -> None:
+    def open(self, config: ServerConfig, node: RunningNode) -> None:
         for_clients, for_pages = _client_answers(config, node)
         self._clients.open(protocols_of(for_clients, self._log))
         self._pages.open(protocols_of(for_pages, self._log))
         node.transport.adopt("client-port", self.group)
 
 
-def _client_answers(config: ServerConfig, node: Node) -> tuple[Answers, Answers]:
+def _client_answers(config: ServerConfig, node: RunningNode) -> tuple[Answers, Answers]:
     """What the client URLs serve, and `client_http_urls`; with those, HTTP is served only there."""
     listen = config.listen
     gateway = LateGateway(node.registry, listen.limits.message_bytes, node.parts.clients)
@@ -234,7 +234,7 @@ def _with_tokens(config: ServerConfig) -> NodeSettings:
 
 
 async def _announce(
-    config: ServerConfig, places: _Places, node: Node, ready: Callable[[], None], log: Log
+    config: ServerConfig, places: _Places, node: RunningNode, ready: Callable[[], None], log: Log
 ) -> None:
     """Wait until the member serves, and say so."""
     await node.has_entered.wait()

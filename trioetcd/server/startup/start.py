@@ -5,7 +5,6 @@ docs/internals/startup.md describes these steps, and has the table of the decisi
 
 from __future__ import annotations
 
-import random
 import struct
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import (
@@ -14,7 +13,6 @@ from contextlib import (
     asynccontextmanager,
     closing,
     contextmanager,
-    nullcontext,
 )
 from dataclasses import dataclass, replace
 from functools import partial
@@ -24,9 +22,6 @@ import trio
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.auth.tokens import BadTokenOptions
-from trioetcd.actors.backend.engine import Engine
-from trioetcd.actors.kernel import Executor
-from trioetcd.actors.wal.disk import Disk
 from trioetcd.server.config.embedded_checks import log_doubtful_settings
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error
@@ -35,8 +30,8 @@ from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.embedded_node import StandardLog, accepting, ending_with, peer_tls_of
 from trioetcd.server.node.listening import bound
 from trioetcd.server.node.ports import PeerTLS, ServeLobby, serve_lobby_at, start_peer_ports
-from trioetcd.server.node.running_node import Node
-from trioetcd.server.node.seams import real_databases, real_seams
+from trioetcd.server.node.running_node import RunningNode
+from trioetcd.server.node.seams import NodeSeams, real_databases, real_seams
 from trioetcd.server.startup.actions import Situation, open_storage
 from trioetcd.server.startup.disk_state import classify
 from trioetcd.server.startup.entering import Entrance
@@ -47,15 +42,15 @@ from trioetcd.server.startup.spare_database import with_spare_database
 from trioetcd.server.storage.data_directory import Databases, DataDirectory
 from trioetcd.server.storage.storage import Storage
 from trioetcd.wire.errors import LogIncomplete
-from trioetcd.wire.net.network import Network, RealNetwork
+from trioetcd.wire.net.network import RealNetwork
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.support.tasks import is_in_trio, move_on_when, outer_nursery
+from trioetcd.wire.support.tasks import move_on_when, outer_nursery
 from trioetcd.wire.tls.factory import ServerTLS, TLSError, TLSSettings
 
 if TYPE_CHECKING:
     from trioetcd.server.startup.join_request import JoinRequest
 
-ServeEarly = Callable[[Node, trio.Nursery], Awaitable[None]]
+ServeEarly = Callable[[RunningNode, trio.Nursery], Awaitable[None]]
 """Starts to accept connections that cannot wait until this member has joined, such as those of
 other members, in tasks of the nursery."""
 
@@ -75,86 +70,42 @@ class StartupHooks:
 
 
 @asynccontextmanager
-async def open_node(
-    settings: NodeSettings | None = None,
-    *,
-    listen: Sequence[str] = (),
-    tls: TLSSettings | None = None,
-    log: Log | None = None,
-    rng: random.Random | None = None,
-    disk: Disk | None = None,
-    engine: Engine | None = None,
-    network: Network | None = None,
-    password_worker: Executor | None = None,
-    peer_tls: PeerTLS | None = None,
-    serve_early: ServeEarly | None = None,
-    serve_lobby: ServeLobby | None = None,
-    built: Callable[[], None] = lambda: None,
-) -> AsyncIterator[Node]:
-    """Run a member inside this program for the duration of the `async with` block.
-
-        async with trioetcd.open_node(listen=["http://127.0.0.1:0"]) as node:
-            print(node.client_urls)
-
-    The block begins once the member has joined its cluster, and the member stops when the block
-    ends.  Without a `data_dir` in the settings, the member keeps its data in memory, and loses it
-    when it stops.
-
-    `listen` gives the URLs at which other programs can connect.  They may use `http`, `https` or
-    `unix`, and port 0 selects any free port.  An `https` URL needs a certificate in `tls`.  The
-    clients from `Node.client` work without any URL.  A member that has peers also listens at its
-    peer URLs.
-
-    An exception in the block propagates unchanged.  The member logs to the standard logger
-    `trioetcd.node`.
-
-    Raises:
-        StartError: a port is in use, the data directory is unusable, or the member cannot join its
-            cluster.
-        NodeStopped: the member was removed from its cluster, or its data does not belong to the
-            same cluster as its peers' data.  The block was cancelled.
-        ExceptionGroup: an essential part of the member has failed.  The message names the part.
-    """
-    if not is_in_trio():
-        raise RuntimeError(
-            "a node runs in Trio; elsewhere there are trioetcd.aio.open_node, "
-            "trioetcd.blocking.open_node and, for tests, trioetcd.testing.serve"
-        )
+async def open_running_node(
+    settings: NodeSettings | None,
+    listen: Sequence[str],
+    tls: TLSSettings | None,
+    given: NodeSeams,
+) -> AsyncIterator[RunningNode]:
+    """Run a member inside an application.  `trioetcd.open_node` explains arguments and errors."""
     settings = settings or NodeSettings()
-    log = log or StandardLog("trioetcd.node")
-    is_embedded = serve_early is None  # only `serve` has that hook
-    if is_embedded:  # `serve` has checked its flags
-        log_doubtful_settings(settings, log)
-    network = network or RealNetwork(reuse_port=False, reuse_address=True)
-    hooks = StartupHooks(is_embedded, serve_early, serve_lobby, built)
+    log = given.log or StandardLog("trioetcd.node")
+    log_doubtful_settings(settings, log)
+    network = given.network or RealNetwork(reuse_port=False, reuse_address=True)
     certificate = _certificate(tls, log)
     async with bound(network, listen) as places:
         client_urls = tuple(url for place in places for url in place.urls)
         settings = _with_defaults(settings, client_urls)
-        between = peer_tls or peer_tls_of(settings, log)
+        between, engine = given.peer_tls or peer_tls_of(settings, log), given.engine
         databases = real_databases(settings, log) if engine is None else Databases(lambda _: engine)
         async with (
-            real_seams(settings, network, between.client, disk, password_worker, rng) as seams,
-            _started(
-                partial(start_node, settings, seams, databases, log=log, tls=between), hooks
-            ) as node,
-            node.leaving_if_replica() if hooks.is_embedded else nullcontext(),
+            real_seams(settings, network, between.client, given) as seams,
+            _started(partial(start_node, settings, seams, databases, log=log, tls=between)) as node,
+            node.leaving_if_replica(),
             accepting(node, places, certificate),
             node.handing_over(),
-            ending_with(node, is_embedded=hooks.is_embedded),
+            ending_with(node, is_embedded=True),
         ):
             node.client_urls = client_urls
-            if hooks.is_embedded:
-                await _until_log_is_whole(node)
+            await _until_log_is_whole(node)
             yield node
 
 
 @asynccontextmanager
 async def _started(
-    start: Callable[..., AbstractAsyncContextManager[Node]], hooks: StartupHooks
-) -> AsyncIterator[Node]:
+    start: Callable[..., AbstractAsyncContextManager[RunningNode]],
+) -> AsyncIterator[RunningNode]:
     """Start a member, and repeat that for as long as it may raise `StartAgain`."""
-    is_running = False
+    hooks, is_running = StartupHooks(is_embedded=True), False
     while not is_running:
         with may_start_again():
             async with start(hooks=hooks) as node:
@@ -164,7 +115,7 @@ async def _started(
                 yield node
 
 
-async def _until_log_is_whole(node: Node) -> None:
+async def _until_log_is_whole(node: RunningNode) -> None:
     """A program can do nothing with a member that waits to be healed."""
     gate = node.parts.gate
     async with move_on_when(node.stopped):
@@ -211,8 +162,8 @@ async def start_node(
     log: Log,
     tls: PeerTLS,
     hooks: StartupHooks | None = None,
-) -> AsyncIterator[Node]:
-    """`open_node` with all access to the outside passed in.
+) -> AsyncIterator[RunningNode]:
+    """`open_running_node` with all access to the outside passed in.
 
     The block begins when the member serves, or when it has refused clients for a request timeout:
     its ports then tell them the reason.
@@ -283,10 +234,10 @@ def _convert_restore_of_etcd(directory: DataDirectory, log: Log) -> None:
 
 def _assemble(
     settings: NodeSettings, storage: Storage, seams: Seams, log: Log, *, is_joining: bool
-) -> Node:
+) -> RunningNode:
     log = log.bind(local_member_id=f"{storage.member_id:x}")
     try:
-        return Node(
+        return RunningNode(
             Components(settings, storage, seams, log, is_joining=is_joining), log, seams.peer_tls
         )
     except BadTokenOptions as error:
@@ -300,7 +251,7 @@ def _assemble(
 
 
 @asynccontextmanager
-async def _named(node: Node) -> AsyncIterator[None]:
+async def _named(node: RunningNode) -> AsyncIterator[None]:
     """Raise the failure that ended a member with the tree's names, without the nursery's group."""
     try:
         yield

@@ -8,9 +8,9 @@ import pytest
 import trio
 
 from tests.cli.ctl.terminal import URL, Terminal, open_terminal, say
+from tests.seams import open_cluster
 from trioetcd import open_node
 from trioetcd.actors.mvcc.hash import KVHash
-from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.net.network import parse_url
 from trioetcd.wire.pb import etcdserverpb as pb
 

@@ -21,8 +21,9 @@ from tests.cli.tools.doctor.samples import (
     syncs,
     watched,
 )
+from tests.seams import open_node
 from tests.wire.certificates import forge
-from trioetcd import TLSSettings, open_node
+from trioetcd import TLSSettings
 from trioetcd.cli.ctl.prometheus import Samples, parse, quantile
 from trioetcd.cli.tools.doctor import histories, refused_peers
 from trioetcd.cli.tools.doctor.diagnosis import Certificate, diagnose

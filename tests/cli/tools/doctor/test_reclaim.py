@@ -13,7 +13,8 @@ import trio
 from tests.cli.ctl.terminal import URL, Terminal, open_terminal
 from tests.client.conftest import SERVERS
 from tests.interop.processes import etcd_process
-from trioetcd import Client, NodeSettings, open_client, open_node
+from tests.seams import open_client, open_cluster, open_node
+from trioetcd import Client, NodeSettings
 from trioetcd.actors.wal.disk import Space
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.command import find
@@ -22,7 +23,6 @@ from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.pflag import parse_flags
 from trioetcd.cli.tools.doctor import contents as prefixes
 from trioetcd.cli.tools.monitor import member_endpoints
-from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.errors import NoSpace
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.pb import etcdserverpb as pb

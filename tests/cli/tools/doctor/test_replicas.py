@@ -11,7 +11,8 @@ import trio
 
 from tests.cli.ctl.terminal import URL, Terminal, say
 from tests.cli.tools.doctor.samples import GOOD, NOW, cluster, member, said_of
-from trioetcd import NodeSettings, open_node
+from tests.seams import open_node
+from trioetcd import NodeSettings
 from trioetcd.cli.tools.doctor.diagnosis import diagnose
 from trioetcd.cli.tools.doctor.findings import Severity, grouped
 from trioetcd.wire.errors import LogIncomplete, MemberDamaged, MemberDiskFull, OtherHistory

@@ -11,7 +11,8 @@ from typing import Any
 import trio
 
 from tests.cli.ctl.terminal import URL
-from trioetcd import Client, NodeSettings, open_node
+from tests.seams import open_node
+from trioetcd import Client, NodeSettings
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.flags import GLOBAL
 from trioetcd.cli.pflag import parse_flags

@@ -12,7 +12,8 @@ from tests.cli.ctl.users import enable_users
 from tests.cli.tools.jobs.samples import make_dead, run_job
 from tests.cli.tools.ui.pages import Browser, open_pages
 from tests.polling import NotInTime
-from trioetcd import NodeSettings, open_client, open_node
+from tests.seams import open_client, open_node
+from trioetcd import NodeSettings
 from trioetcd.cli.tools.jobs.inventory import Inventory
 from trioetcd.cli.tools.ui import applications, overview
 from trioetcd.server.node.embedded_node import serve_clients

@@ -9,7 +9,8 @@ import trio
 
 from tests.cli.ctl.terminal import URL
 from tests.cli.tools.ui.pages import COOKIE, Browser, open_pages
-from trioetcd import NodeSettings, open_client, open_node
+from tests.seams import open_client, open_node
+from trioetcd import NodeSettings
 from trioetcd.actors.apply.alarms import CORRUPT
 from trioetcd.cli.tools.ui.members import WAITS_ON
 from trioetcd.cli.tools.ui.server import READS

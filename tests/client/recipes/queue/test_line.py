@@ -9,7 +9,8 @@ import trio
 
 from tests.client.conftest import cut_off, restored_store
 from tests.client.recipes.queue.conftest import drain, finish
-from trioetcd import MaybeApplied, op, open_node
+from tests.seams import open_node
+from trioetcd import MaybeApplied, op
 from trioetcd.client import NoAnswer
 from trioetcd.client.kv import KV
 from trioetcd.client.recipes.queue.protocol.actions import Sleep

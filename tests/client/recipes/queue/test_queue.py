@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from trioetcd import open_client, open_node
+from tests.seams import open_client, open_node
 from trioetcd.client import LeaseLost
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.wire.errors import UserEmpty

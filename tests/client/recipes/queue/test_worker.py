@@ -10,7 +10,8 @@ import trio
 
 from tests.client.conftest import cut_off
 from tests.client.recipes.queue.conftest import both_kinds, drain, fail, finish
-from trioetcd import aio, blocking, open_node
+from tests.seams import open_node
+from trioetcd import aio, blocking
 
 
 @pytest.fixture

@@ -7,9 +7,9 @@ import pytest
 import trio
 from google.protobuf.json_format import MessageToJson, ParseDict
 
+from tests.seams import open_node
 from tests.server.api.gateway.gateways import gateway_of
 from tests.server.node.caller import Caller
-from trioetcd import open_node
 from trioetcd.server.api.gateway.json_messages import to_json
 from trioetcd.server.api.gateway.responses import TOO_SLOW
 from trioetcd.wire.http import HTTPRequest

@@ -12,7 +12,6 @@ import trio
 
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
-from trioetcd import Node
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
@@ -23,6 +22,7 @@ from trioetcd.server.api.observe.slow_requests import MAX_LINES, SlowRequestLog
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import PeerTLS
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.server.startup.start import start_node
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.testing.disk import SimulatedDisk
@@ -59,7 +59,7 @@ class SlowExecutor(InlineExecutor):
 @asynccontextmanager
 async def member_with_slow_disk(
     log: Remembering, executor: SlowExecutor, **settings: Any
-) -> AsyncIterator[Node]:
+) -> AsyncIterator[RunningNode]:
     rng = random.Random(1)
     network = MemoryNetwork("test").host("a")
     fast = InlineExecutor()

@@ -14,9 +14,9 @@ from tests.client.conftest import CHANNELS
 from tests.free_port import free_port
 from tests.interop.processes import running
 from tests.prerequisites import require_module
+from tests.seams import open_node
 from tests.server.node.caller import Caller
 from tests.wire.ports import LinesLog
-from trioetcd import open_node
 from trioetcd.client import Tracing
 from trioetcd.server.config.node_settings import NodeSettings, TracingSettings
 from trioetcd.wire.pb import etcdserverpb as pb

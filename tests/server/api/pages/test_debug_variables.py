@@ -7,12 +7,12 @@ import json
 import pytest
 
 from tests.server.peer.cluster import three_members
-from trioetcd import Node
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.support.log import without_secrets
 
 
-async def raft_of(node: Node) -> dict:
+async def raft_of(node: RunningNode) -> dict:
     response = await node.web.handle(HTTPRequest("GET", "/debug/vars"))
     shown = json.loads(response.body)
     assert response.status == 200

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.sim.cluster import Cluster, run_scenario
 from tests.sim.member import FaultyMember
-from trioetcd import open_node
 from trioetcd.server.api.pages.peer_check import PATIENCE_SECONDS, awaited_voters
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.wire.http import HTTPRequest

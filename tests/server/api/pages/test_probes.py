@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
-from trioetcd import Node, open_node
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.pb import etcdserverpb
 
@@ -16,7 +17,7 @@ LIVE = b"[+]serializable_read ok\nok\n"
 READY = b"[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read ok\n"
 
 
-async def page(node: Node, target: str, method: str = "GET") -> tuple[int, bytes]:
+async def page(node: RunningNode, target: str, method: str = "GET") -> tuple[int, bytes]:
     response = await node.web.handle(HTTPRequest(method, target))
     return response.status, response.body
 

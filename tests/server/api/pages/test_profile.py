@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import trio
 
-from trioetcd import open_node
+from tests.seams import open_node
 from trioetcd.actors.kernel import ThreadExecutor
 from trioetcd.actors.kernel.sampler import Sampler
 from trioetcd.server.api.pages.debug import ProfilePage

@@ -10,7 +10,7 @@ import trio.testing
 
 from tests.server.node.caller import Caller
 from tests.wire.hostile.peer import RawPeer, attacked, data, headers, message
-from trioetcd import Node
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.pb import etcdserverpb as pb
 
 KEYS, VALUE = 1500, bytes(1000)
@@ -19,7 +19,7 @@ EVERYTHING = pb.RangeRequest(key=b"k", range_end=b"l")
 READING = pb.TxnRequest(success=[pb.RequestOp(request_range=EVERYTHING)])
 
 
-async def fill(node: Node) -> int:
+async def fill(node: RunningNode) -> int:
     caller = Caller(node)
     for start in range(0, KEYS, 100):
         request = pb.TxnRequest()
@@ -31,7 +31,7 @@ async def fill(node: Node) -> int:
 
 
 @asynccontextmanager
-async def connected(node: Node, *, reads: bool = True) -> AsyncIterator[RawPeer]:
+async def connected(node: RunningNode, *, reads: bool = True) -> AsyncIterator[RawPeer]:
     async with attacked(node, reads=reads) as peer:  # type: ignore[arg-type]  # has a registry
         if reads:
             await peer.hello()

@@ -11,10 +11,10 @@ import trio
 import trio.lowlevel
 import trio.testing
 
+from tests.seams import open_cluster, open_node
 from tests.server.api.gateway.gateways import gateway_of
 from tests.server.api.pipeline.large_reads import EVERYTHING, KEYS, RANGE, READING, TXN, fill
 from tests.server.node.caller import Caller, submit
-from trioetcd import Node, open_node
 from trioetcd.actors.mvcc.ranges import RangeCursor
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.server.api.gateway import handler, responses
@@ -24,7 +24,7 @@ from trioetcd.server.api.pipeline.reads import LONG_READS
 from trioetcd.server.api.pipeline.write_queues import MEMBER_WINDOW, RECHECK_SECONDS, WRITE_WINDOW
 from trioetcd.server.api.services import lease
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.testing.nodes import open_cluster
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.back_pressure import request_limits
 from trioetcd.wire.errors import InvalidAuthToken, Stopped, TooManyRequests
 from trioetcd.wire.grpc.local.unary import call_unary
@@ -51,7 +51,7 @@ COMPARING = pb.TxnRequest(
 
 
 @pytest.fixture
-async def node() -> AsyncIterator[Node]:
+async def node() -> AsyncIterator[RunningNode]:
     async with open_node(NodeSettings()) as node:
         await fill(node)
         yield node
@@ -72,7 +72,7 @@ def new_clients() -> Clients:
 class Greedy(Caller):
     """Sends many calls in one chunk, and keeps only their errors."""
 
-    def __init__(self, node: Node, peer: Peer | None = None) -> None:
+    def __init__(self, node: RunningNode, peer: Peer | None = None) -> None:
         super().__init__(node, peer=peer)
         self.errors: list[str] = []
 
@@ -365,7 +365,7 @@ async def test_queued_writes_time_out_without_a_quorum(autojump_clock):
         assert greedy.client.is_idle
 
 
-def slow_disk(node: Node, monkeypatch, seconds: float) -> None:
+def slow_disk(node: RunningNode, monkeypatch, seconds: float) -> None:
     """Let each transaction that writes and lists take so long."""
     flush = node.parts.backend.flush
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from trio.testing import wait_all_tasks_blocked
 
+from tests.seams import open_node
 from tests.wire.hostile.peer import attacked, block, data, message, raw, request_fields
-from trioetcd import open_node
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.wire.pb import etcdserverpb
 

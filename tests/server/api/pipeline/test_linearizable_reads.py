@@ -9,12 +9,12 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
+from tests.seams import open_cluster, open_node
 from tests.server.node.caller import Caller
-from trioetcd import Node, open_node
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.raft.reads import ReadIndexes
 from trioetcd.server.api.pipeline.reads import OPEN_ATTEMPTS, POLL_SECONDS, RETRY_SECONDS
-from trioetcd.testing.nodes import open_cluster
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.errors import NoLeader
 from trioetcd.wire.pb import etcdserverpb as pb
 
@@ -27,7 +27,7 @@ def requests(monkeypatch: pytest.MonkeyPatch) -> list[Reply[int]]:
     return received
 
 
-async def begin_read(node: Node) -> Reply[None]:
+async def begin_read(node: RunningNode) -> Reply[None]:
     read: Reply[None] = Reply()
     node.parts.reads.ask(read)
     await wait_all_tasks_blocked()

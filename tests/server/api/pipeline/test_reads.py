@@ -8,6 +8,7 @@ import pytest
 import trio
 import trio.testing
 
+from tests.seams import open_node
 from tests.server.api.pipeline.large_reads import (
     EVERYTHING,
     KEYS,
@@ -22,9 +23,9 @@ from tests.server.api.pipeline.large_reads import (
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
 from tests.wire.hostile.peer import RawPeer, data, headers, message, rst, window_update
-from trioetcd import Node, open_node
 from trioetcd.server.api.pipeline.reads import LONG_READS
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.back_pressure.backlog import LONG_BYTES, REPORT_SECONDS
 from trioetcd.wire.errors import ClientStalled, Compacted
 from trioetcd.wire.grpc.server.handlers import STALL_SECONDS
@@ -35,22 +36,22 @@ DEAD = 9
 
 
 @pytest.fixture
-async def node() -> AsyncIterator[Node]:
+async def node() -> AsyncIterator[RunningNode]:
     async with open_node(NodeSettings()) as node:
         await fill(node)
         yield node
 
 
-def held(node: Node) -> tuple[int, int]:
+def held(node: RunningNode) -> tuple[int, int]:
     """Revisions that are pinned, and lists that are open."""
     return len(node.parts.store.pins), node.parts.reads.long_inbox.unanswered
 
 
-def unsent(node: Node) -> int:
+def unsent(node: RunningNode) -> int:
     return node.registry.backlogs.held
 
 
-async def compacts(node: Node) -> None:
+async def compacts(node: RunningNode) -> None:
     """Everything old goes, at once."""
     revision = await fill(node)
     request = pb.CompactionRequest(revision=revision, physical=True)
@@ -59,7 +60,7 @@ async def compacts(node: Node) -> None:
     assert isinstance(answer, pb.CompactionResponse)
 
 
-async def lists(node: Node) -> None:
+async def lists(node: RunningNode) -> None:
     with trio.fail_after(5):
         assert (await Caller(node).get(b"k", b"l")).count == KEYS
 
@@ -69,7 +70,7 @@ async def lists(node: Node) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("path", [RANGE, TXN])
-async def test_dead_clients_leave_nothing_behind(node: Node, path: str, autojump_clock):
+async def test_dead_clients_leave_nothing_behind(node: RunningNode, path: str, autojump_clock):
     async with trio.open_nursery() as nursery:
 
         async def one(task_status: trio.TaskStatus[None]) -> None:
@@ -103,7 +104,7 @@ async def reset_streams(peer: RawPeer) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("end", [half_close, reset_streams])
 async def test_an_abandoned_list_is_released_at_once(
-    node: Node, end: Callable[[RawPeer], Awaitable[None]], autojump_clock
+    node: RunningNode, end: Callable[[RawPeer], Awaitable[None]], autojump_clock
 ):
     async with connected(node) as peer:
         await ask(peer, 40)
@@ -115,7 +116,7 @@ async def test_an_abandoned_list_is_released_at_once(
 
 
 @pytest.mark.slow
-async def test_a_deadline_ends_a_list_that_waits(node: Node, autojump_clock):
+async def test_a_deadline_ends_a_list_that_waits(node: RunningNode, autojump_clock):
     async with connected(node) as peer:
         streams = await ask(peer, 10)
         late = streams[-1] + 2
@@ -139,7 +140,7 @@ async def test_a_server_that_stops_waits_for_no_list(autojump_clock):
     assert held(node) == (0, 0)
 
 
-async def stay(node: Node, task_status: trio.TaskStatus[RawPeer]) -> None:
+async def stay(node: RunningNode, task_status: trio.TaskStatus[RawPeer]) -> None:
     async with connected(node) as peer:
         task_status.started(peer)
         await trio.sleep(5)
@@ -149,7 +150,7 @@ async def stay(node: Node, task_status: trio.TaskStatus[RawPeer]) -> None:
 
 
 @pytest.mark.slow
-async def test_a_stalled_client_blocks_nothing_and_loses_nothing(node: Node, autojump_clock):
+async def test_a_stalled_client_blocks_nothing_and_loses_nothing(node: RunningNode, autojump_clock):
     async with connected(node) as peer:
         streams = await ask(peer, 5)
         await trio.sleep(2 * STALL_SECONDS)
@@ -165,7 +166,9 @@ def test_the_error_for_a_stalled_client_names_the_limit():
 
 
 @pytest.mark.slow
-async def test_a_client_that_opens_its_windows_slowly_gets_all_of_it(node: Node, autojump_clock):
+async def test_a_client_that_opens_its_windows_slowly_gets_all_of_it(
+    node: RunningNode, autojump_clock
+):
     async with connected(node) as peer:
         streams = await ask(peer, 6)
         for _ in range(40):
@@ -180,7 +183,9 @@ async def test_a_client_that_opens_its_windows_slowly_gets_all_of_it(node: Node,
 
 
 @pytest.mark.slow
-async def test_a_client_that_reads_its_socket_slowly_gets_all_of_it(node: Node, autojump_clock):
+async def test_a_client_that_reads_its_socket_slowly_gets_all_of_it(
+    node: RunningNode, autojump_clock
+):
     """Its windows are open, and what it does not read fills the way to it."""
     async with connected(node, reads=False) as peer, trio.open_nursery() as nursery:
         streams = range(1, 13, 2)
@@ -216,7 +221,7 @@ def data_of(request: pb.RangeRequest) -> Callable[[int], bytes]:
 
 @pytest.mark.slow
 async def test_a_watch_that_is_not_read_keeps_no_list_of_its_connection_waiting(
-    node: Node, autojump_clock
+    node: RunningNode, autojump_clock
 ):
     create = pb.WatchRequest(create_request=pb.WatchCreateRequest(key=b"k", range_end=b"l"))
     async with connected(node) as peer:
@@ -236,7 +241,7 @@ async def test_a_watch_that_is_not_read_keeps_no_list_of_its_connection_waiting(
 
 
 @pytest.mark.slow
-async def test_lists_take_turns_when_there_are_more_than_slots(node: Node, autojump_clock):
+async def test_lists_take_turns_when_there_are_more_than_slots(node: RunningNode, autojump_clock):
     answered = 0
 
     async def one() -> None:
@@ -258,7 +263,7 @@ async def test_lists_take_turns_when_there_are_more_than_slots(node: Node, autoj
 @pytest.mark.parametrize("path", [RANGE, TXN])
 @pytest.mark.parametrize("turns", range(6))
 async def test_a_compaction_during_a_list_removes_no_key_from_it(
-    node: Node, path: str, turns: int, autojump_clock
+    node: RunningNode, path: str, turns: int, autojump_clock
 ):
     """At each moment between the question and the answer."""
     before = node.parts.store.revision
@@ -291,7 +296,7 @@ async def test_a_compaction_during_a_list_removes_no_key_from_it(
 
 
 @pytest.mark.slow
-async def test_a_stalled_range_stream_gives_its_pin_back(node: Node, autojump_clock):
+async def test_a_stalled_range_stream_gives_its_pin_back(node: RunningNode, autojump_clock):
     stream = FakeStream(reading=False)
     stream.ask(EVERYTHING.SerializeToString())
     handler = node.registry.methods[STREAM.encode()].stream
@@ -304,7 +309,7 @@ async def test_a_stalled_range_stream_gives_its_pin_back(node: Node, autojump_cl
 
 
 @pytest.mark.slow
-async def test_a_range_stream_that_is_read_slowly_completes(node: Node, autojump_clock):
+async def test_a_range_stream_that_is_read_slowly_completes(node: RunningNode, autojump_clock):
     stream = FakeStream(reading=False)
     stream.ask(pb.RangeRequest(key=b"\0", range_end=b"\0").SerializeToString())
     handler = node.registry.methods[STREAM.encode()].stream
@@ -324,7 +329,7 @@ async def test_a_range_stream_that_is_read_slowly_completes(node: Node, autojump
 
 @pytest.mark.slow
 @pytest.mark.parametrize("path", [STREAM, "/etcdserverpb.Maintenance/Snapshot"])
-async def test_streams_of_dead_clients_end(node: Node, path: str, autojump_clock):
+async def test_streams_of_dead_clients_end(node: RunningNode, path: str, autojump_clock):
     for _ in range(DEAD):
         async with connected(node) as peer:
             request = EVERYTHING if path == STREAM else pb.SnapshotRequest()

@@ -11,6 +11,7 @@ import pytest
 import trio
 from google.protobuf.json_format import MessageToJson
 
+from tests.seams import open_cluster, open_node
 from tests.server.api.gateway.gateways import gateway_of
 from tests.server.api.pipeline.large_reads import EVERYTHING, KEYS, RANGE, fill
 from tests.server.node.caller import Caller
@@ -25,7 +26,6 @@ from tests.wire.hostile.peer import (
     request_fields,
     window_update,
 )
-from trioetcd import Node, open_node
 from trioetcd.actors.apply import actor as mvcc
 from trioetcd.client.errors import MaybeApplied
 from trioetcd.client.txn import get_prefix, put
@@ -34,7 +34,7 @@ from trioetcd.server.api.pipeline import reads
 from trioetcd.server.api.services.watch import StreamSink
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.memory import without_collections
-from trioetcd.testing.nodes import open_cluster
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.back_pressure import backlog
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http import HTTPRequest
@@ -62,7 +62,7 @@ REQUESTS = {
 
 
 @pytest.fixture
-async def node(monkeypatch) -> AsyncIterator[Node]:
+async def node(monkeypatch) -> AsyncIterator[RunningNode]:
     monkeypatch.setattr(backlog, "SHORT_BYTES", LIMIT // 2)
     monkeypatch.setattr(backlog, "RESERVED_BYTES", LIMIT // VALUE * backlog.VALUE_BYTES)
     async with open_node(NodeSettings()) as node:
@@ -71,7 +71,7 @@ async def node(monkeypatch) -> AsyncIterator[Node]:
 
 
 @asynccontextmanager
-async def not_reading(node: Node) -> AsyncIterator[RawPeer]:
+async def not_reading(node: RunningNode) -> AsyncIterator[RawPeer]:
     """A connection of the user "ann", whose streams have no window."""
     gateway = gateway_of(node.registry)
     async with attacked(node, http_handler=gateway.handle, peer=Peer(common_name="ann")) as peer:
@@ -234,7 +234,9 @@ async def test_a_transaction_with_too_large_a_response_says_whether_it_was_appli
 WATCHES, HISTORY = 40, 5  # streams, and values that each is sent
 
 
-async def watch_history(node: Node, peer: RawPeer, protocol: str, *, are_equal=True) -> range:
+async def watch_history(
+    node: RunningNode, peer: RawPeer, protocol: str, *, are_equal=True
+) -> range:
     """Equal watches share the bytes of their events, which the member then holds only once."""
 
     def body(stream: int) -> bytes:
@@ -389,7 +391,7 @@ async def test_watchers_of_overlapping_ranges_share_events(
         nursery.cancel_scope.cancel()
 
 
-async def watch_without_reading(node: Node, request: pb.WatchRequest) -> None:
+async def watch_without_reading(node: RunningNode, request: pb.WatchRequest) -> None:
     async with not_reading(node) as peer:
         await peer.send(call(1, request.SerializeToString(), "/etcdserverpb.Watch/Watch"))
         await trio.sleep_forever()

@@ -7,13 +7,14 @@ from collections.abc import AsyncIterator
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.server.api.services.auth_table import KEY, LEASE, TABLE
 from tests.server.node.caller import Caller
 from tests.wire.hostile.peer import RawPeer, attacked, call, window_update
-from trioetcd import Node, open_node
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.api.pipeline.response_sizes import returns
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.back_pressure import backlog
 from trioetcd.wire.pb import authpb, quotapb, v3electionpb
 from trioetcd.wire.pb import etcdserverpb as pb
@@ -50,7 +51,7 @@ LASTING = ("Watch", "Observe")
 
 
 @pytest.fixture
-async def node(monkeypatch) -> AsyncIterator[Node]:
+async def node(monkeypatch) -> AsyncIterator[RunningNode]:
     """A member with much of everything."""
     monkeypatch.setattr(backlog, "SHORT_BYTES", LARGE)
     monkeypatch.setattr(backlog, "LONG_BYTES", LARGE)
@@ -79,7 +80,7 @@ async def node(monkeypatch) -> AsyncIterator[Node]:
         yield node
 
 
-async def growth_of_full_backlog(node: Node, peer: RawPeer, path: str, request) -> int:
+async def growth_of_full_backlog(node: RunningNode, peer: RawPeer, path: str, request) -> int:
     """Leave a list and a value unread, then make a call on stream 5; return the bytes it adds."""
     await peer.hello((4, 0))  # streams begin without a window
     for stream, first in ((1, LIST), (3, GET)):
@@ -94,7 +95,7 @@ async def growth_of_full_backlog(node: Node, peer: RawPeer, path: str, request) 
 
 
 @pytest.mark.slow
-async def test_the_table_has_every_registered_method(node: Node):
+async def test_the_table_has_every_registered_method(node: RunningNode):
     assert {f"/{path}".encode() for path in TABLE} == set(node.registry.methods)
 
 
@@ -104,7 +105,7 @@ def test_a_method_that_is_not_listed_counts_as_a_list():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("path", [path for path in TABLE if not path.endswith(LASTING)])
-async def test_no_method_adds_much_to_a_full_backlog(node: Node, path: str, autojump_clock):
+async def test_no_method_adds_much_to_a_full_backlog(node: RunningNode, path: str, autojump_clock):
     async with attacked(node) as peer:
         assert await growth_of_full_backlog(node, peer, path, TABLE[path].request) < LITTLE
         await peer.send(*(window_update(stream, 1 << 30) for stream in (0, 1, 3, 5)))
@@ -114,7 +115,7 @@ async def test_no_method_adds_much_to_a_full_backlog(node: Node, path: str, auto
 @pytest.mark.slow
 @pytest.mark.parametrize(("path", "asked"), MUCH, ids=[path for path, _ in MUCH])
 async def test_a_large_response_is_built_once_the_client_reads(
-    node: Node, path: str, asked, autojump_clock
+    node: RunningNode, path: str, asked, autojump_clock
 ):
     async with attacked(node) as peer:
         assert await growth_of_full_backlog(node, peer, path, asked) < LITTLE
@@ -137,7 +138,7 @@ async def test_a_large_response_is_built_once_the_client_reads(
     ids=["put", "get", "txn", "renewal", "time to live", "status"],
 )
 async def test_a_small_response_overtakes_a_full_backlog(
-    node: Node, path: str, asked, autojump_clock
+    node: RunningNode, path: str, asked, autojump_clock
 ):
     async with attacked(node) as peer:
         await growth_of_full_backlog(node, peer, path, asked)

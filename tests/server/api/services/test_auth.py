@@ -11,6 +11,7 @@ import jwt
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.server.api.authentic import (
     PASSWORDS,
     READ,
@@ -27,7 +28,6 @@ from tests.server.api.authentic import (
 )
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
-from trioetcd import Node, open_node
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.jwt_tokens import CANNOT_SIGN
 from trioetcd.actors.auth.tokens import JWTSettings
@@ -35,6 +35,7 @@ from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.server.api.services.auth import MAX_WAITING, Passwords
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.errors import (
     AuthFailed,
     AuthNotEnabled,
@@ -60,7 +61,7 @@ MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=
 
 
 @pytest.fixture
-async def node() -> AsyncIterator[Node]:
+async def node() -> AsyncIterator[RunningNode]:
     settings = NodeSettings(bcrypt_cost=CHEAP, client_cert_auth=True)
     async with open_node(settings, password_worker=INLINE) as node:
         await enable(Caller(node))
@@ -87,7 +88,7 @@ async def txn(caller: Caller, **fields):
 
 
 @pytest.mark.slow
-async def test_a_token_does_not_expire_while_it_is_used(node: Node, autojump_clock):
+async def test_a_token_does_not_expire_while_it_is_used(node: RunningNode, autojump_clock):
     alice = await log_in(node, "alice")
     for _ in range(3):
         await trio.sleep(299)
@@ -97,7 +98,7 @@ async def test_a_token_does_not_expire_while_it_is_used(node: Node, autojump_clo
     assert len(node.parts.tokens) == 0, "swept"
 
 
-async def test_changing_a_password_or_deleting_a_user_invalidates_tokens(node: Node):
+async def test_changing_a_password_or_deleting_a_user_invalidates_tokens(node: RunningNode):
     root, alice, bob = [await log_in(node, name) for name in ("root", "alice", "bob")]
     await done(root, "UserChangePassword", name="alice", password="another")
     assert await alice.get(b"a") == InvalidAuthToken.text
@@ -107,7 +108,7 @@ async def test_changing_a_password_or_deleting_a_user_invalidates_tokens(node: N
     await auth(root, "AuthStatus")
 
 
-async def test_disabling_auth_invalidates_tokens_and_allows_all_calls(node: Node):
+async def test_disabling_auth_invalidates_tokens_and_allows_all_calls(node: RunningNode):
     root, alice = await log_in(node, "root"), await log_in(node, "alice")
     await done(root, "AuthDisable")
     assert not isinstance(await Caller(node).put(b"z"), str)
@@ -117,13 +118,13 @@ async def test_disabling_auth_invalidates_tokens_and_allows_all_calls(node: Node
     assert await alice.get(b"a") == InvalidAuthToken.text
 
 
-async def test_a_wrong_password_and_a_wrong_name_get_the_same_error(node: Node):
+async def test_a_wrong_password_and_a_wrong_name_get_the_same_error(node: RunningNode):
     nobody = Caller(node)
     for name, password in (("alice", "x"), ("alice", ""), ("", ""), ("nobody", "x")):
         assert await auth(nobody, "Authenticate", name=name, password=password) == AuthFailed.text
 
 
-async def test_tokens_may_come_as_bearers(node: Node):
+async def test_tokens_may_come_as_bearers(node: RunningNode):
     token = (await log_in(node, "alice")).metadata["token"][0]
     for value in (token, b"Bearer " + token):
         assert not isinstance(await Caller(node, {"authorization": (value,)}).put(b"a"), str)
@@ -131,13 +132,15 @@ async def test_tokens_may_come_as_bearers(node: Node):
 
 @pytest.mark.quick(2)
 @pytest.mark.parametrize("token", ["", "a.b", "a.1.2", "a", ".", "a.-1", "a.١", "\xff.1"])
-async def test_a_malformed_token_is_rejected(node: Node, token: str):
+async def test_a_malformed_token_is_rejected(node: RunningNode, token: str):
     caller = Caller(node, {"token": (token.encode("utf-8", "replace"),)})
     assert await caller.put(b"a") == InvalidAuthToken.text
 
 
 @pytest.mark.slow
-async def test_the_wait_for_a_token_that_is_not_applied_yet_times_out(node: Node, autojump_clock):
+async def test_the_wait_for_a_token_that_is_not_applied_yet_times_out(
+    node: RunningNode, autojump_clock
+):
     alice = with_token(node, "abcdefghijklmnop.1000000")
     started = trio.current_time()
     answers: list[object] = []
@@ -158,7 +161,7 @@ async def test_the_wait_for_a_token_that_is_not_applied_yet_times_out(node: Node
     assert await auth(alice, "AuthStatus") == InvalidAuthToken.text
 
 
-async def test_a_certificate_is_its_common_names_user(node: Node):
+async def test_a_certificate_is_its_common_names_user(node: RunningNode):
     root = await log_in(node, "root")
     no_password = authpb.UserAddOptions(no_password=True)
     await done(root, "UserAdd", name="device", options=no_password)
@@ -171,13 +174,13 @@ async def test_a_certificate_is_its_common_names_user(node: Node):
     assert await with_certificate(node, "stranger").put(b"a") == PermissionDenied.text
 
 
-async def test_a_token_takes_precedence_over_a_certificate(node: Node):
+async def test_a_token_takes_precedence_over_a_certificate(node: RunningNode):
     bob = with_certificate(node, "alice")
     bob.metadata = (await log_in(node, "bob")).metadata
     assert await bob.get(b"a") == PermissionDenied.text
 
 
-async def test_a_gateways_certificate_identifies_no_user(node: Node):
+async def test_a_gateways_certificate_identifies_no_user(node: RunningNode):
     gateway = with_certificate(node, "root", grpcgateway_accept=b"*/*")
     assert await gateway.get(b"a") == UserEmpty.text
     assert await auth(gateway, "UserList") == UserEmpty.text
@@ -255,7 +258,7 @@ async def test_a_member_without_the_private_key_gives_no_tokens():
 
 
 @pytest.mark.slow
-async def test_both_branches_and_every_depth_of_a_transaction_count(node: Node):
+async def test_both_branches_and_every_depth_of_a_transaction_count(node: RunningNode):
     alice = await log_in(node, "alice")
     bad = [put(b"z"), get(b"z"), delete(b"z"), put(b"a", lease=0, prev_kv=True)]
     root = await log_in(node, "root")
@@ -279,7 +282,7 @@ async def test_both_branches_and_every_depth_of_a_transaction_count(node: Node):
     assert (await root.get(b"z")).count == 0
 
 
-async def test_prev_kv_requires_read_permission(node: Node):
+async def test_prev_kv_requires_read_permission(node: RunningNode):
     root, alice = await log_in(node, "root"), await log_in(node, "alice")
     await done(root, "RoleRevokePermission", role="r", key=b"a", range_end=b"b")
     await grant(root, "r", WRITE, b"a", b"b")
@@ -298,7 +301,7 @@ async def lease(caller: Caller, name: str, **fields):
     return await caller.call(f"/etcdserverpb.Lease/Lease{name}", request, response)
 
 
-async def test_using_a_lease_requires_write_permission_for_all_its_keys(node: Node):
+async def test_using_a_lease_requires_write_permission_for_all_its_keys(node: RunningNode):
     root, alice = await log_in(node, "root"), await log_in(node, "alice")
     await lease(alice, "Grant", ID=7, TTL=60)
     await alice.put(b"a1", lease=7)
@@ -320,7 +323,7 @@ async def test_using_a_lease_requires_write_permission_for_all_its_keys(node: No
 
 
 @pytest.mark.slow
-async def test_leases_expire_regardless_of_permissions(node: Node, autojump_clock):
+async def test_leases_expire_regardless_of_permissions(node: RunningNode, autojump_clock):
     root = await log_in(node, "root")
     await lease(root, "Grant", ID=7, TTL=5)
     await root.put(b"z", lease=7)
@@ -328,7 +331,7 @@ async def test_leases_expire_regardless_of_permissions(node: Node, autojump_cloc
     assert (await root.get(b"z")).count == 0
 
 
-async def watched(node: Node, caller: Caller, key: bytes, end: bytes) -> str:
+async def watched(node: RunningNode, caller: Caller, key: bytes, end: bytes) -> str:
     """Why a watch is refused; empty if it is not."""
     path = "/etcdserverpb.Watch/Watch"
     stream = FakeStream()
@@ -343,7 +346,7 @@ async def watched(node: Node, caller: Caller, key: bytes, end: bytes) -> str:
     return response.cancel_reason
 
 
-async def test_a_watch_requires_read_permission(node: Node):
+async def test_a_watch_requires_read_permission(node: RunningNode):
     denied = f"rpc error: code = PermissionDenied desc = {PermissionDenied.text}"
     root, alice = await log_in(node, "root"), await log_in(node, "alice")
     assert await watched(node, alice, b"a", b"b") == ""
@@ -357,7 +360,7 @@ async def test_a_watch_requires_read_permission(node: Node):
 
 
 @pytest.mark.slow
-async def test_a_long_list_fails_if_users_changed_meanwhile(node: Node):
+async def test_a_long_list_fails_if_users_changed_meanwhile(node: RunningNode):
     root, alice = await log_in(node, "root"), await log_in(node, "alice")
     for first in range(0, 3000, 100):
         operations = [put(b"a%05d" % number) for number in range(first, first + 100)]
@@ -375,7 +378,7 @@ async def test_a_long_list_fails_if_users_changed_meanwhile(node: Node):
     assert (await alice.get(b"a", b"b")).count == 3000
 
 
-async def test_a_write_is_checked_when_it_is_applied(node: Node):
+async def test_a_write_is_checked_when_it_is_applied(node: RunningNode):
     """Its name and revision travel in the entry; here the change comes between."""
     parts = node.parts
     alice = await log_in(node, "alice")
@@ -445,7 +448,7 @@ def everything_under(directory: Path) -> bytes:
     return b"".join(path.read_bytes() for path in directory.rglob("*") if path.is_file())
 
 
-async def test_passwords_are_kept_as_etcd_keeps_them(node: Node):
+async def test_passwords_are_kept_as_etcd_keeps_them(node: RunningNode):
     hashed = node.parts.auth.users["alice"].password
     assert hashed.startswith(b"$2a$04$")
     assert len(hashed) == 60
@@ -453,7 +456,7 @@ async def test_passwords_are_kept_as_etcd_keeps_them(node: Node):
     assert hashed[:29] != node.parts.auth.users["bob"].password[:29], "salted"
 
 
-async def test_a_password_that_bcrypt_would_truncate_is_rejected(node: Node):
+async def test_a_password_that_bcrypt_would_truncate_is_rejected(node: RunningNode):
     root = await log_in(node, "root")
     answer = await auth(root, "UserAdd", name="long", password="x" * 73)
     assert answer == "bcrypt: password length exceeds 72 bytes"
@@ -499,7 +502,9 @@ class Meddling:
         return await INLINE.run(function, *args)
 
 
-async def test_a_password_that_changes_during_a_login_is_checked_again(node: Node, autojump_clock):
+async def test_a_password_that_changes_during_a_login_is_checked_again(
+    node: RunningNode, autojump_clock
+):
     parts = node.parts
     new = etcdserverpb.AuthUserChangePasswordRequest(name="alice", hashedPassword="bmV3")
     executor = Meddling(lambda: parts.auth.change_password(new))
@@ -509,7 +514,7 @@ async def test_a_password_that_changes_during_a_login_is_checked_again(node: Nod
     assert executor.checks == 2
 
 
-async def test_a_login_that_waits_long_still_succeeds(node: Node, autojump_clock):
+async def test_a_login_that_waits_long_still_succeeds(node: RunningNode, autojump_clock):
     """Also if others change meanwhile, which is no reason to hash his password again."""
     parts = node.parts
     executor = Meddling(lambda: parts.auth.add_role("meanwhile"))
@@ -519,7 +524,7 @@ async def test_a_login_that_waits_long_still_succeeds(node: Node, autojump_clock
     assert isinstance(await alice.get(b"a"), etcdserverpb.RangeResponse)
 
 
-async def test_a_user_without_a_password_cannot_log_in(node: Node):
+async def test_a_user_without_a_password_cannot_log_in(node: RunningNode):
     root = await log_in(node, "root")
     await done(root, "UserChangePassword", name="alice", password="")
     assert node.parts.auth.users["alice"].password == b""

@@ -8,14 +8,15 @@ import pytest
 import trio
 from google.protobuf.message import Message
 
+from tests.seams import open_node
 from tests.server.api.authentic import enable, log_in, with_token
 from tests.server.api.services.auth_table import ALLOWED, CALLERS, KEY, LEASE, REFUSALS, TABLE, pb
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
-from trioetcd import Node, open_node
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.api.pipeline.permissions import RULES
 from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettings
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.errors import (
     EtcdError,
 )
@@ -27,13 +28,13 @@ PATIENCE = 3.0  # seconds of Trio's clock until a stream that says nothing is ta
 
 
 @pytest.fixture
-async def node() -> AsyncIterator[Node]:
+async def node() -> AsyncIterator[RunningNode]:
     settings = NodeSettings(bcrypt_cost=4, tokens=SimpleTokenSettings(TOKEN_SECONDS))
     async with open_node(settings, password_worker=InlineExecutor()) as node:
         yield node
 
 
-async def test_every_rpc_has_a_row_and_a_rule(node: Node):
+async def test_every_rpc_has_a_row_and_a_rule(node: RunningNode):
     registered = {path.decode() for path in node.registry.methods}
     assert registered <= set(RULES)
     assert {path[1:] for path in registered} <= set(TABLE)
@@ -42,7 +43,9 @@ async def test_every_rpc_has_a_row_and_a_rule(node: Node):
 @pytest.mark.quick("bob")
 @pytest.mark.parametrize("who", CALLERS)
 @pytest.mark.parametrize("name", sorted(TABLE))
-async def test_each_rpc_admits_the_expected_users(node: Node, name: str, who: str, autojump_clock):
+async def test_each_rpc_admits_the_expected_users(
+    node: RunningNode, name: str, who: str, autojump_clock
+):
     path = "/" + name
     if path.encode() not in node.registry.methods:
         return  # a service that this build does not have
@@ -59,7 +62,7 @@ async def test_each_rpc_admits_the_expected_users(node: Node, name: str, who: st
     assert await refusal(node, path, row.request, caller) == row.outcome[who]
 
 
-async def caller_of(node: Node, who: str) -> Caller:
+async def caller_of(node: RunningNode, who: str) -> Caller:
     match who:
         case "no token":
             return Caller(node)
@@ -73,7 +76,7 @@ async def caller_of(node: Node, who: str) -> Caller:
             return await log_in(node, who)
 
 
-async def refusal(node: Node, path: str, request: Message, caller: Caller) -> str:
+async def refusal(node: RunningNode, path: str, request: Message, caller: Caller) -> str:
     """The words in which the caller is not let in; empty if he is, whatever comes of the call."""
     method = node.registry.methods[path.encode()]
     words = ""

@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.server.node.caller import Caller
-from trioetcd import Node, open_node
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.errors import UnknownMethod
 from trioetcd.wire.pb import etcdserverpb
 
@@ -17,7 +18,7 @@ PATH = "/etcdserverpb.Maintenance/Downgrade"
 Request = etcdserverpb.DowngradeRequest
 
 
-async def ask(node: Node, action: str, version: str = "") -> str:
+async def ask(node: RunningNode, action: str, version: str = "") -> str:
     """The cluster's version, or why not."""
     with trio.fail_after(10):  # the leader decides on a version when it has begun to lead
         while not node.parts.membership.version:  # noqa: ASYNC110
@@ -27,7 +28,7 @@ async def ask(node: Node, action: str, version: str = "") -> str:
     return answer if isinstance(answer, str) else answer.version
 
 
-async def announced(node: Node) -> tuple[bool, str]:
+async def announced(node: RunningNode) -> tuple[bool, str]:
     request = etcdserverpb.StatusRequest()
     path = "/etcdserverpb.Maintenance/Status"
     status = await Caller(node).call(path, request, etcdserverpb.StatusResponse)

@@ -13,10 +13,10 @@ from typing import NamedTuple
 import pytest
 from google.protobuf.message import Message
 
+from tests.seams import open_node
 from tests.server.api.authentic import READ, READWRITE, WRITE, done, grant, log_in
 from tests.server.api.services.permission_outcomes import ALLOWED, DENIED, LEASE, outcome
 from tests.server.node.caller import Caller
-from trioetcd import open_node
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.mvcc.step_limits import SLICE_OPERATIONS
 from trioetcd.server.config.node_settings import NodeSettings

@@ -9,11 +9,12 @@ from contextlib import contextmanager
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.server.api.pipeline.large_reads import ask, connected
 from tests.server.node.caller import Caller
-from trioetcd import Node, open_node
 from trioetcd.server.api.observe.interceptors import HandlingTimes, observe
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.pb import etcdserverpb as pb
 
 KEYS, VALUE = 10_000, bytes(2000)  # 20 MB together
@@ -47,7 +48,7 @@ def allocations() -> Iterator[Allocations]:
         tracemalloc.stop()
 
 
-async def fill(node: Node) -> None:
+async def fill(node: RunningNode) -> None:
     caller = Caller(node)
     for start in range(0, KEYS, 100):
         request = pb.TxnRequest()

@@ -8,12 +8,12 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.server.api import authentic
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
 from tests.wire.hostile.peer import attacked, block, data, message, raw, request_fields
-from trioetcd import open_node
 from trioetcd.server.api.pipeline import leases_router
 from trioetcd.server.api.pipeline.leases_router import LeasesRouter
 from trioetcd.server.config.node_settings import NodeSettings

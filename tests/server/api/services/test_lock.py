@@ -8,9 +8,9 @@ from dataclasses import replace
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.server.api.authentic import enable, log_in
 from tests.server.node.caller import Caller
-from trioetcd import Node, open_node
 from trioetcd.actors.auth.simple_tokens import DEFAULT_TTL
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.api.observe.interceptors import Ended, HandlingTimes, observe
@@ -22,6 +22,7 @@ from trioetcd.server.api.services.concurrency import (
     own_key,
 )
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.errors import EtcdError, LeaseNotFound, Status
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.net.network import Peer
@@ -37,20 +38,20 @@ DEADLINE = 100.0  # seconds of the test's clock
 
 
 @pytest.fixture
-async def node() -> AsyncIterator[Node]:
+async def node() -> AsyncIterator[RunningNode]:
     async with open_node(NodeSettings()) as node:
         yield node
 
 
 @pytest.fixture
-async def held(node: Node) -> v3lockpb.LockResponse:
+async def held(node: RunningNode) -> v3lockpb.LockResponse:
     """The lock of session 1; there is a session 2."""
     await grant(node, 1)
     await grant(node, 2)
     return await lock(node, 1)
 
 
-async def grant(node: Node, lease: int, ttl: int = 600) -> int:
+async def grant(node: RunningNode, lease: int, ttl: int = 600) -> int:
     request = etcdserverpb.LeaseGrantRequest(TTL=ttl, ID=lease)
     await Caller(node).call(
         "/etcdserverpb.Lease/LeaseGrant", request, etcdserverpb.LeaseGrantResponse
@@ -58,26 +59,26 @@ async def grant(node: Node, lease: int, ttl: int = 600) -> int:
     return lease
 
 
-async def revoke(node: Node, lease: int) -> None:
+async def revoke(node: RunningNode, lease: int) -> None:
     request = etcdserverpb.LeaseRevokeRequest(ID=lease)
     await Caller(node).call(
         "/etcdserverpb.Lease/LeaseRevoke", request, etcdserverpb.LeaseRevokeResponse
     )
 
 
-async def call(node: Node, path: str, request, response):
+async def call(node: RunningNode, path: str, request, response):
     """Raises EtcdError."""
     caller = LocalCaller(node.registry, Context(path, {}, Peer()))
     return response.FromString(await caller.unary(path, request))
 
 
-async def lock(node: Node, lease: int) -> v3lockpb.LockResponse:
+async def lock(node: RunningNode, lease: int) -> v3lockpb.LockResponse:
     return await call(
         node, LOCK, v3lockpb.LockRequest(name=b"n", lease=lease), v3lockpb.LockResponse
     )
 
 
-async def keys(node: Node) -> list[bytes]:
+async def keys(node: RunningNode) -> list[bytes]:
     response = await Caller(node).get(b"\0", b"\0")
     return [kv.key for kv in response.kvs]
 
@@ -102,7 +103,7 @@ class Later:
 
 
 @pytest.mark.slow
-async def test_a_lock_is_a_key_with_the_lease_in_its_name(node: Node):
+async def test_a_lock_is_a_key_with_the_lease_in_its_name(node: RunningNode):
     await grant(node, 0xABC)
     held = await lock(node, 0xABC)
     assert held.key == b"n/abc"
@@ -110,14 +111,14 @@ async def test_a_lock_is_a_key_with_the_lease_in_its_name(node: Node):
     assert again.key == held.key
 
 
-async def test_a_lock_without_a_lease_is_granted_one_of_a_minute(autojump_clock, node: Node):
+async def test_a_lock_without_a_lease_is_granted_one_of_a_minute(autojump_clock, node: RunningNode):
     held = await lock(node, 0)
     assert await keys(node) == [held.key]
     await trio.sleep(62)
     assert await keys(node) == []
 
 
-async def test_locks_are_held_in_the_order_they_were_asked_for(node: Node):
+async def test_locks_are_held_in_the_order_they_were_asked_for(node: RunningNode):
     for lease in (1, 2, 3):
         await grant(node, lease)
     await lock(node, 1)
@@ -138,7 +139,7 @@ async def test_locks_are_held_in_the_order_they_were_asked_for(node: Node):
         assert waiting[1].value.key == b"n/3"
 
 
-async def test_a_cancelled_lock_call_removes_its_key(node: Node, held):
+async def test_a_cancelled_lock_call_removes_its_key(node: RunningNode, held):
     async with trio.open_nursery() as nursery:
         waiting = Later(nursery, lock, node, 2)
         await trio.testing.wait_all_tasks_blocked()
@@ -149,7 +150,7 @@ async def test_a_cancelled_lock_call_removes_its_key(node: Node, held):
     assert await keys(node) == [b"n/1"]
 
 
-async def test_a_session_that_expires_while_it_waits_gets_no_lock(node: Node, held):
+async def test_a_session_that_expires_while_it_waits_gets_no_lock(node: RunningNode, held):
     async with trio.open_nursery() as nursery:
         waiting = Later(nursery, lock, node, 2)
         await trio.testing.wait_all_tasks_blocked()
@@ -160,7 +161,7 @@ async def test_a_session_that_expires_while_it_waits_gets_no_lock(node: Node, he
     assert str(waiting.error) == "mutex: session is expired"
 
 
-async def test_a_lock_for_a_lease_that_is_not_there_is_refused(node: Node):
+async def test_a_lock_for_a_lease_that_is_not_there_is_refused(node: RunningNode):
     with pytest.raises(EtcdError) as refused:
         await lock(node, 77)
     assert str(refused.value) == LeaseNotFound.text
@@ -169,22 +170,22 @@ async def test_a_lock_for_a_lease_that_is_not_there_is_refused(node: Node):
 # -- Elections
 
 
-async def campaign(node: Node, lease: int, value: bytes) -> v3electionpb.LeaderKey:
+async def campaign(node: RunningNode, lease: int, value: bytes) -> v3electionpb.LeaderKey:
     request = v3electionpb.CampaignRequest(name=b"e", lease=lease, value=value)
     return (await call(node, CAMPAIGN, request, v3electionpb.CampaignResponse)).leader
 
 
-async def leader(node: Node) -> bytes:
+async def leader(node: RunningNode) -> bytes:
     request = v3electionpb.LeaderRequest(name=b"e")
     return (await call(node, LEADER, request, v3electionpb.LeaderResponse)).kv.value
 
 
-async def resign(node: Node, key: v3electionpb.LeaderKey) -> None:
+async def resign(node: RunningNode, key: v3electionpb.LeaderKey) -> None:
     request = v3electionpb.ResignRequest(leader=key)
     await call(node, RESIGN, request, v3electionpb.ResignResponse)
 
 
-async def test_the_next_in_line_leads_when_a_leader_resigns(node: Node):
+async def test_the_next_in_line_leads_when_a_leader_resigns(node: RunningNode):
     await grant(node, 1)
     await grant(node, 2)
     first = await campaign(node, 1, b"one")
@@ -198,12 +199,12 @@ async def test_the_next_in_line_leads_when_a_leader_resigns(node: Node):
     assert await leader(node) == b"two"
 
 
-async def test_an_election_without_candidates_has_no_leader(node: Node):
+async def test_an_election_without_candidates_has_no_leader(node: RunningNode):
     with pytest.raises(EtcdError, match=r"^election: no leader$"):
         await leader(node)
 
 
-async def test_only_the_leader_proclaims(node: Node):
+async def test_only_the_leader_proclaims(node: RunningNode):
     await grant(node, 1)
     key = await campaign(node, 1, b"one")
     request = v3electionpb.ProclaimRequest(leader=key, value=b"more")
@@ -214,7 +215,7 @@ async def test_only_the_leader_proclaims(node: Node):
         await call(node, PROCLAIM, request, v3electionpb.ProclaimResponse)
 
 
-async def test_a_candidate_that_disconnects_is_withdrawn(node: Node):
+async def test_a_candidate_that_disconnects_is_withdrawn(node: RunningNode):
     await grant(node, 1)
     await grant(node, 2)
     await campaign(node, 1, b"one")
@@ -226,7 +227,7 @@ async def test_a_candidate_that_disconnects_is_withdrawn(node: Node):
     assert await keys(node) == [b"e/1"]
 
 
-async def test_an_observer_sees_every_leader_and_what_it_proclaims(node: Node):
+async def test_an_observer_sees_every_leader_and_what_it_proclaims(node: RunningNode):
     await grant(node, 1)
     await grant(node, 2)
     caller = LocalCaller(node.registry, Context(OBSERVE, {}, Peer()))
@@ -281,13 +282,13 @@ async def test_a_waiter_whose_token_expires_blocks_no_other_session(
             assert (await alice.get(b"a", b"b")).count == 0
 
 
-async def test_calls_are_made_in_the_callers_name(node: Node):
+async def test_calls_are_made_in_the_callers_name(node: RunningNode):
     context = replace(Context(LOCK, {"token": (b"t",)}, Peer("1.2.3.4:5", "cn")), timeout=3.0)
     _, inner = LocalCaller(node.registry, context)._method("/etcdserverpb.KV/Txn")
     assert (inner.metadata, inner.peer, inner.timeout) == (context.metadata, context.peer, None)
 
 
-async def test_a_waiter_waits_for_all_of_its_predecessors(autojump_clock, node: Node, held):
+async def test_a_waiter_waits_for_all_of_its_predecessors(autojump_clock, node: RunningNode, held):
     await grant(node, 3)
     async with background_tasks() as nursery:
         second = Later(nursery, lock, node, 2)
@@ -302,7 +303,7 @@ async def test_a_waiter_waits_for_all_of_its_predecessors(autojump_clock, node: 
         assert third.value.key == b"n/3"
 
 
-async def test_an_earlier_leadership_cannot_change_a_later_one(autojump_clock, node: Node):
+async def test_an_earlier_leadership_cannot_change_a_later_one(autojump_clock, node: RunningNode):
     candidacy = v3electionpb.CampaignRequest(name=b"n", lease=await grant(node, 1))
     earlier = (await call(node, CAMPAIGN, candidacy, v3electionpb.CampaignResponse)).leader
     resignation = v3electionpb.ResignRequest(leader=earlier)
@@ -328,7 +329,9 @@ def test_the_transaction_of_a_lock_is_encoded_as_protobuf_does(name: bytes, leas
     assert acquisition(key, prefix, lease) == expected.SerializeToString()
 
 
-async def test_a_waiter_without_a_lease_does_not_block_the_holder(autojump_clock, node: Node, held):
+async def test_a_waiter_without_a_lease_does_not_block_the_holder(
+    autojump_clock, node: RunningNode, held
+):
     acquired = trio.Event()
 
     async def wait() -> None:
@@ -346,7 +349,9 @@ async def test_a_waiter_without_a_lease_does_not_block_the_holder(autojump_clock
 
 
 @pytest.mark.parametrize("status", [Status.OK, Status.CANCELLED])
-async def test_a_waiter_is_reported_once_with_its_wait(autojump_clock, node: Node, held, status):
+async def test_a_waiter_is_reported_once_with_its_wait(
+    autojump_clock, node: RunningNode, held, status
+):
     ended: list[Ended] = []
 
     class Recorder(HandlingTimes):

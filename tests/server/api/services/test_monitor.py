@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.cli.tools.doctor.advice.operator import Operator, operate
+from tests.seams import open_node
 from tests.server.node.caller import Caller
-from trioetcd import open_node
 from trioetcd.wire.pb import monitorpb
 
 

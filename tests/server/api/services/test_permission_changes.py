@@ -5,15 +5,16 @@ from __future__ import annotations
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.server.api.authentic import auth, done, enable, log_in, with_certificate
 from tests.server.api.services.permission_outcomes import ALLOWED, DENIED, LEASE, outcome
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
-from trioetcd import Node, open_node
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.tokens import Principal
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.config.node_settings import JWTSettings, NodeSettings
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.errors import AuthOldRevision, PermissionDenied, UserEmpty
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.pb import etcdserverpb as pb
@@ -36,7 +37,9 @@ async def node():
         yield node
 
 
-async def test_granting_and_revoking_the_root_role_take_effect_at_once(node: Node, autojump_clock):
+async def test_granting_and_revoking_the_root_role_take_effect_at_once(
+    node: RunningNode, autojump_clock
+):
     root, bob = await log_in(node, "root"), await log_in(node, "bob")
     assert await bob.get(b"a") == DENIED
     await done(root, "UserGrantRole", user="bob", role="root")
@@ -65,21 +68,23 @@ async def test_a_signed_token_of_a_deleted_user_grants_no_lease(autojump_clock):
         )
 
 
-async def test_puts_that_arrive_together_are_checked_for_their_user(node: Node, autojump_clock):
+async def test_puts_that_arrive_together_are_checked_for_their_user(
+    node: RunningNode, autojump_clock
+):
     root, bob = with_certificate(node, "root"), with_certificate(node, "bob")
     values = [b"v"] * 6
     assert await bob.put_together(values) == [DENIED] * len(values)
     assert await root.put_together(values) == list(range(3, 3 + len(values)))
 
 
-async def test_calls_that_involve_no_key_still_need_a_user(node: Node, autojump_clock):
+async def test_calls_that_involve_no_key_still_need_a_user(node: RunningNode, autojump_clock):
     anonymous = Caller(node)
     assert await outcome(anonymous, "LeaseRevoke", pb.LeaseRevokeRequest(ID=99)) == UserEmpty.text
     path = "/etcdserverpb.Maintenance/Alarm"
     assert await anonymous.call(path, pb.AlarmRequest(), pb.AlarmResponse) == UserEmpty.text
 
 
-async def test_a_refused_renewal_does_not_extend_the_lease(node: Node, autojump_clock):
+async def test_a_refused_renewal_does_not_extend_the_lease(node: RunningNode, autojump_clock):
     root, bob = await log_in(node, "root"), await log_in(node, "bob")
     await trio.sleep(3)
     assert await outcome(bob, *RENEW) == DENIED
@@ -102,7 +107,7 @@ async def test_a_key_that_is_attached_while_the_lessor_is_asked_is_checked(
     assert await outcome(alice, *call) == DENIED
 
 
-async def test_a_range_stream_ends_when_permissions_change(node: Node, autojump_clock):
+async def test_a_range_stream_ends_when_permissions_change(node: RunningNode, autojump_clock):
     root, alice = await log_in(node, "root"), await log_in(node, "alice")
     for number in range(20):
         await root.put(b"a%d" % number)
@@ -129,7 +134,7 @@ async def test_a_range_stream_ends_when_permissions_change(node: Node, autojump_
     ids=["range", "quota"],
 )
 async def test_an_entry_is_checked_even_if_its_proposer_has_allowed_it(
-    node: Node, tag, message, autojump_clock
+    node: RunningNode, tag, message, autojump_clock
 ):
     proposals, bob = node.parts.proposals, Principal("bob", node.parts.auth.revision)
     with pytest.raises(PermissionDenied):

@@ -7,10 +7,11 @@ from collections.abc import AsyncIterator
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
-from trioetcd import Node, open_node
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.errors import Compacted, FutureRevision
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.support.tasks import background_tasks
@@ -21,13 +22,13 @@ RANGE, STREAM, TXN = (f"/etcdserverpb.KV/{name}" for name in ("Range", "RangeStr
 
 
 @pytest.fixture
-async def node() -> AsyncIterator[Node]:
+async def node() -> AsyncIterator[RunningNode]:
     async with open_node(NodeSettings()) as node:
         yield node
 
 
 @pytest.fixture
-def caller(node: Node) -> Caller:
+def caller(node: RunningNode) -> Caller:
     return Caller(node)
 
 
@@ -180,7 +181,7 @@ async def test_a_revision_that_cannot_be_read_is_refused_before_any_chunk(caller
 
 
 @pytest.mark.slow
-async def test_changes_and_a_compaction_on_the_way_do_not_show(node: Node, caller: Caller):
+async def test_changes_and_a_compaction_on_the_way_do_not_show(node: RunningNode, caller: Caller):
     await fill(caller, [100_000] * 100)
     before = await caller.call(RANGE, everything(), pb.RangeResponse)
     stream = FakeStream(reading=False)  # the client takes a chunk when the test says so
@@ -211,7 +212,7 @@ async def test_changes_and_a_compaction_on_the_way_do_not_show(node: Node, calle
 @pytest.mark.slow
 @pytest.mark.parametrize("pause", [4, 1000], ids=["slow", "frozen"])
 async def test_a_reader_delays_a_compaction_for_seconds_only(
-    node: Node, caller: Caller, pause: float, autojump_clock
+    node: RunningNode, caller: Caller, pause: float, autojump_clock
 ):
     await fill(caller, [100_000] * 200)
     stream = FakeStream(reading=False)

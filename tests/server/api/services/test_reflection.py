@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from google.protobuf import descriptor_pb2, descriptor_pool
 
-from trioetcd import open_node
+from tests.seams import open_node
 from trioetcd.server.api.pipeline.local_calls import Caller
 from trioetcd.server.api.services.reflection import PATHS
 from trioetcd.server.config.node_settings import NodeSettings

@@ -9,8 +9,8 @@ import json
 
 import pytest
 
+from tests.seams import open_node
 from tests.server.node.caller import Caller
-from trioetcd import open_node
 from trioetcd.server.api.pages.endpoints import version_page
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.wire.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound

@@ -12,11 +12,12 @@ import trio
 import trio.testing
 
 from tests.architecture.source import ROOT
+from tests.seams import open_node
 from tests.server.api.rpcs import RPCS
 from tests.server.node.caller import Caller
-from trioetcd import Node, open_node
 from trioetcd.server.api.gateway.routes import ROUTES
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.errors import (
     BadLeaderTransferee,
     Compacted,
@@ -39,13 +40,13 @@ GONE = ["/config/local/log", "/debug/pprof"]
 
 
 @pytest.fixture
-async def node() -> AsyncIterator[Node]:
+async def node() -> AsyncIterator[RunningNode]:
     async with open_node(NodeSettings(max_request_bytes=100_000)) as node:
         yield node
 
 
 @pytest.fixture
-def caller(node: Node) -> Caller:
+def caller(node: RunningNode) -> Caller:
     return Caller(node)
 
 
@@ -58,7 +59,7 @@ NOT_IN_ETCD = ("/grpc.reflection.", "/learnerpb.", "/monitorpb.", "/quotapb.")
 
 
 @pytest.mark.slow
-async def test_every_rpc_of_etcd_is_there_and_of_its_kind(node: Node):
+async def test_every_rpc_of_etcd_is_there_and_of_its_kind(node: RunningNode):
     served = {one.path: one.kind for one in node.registry.methods.values()}
     assert {path: kind for path, kind in served.items() if not path.startswith(NOT_IN_ETCD)} == {
         rpc.path: rpc.kind for rpc in RPCS
@@ -71,11 +72,11 @@ def test_every_gateway_path_leads_to_its_rpc():
 
 
 @pytest.mark.parametrize("path", PAGES)
-async def test_every_other_http_endpoint_exists(node: Node, path: str):
+async def test_every_other_http_endpoint_exists(node: RunningNode, path: str):
     assert (await node.web.handle(HTTPRequest("GET", path))).status == 200
 
 
-async def test_the_metrics_port_has_no_debug_endpoints(node: Node):
+async def test_the_metrics_port_has_no_debug_endpoints(node: RunningNode):
     pages = node.web.monitoring()
     for path in ("/metrics", "/health", "/livez", "/readyz", "/readyz/non_learner"):
         assert (await pages.handle(HTTPRequest("GET", path))).status == 200, path
@@ -84,7 +85,7 @@ async def test_the_metrics_port_has_no_debug_endpoints(node: Node):
 
 
 @pytest.mark.parametrize("path", GONE)
-async def test_missing_http_endpoints_are_documented_differences(node: Node, path: str):
+async def test_missing_http_endpoints_are_documented_differences(node: RunningNode, path: str):
     assert (await node.web.handle(HTTPRequest("GET", path))).status == 404
     assert f"`{path}`" in (ROOT / "docs" / "reference" / "differences.md").read_text()
 
@@ -96,7 +97,9 @@ class Broken:
         return b"\xff\xff"
 
 
-async def test_bytes_that_are_no_message_are_refused_by_every_method(node: Node, caller: Caller):
+async def test_bytes_that_are_no_message_are_refused_by_every_method(
+    node: RunningNode, caller: Caller
+):
     """Also by those whose requests say nothing, as in etcd."""
     words = "grpc: error unmarshalling request: unexpected EOF"
     asked = [m.path for m in node.registry.methods.values() if m.kind == "unary"]
@@ -138,7 +141,9 @@ async def test_a_transaction_that_only_reads_takes_no_revision(caller: Caller):
     assert (await kv(caller, "Txn", etcdserverpb.TxnRequest())).succeeded
 
 
-async def test_a_physical_compaction_is_answered_when_the_rows_are_gone(caller: Caller, node: Node):
+async def test_a_physical_compaction_is_answered_when_the_rows_are_gone(
+    caller: Caller, node: RunningNode
+):
     for _ in range(5):
         await caller.put(b"a")
     request = etcdserverpb.CompactionRequest(revision=5, physical=True)
@@ -202,7 +207,7 @@ async def maintenance(caller: Caller, name: str, request, response):
     return await caller.call(f"/etcdserverpb.Maintenance/{name}", request, response)
 
 
-async def test_status_reports_the_members_state(caller: Caller, node: Node):
+async def test_status_reports_the_members_state(caller: Caller, node: RunningNode):
     await caller.put(b"a")
     status = await maintenance(
         caller, "Status", etcdserverpb.StatusRequest(), etcdserverpb.StatusResponse
@@ -274,7 +279,7 @@ async def test_a_hash_in_one_step_equals_the_hash_in_a_task(caller: Caller, monk
         await caller.call("/etcdserverpb.KV/Compact", request, etcdserverpb.CompactionResponse)
 
 
-async def test_leadership_stays_where_it_is_or_is_refused(caller: Caller, node: Node):
+async def test_leadership_stays_where_it_is_or_is_refused(caller: Caller, node: RunningNode):
     async def move(target: int):
         request = etcdserverpb.MoveLeaderRequest(targetID=target)
         return await maintenance(caller, "MoveLeader", request, etcdserverpb.MoveLeaderResponse)
@@ -283,7 +288,7 @@ async def test_leadership_stays_where_it_is_or_is_refused(caller: Caller, node: 
     assert await move(1234) == BadLeaderTransferee.text
 
 
-async def test_the_member_list_has_no_revision(caller: Caller, node: Node):
+async def test_the_member_list_has_no_revision(caller: Caller, node: RunningNode):
     request = etcdserverpb.MemberListRequest(linearizable=True)
     answer = await caller.call(
         "/etcdserverpb.Cluster/MemberList", request, etcdserverpb.MemberListResponse
@@ -307,12 +312,12 @@ async def test_health_is_serving(caller: Caller):
     assert {name: one.status for name, one in listed.statuses.items()} == {"": response.SERVING}
 
 
-async def page(node: Node, target: str, method: str = "GET", accept: bytes = b"*/*"):
+async def page(node: RunningNode, target: str, method: str = "GET", accept: bytes = b"*/*"):
     answer = await node.web.handle(HTTPRequest(method, target, ((b"accept", accept),)))
     return answer.status, answer.body
 
 
-async def test_the_http_endpoints_respond(node: Node):
+async def test_the_http_endpoints_respond(node: RunningNode):
     status, body = await page(node, "/version")
     assert (status, json.loads(body)["etcdcluster"]) == (200, "3.6.0")
     assert await page(node, "/health") == (200, b'{"health":"true","reason":""}')
@@ -332,7 +337,7 @@ async def test_an_unknown_alarm_is_not_raised(caller: Caller):
     assert answer == "unimplemented alarm activation"
 
 
-async def test_an_alarm_is_bad_health_unless_excluded(node: Node):
+async def test_an_alarm_is_bad_health_unless_excluded(node: RunningNode):
     alarm = etcdserverpb.AlarmRequest(
         action=etcdserverpb.AlarmRequest.ACTIVATE, memberID=1, alarm=etcdserverpb.NOSPACE
     )
@@ -344,7 +349,7 @@ async def test_an_alarm_is_bad_health_unless_excluded(node: Node):
     assert (await page(node, "/health?exclude=NOSPACE&serializable=true"))[0] == 200
 
 
-async def test_a_read_beyond_the_inboxs_capacity_is_refused(node: Node, caller: Caller):
+async def test_a_read_beyond_the_inboxs_capacity_is_refused(node: RunningNode, caller: Caller):
     node.parts.raft.status.reads_open = False  # raft must be asked
     node.parts.reads.inbox._max_calls = 0
     answer = await kv(caller, "Range", RANGE(key=b"a"))
@@ -352,7 +357,7 @@ async def test_a_read_beyond_the_inboxs_capacity_is_refused(node: Node, caller: 
 
 
 async def test_writes_of_several_connections_in_one_step_are_one_proposal(
-    node: Node, monkeypatch: pytest.MonkeyPatch
+    node: RunningNode, monkeypatch: pytest.MonkeyPatch
 ):
     core, proposed = node.parts.core, []
     propose = core.propose
@@ -377,7 +382,7 @@ async def test_writes_of_several_connections_in_one_step_are_one_proposal(
     assert [response.header.revision for response in responses] == [2, 3, 4]
 
 
-async def test_writes_without_a_result_time_out(autojump_clock, node: Node):
+async def test_writes_without_a_result_time_out(autojump_clock, node: RunningNode):
     """The write is handed to raft, which is stuck; the client hears after the request timeout."""
     handed = []
 
@@ -393,7 +398,7 @@ async def test_writes_without_a_result_time_out(autojump_clock, node: Node):
 
 
 async def test_a_write_that_has_timed_out_is_forgotten_though_raft_may_answer(
-    autojump_clock, node: Node
+    autojump_clock, node: RunningNode
 ):
     """Until then raft remembers who asked: it should not be the client and all it has sent."""
     replies = []

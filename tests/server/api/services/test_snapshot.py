@@ -12,14 +12,15 @@ import pytest
 import trio
 
 from tests.actors.bolt.files import read
+from tests.seams import open_node
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
-from trioetcd import Node, open_node
 from trioetcd.actors.backend.buckets import ALL
 from trioetcd.actors.backend.engine import MemorySnapshot
 from trioetcd.actors.wal.disk import Space
 from trioetcd.server.api.services.snapshot import BLOB_BYTES, PATH, STALL_SECONDS
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.server.storage.disk_policy import Usage
 from trioetcd.wire.back_pressure.backlog import RATE_SECONDS
 from trioetcd.wire.back_pressure.snapshot_limits import PARALLEL, PARALLEL_WITHOUT_SPACE
@@ -34,13 +35,13 @@ REQUEST = etcdserverpb.SnapshotRequest()
 
 
 @pytest.fixture
-async def node() -> AsyncIterator[Node]:
+async def node() -> AsyncIterator[RunningNode]:
     async with open_node(NodeSettings()) as node:
         yield node
 
 
 @pytest.fixture
-def caller(node: Node) -> Caller:
+def caller(node: RunningNode) -> Caller:
     return Caller(node)
 
 
@@ -67,7 +68,9 @@ async def test_a_snapshot_is_sent_in_blobs_followed_by_its_checksum(caller: Call
 
 
 @pytest.mark.slow
-async def test_writes_during_a_snapshot_succeed_and_are_not_in_it(caller: Caller, node: Node):
+async def test_writes_during_a_snapshot_succeed_and_are_not_in_it(
+    caller: Caller, node: RunningNode
+):
     for number in range(100):
         await caller.put(b"%d" % number, bytes(10_000))
     stream = FakeStream(reading=False)
@@ -91,7 +94,7 @@ async def test_writes_during_a_snapshot_succeed_and_are_not_in_it(caller: Caller
 @pytest.mark.slow
 @pytest.mark.parametrize(("count", "value_bytes"), [(30, 1 << 20), (20_000, 10)])
 async def test_a_step_reads_few_rows_and_few_large_ones(
-    node: Node, monkeypatch: pytest.MonkeyPatch, count: int, value_bytes: int
+    node: RunningNode, monkeypatch: pytest.MonkeyPatch, count: int, value_bytes: int
 ):
     for number in range(count):
         node.parts.store.put(b"%05d" % number, bytes(value_bytes), 0)
@@ -129,7 +132,7 @@ class Counted(trio.abc.Instrument):
 class Receivers:
     """Clients that read snapshots of 1 MB, with a pause after each message."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: RunningNode) -> None:
         self.ends: list[tuple[str, int]] = []  # the error or "saved", after so many seconds
         self._node = node
 
@@ -161,7 +164,7 @@ class Receivers:
     ("copies", "at_once"), [(1000, PARALLEL), (6.5, 6), (1, PARALLEL_WITHOUT_SPACE)]
 )
 async def test_stalled_receivers_are_dropped_and_concurrent_snapshots_are_limited(
-    node: Node, autojump_clock, monkeypatch, copies: float, at_once: int
+    node: RunningNode, autojump_clock, monkeypatch, copies: float, at_once: int
 ):
     receivers = Receivers(node)
     await receivers.fill()
@@ -185,7 +188,7 @@ async def test_stalled_receivers_are_dropped_and_concurrent_snapshots_are_limite
 @pytest.mark.slow
 @pytest.mark.parametrize("after", [1, 8, 60])
 async def test_slow_receivers_make_way_for_a_fast_one_and_those_ahead_finish(
-    node: Node, autojump_clock, after: float
+    node: RunningNode, autojump_clock, after: float
 ):
     receivers = Receivers(node)
     await receivers.fill()
@@ -206,7 +209,9 @@ async def test_slow_receivers_make_way_for_a_fast_one_and_those_ahead_finish(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("pause", [0.2, 0.9])
-async def test_a_slow_receiver_does_not_pay_for_many_faster_ones(node: Node, pause, autojump_clock):
+async def test_a_slow_receiver_does_not_pay_for_many_faster_ones(
+    node: RunningNode, pause, autojump_clock
+):
     receivers = Receivers(node)
     await receivers.fill()
     async with trio.open_nursery() as nursery:
@@ -219,7 +224,7 @@ async def test_a_slow_receiver_does_not_pay_for_many_faster_ones(node: Node, pau
 
 @pytest.mark.parametrize("method", ["Snapshot", "Hash", "Defragment"])
 async def test_a_call_that_needs_a_commit_is_refused_while_the_disk_is_full(
-    node: Node, caller: Caller, method: str, monkeypatch, autojump_clock
+    node: RunningNode, caller: Caller, method: str, monkeypatch, autojump_clock
 ):
     async def ask() -> None:
         if method == "Snapshot":

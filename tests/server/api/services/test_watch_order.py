@@ -11,11 +11,11 @@ import trio.testing
 
 from tests.actors.watch.member import PROGRESS, create
 from tests.actors.watch.world import World, shown
+from tests.seams import open_node
 from tests.server.api.authentic import enable, log_in
 from tests.server.api.gateway.gateways import gateway_of
 from tests.server.node.caller import Caller
 from tests.wire.hostile.peer import attacked, block, data, message, raw, request_fields
-from trioetcd import open_node
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.watch.hub import FromArrival
 from trioetcd.server.config.node_settings import NodeSettings

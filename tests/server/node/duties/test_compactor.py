@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
 from tests.wire.ports import LinesLog
-from trioetcd import open_node
 from trioetcd.server.config.node_settings import CompactionSettings, NodeSettings
 from trioetcd.server.node.duties.compactor import ByAge, ByCount
 from trioetcd.wire.pb import etcdserverpb

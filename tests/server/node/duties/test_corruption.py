@@ -7,11 +7,11 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from tests.seams import open_cluster
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import Member, three_members
 from trioetcd.server.node.duties import corruption
 from trioetcd.server.node.duties.corruption import Inconsistent
-from trioetcd.testing import open_cluster
 from trioetcd.wire.pb import etcdserverpb
 
 

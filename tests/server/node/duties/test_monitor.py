@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import PATIENCE, three_members
-from trioetcd import Node, open_node
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.errors import NoSpace
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.pb import etcdserverpb as pb
@@ -28,7 +29,7 @@ async def alarms(caller: Caller) -> list[int]:
     return [alarm.alarm for alarm in answer.alarms]
 
 
-async def health(node: Node) -> int:
+async def health(node: RunningNode) -> int:
     return (await node.web.handle(HTTPRequest("GET", "/health", ()))).status
 
 

@@ -7,8 +7,8 @@ import random
 import pytest
 import trio
 
+from tests.seams import open_node
 from tests.server.node.duties.reclaiming import QUOTA, actions, parts_of, reclaiming, update
-from trioetcd import open_node
 from trioetcd.actors.backend.reclaim import DatabaseSize
 from trioetcd.actors.mvcc.step_limits import run_to_end
 from trioetcd.errors import NoLeader, NoSpace

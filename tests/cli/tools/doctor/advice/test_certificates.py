@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from tests.cli.tools.doctor.advice.reader import Reader, run_util
+from tests.seams import open_node
 from tests.wire.certificates import forge
-from trioetcd import NodeSettings, TLSSettings, open_node
+from trioetcd import NodeSettings, TLSSettings
 from trioetcd.cli.util.certificates import authority, issue, new_key
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
