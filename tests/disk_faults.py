@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_files
 
 OS_CALLS = (
     *("open", "close", "write", "pwrite", "copy_file_range", "ftruncate", "posix_fallocate"),
@@ -76,9 +76,7 @@ class FailingCall:
             for name in OS_CALLS:
                 if hasattr(os, name):
                     patch.setattr(os, name, self._wrapped(name, getattr(os, name)))
-            patch.setattr(
-                portability, "write_back", self._wrapped("write_back", portability.write_back)
-            )
+            patch.setattr(os_files, "write_back", self._wrapped("write_back", os_files.write_back))
             yield
 
 

@@ -554,9 +554,12 @@ def files_that_match(pattern: str | re.Pattern[str], *folders: str) -> list[str]
 
 @pytest.mark.slow
 def test_only_durable_files_makes_the_raw_calls():
-    durable_files, platform = "wire/support/durable_files.py", "wire/support/portability.py"
+    durable_files, platform = (
+        "wire/support/durable_files.py",
+        "wire/support/portability/os_files.py",
+    )
     assert files_that_match(RAW_CALL, *PACKAGES) == [durable_files, platform]
-    assert files_that_match(r"portability\.(sync_|write_at|write_back|allocate)", *PACKAGES) == [
+    assert files_that_match(r"os_files\.(sync_|write_at|write_back|allocate)", *PACKAGES) == [
         durable_files
     ]
 
@@ -566,5 +569,5 @@ def test_only_one_call_on_files_uses_ctypes():
     folders = "actors", "wire/support", "trioetcd/server", "trioetcd/cli/util"
     assert files_that_match("ctypes", *folders) == [
         "trioetcd/server/memory.py",  # no files
-        "wire/support/portability.py",
+        "wire/support/portability/os_files.py",
     ]

@@ -55,7 +55,6 @@ from trioetcd.actors.backend.lmdb_files import (
 )
 from trioetcd.actors.backend.lmdb_format import DatabaseFile
 from trioetcd.actors.backend.lmdb_kept import KeptDatabases
-from trioetcd.wire.support import portability
 from trioetcd.wire.support.durable_files import (
     create_file,
     replace_file,
@@ -65,6 +64,7 @@ from trioetcd.wire.support.durable_files import (
 )
 from trioetcd.wire.support.invariant import invariant
 from trioetcd.wire.support.log import Log, NullLog
+from trioetcd.wire.support.portability import os_files
 
 FIRST_MAP_BYTES = 16 << 30  # address space, not memory; doubled when it is too small
 INCOMING_SYNC_BYTES = 1 << 20  # of a received or rebuilt database, synced at once: 1 to 2 ms
@@ -442,7 +442,7 @@ class LMDBEngine:
     def read_ahead(self, at: int, size: int) -> bool:
         file, end = self._opened.file, at + size
         for start in range(at, end, READ_BYTES):
-            portability.read_at(file, min(READ_BYTES, end - start), start)
+            os_files.read_at(file, min(READ_BYTES, end - start), start)
         return end < os.fstat(file).st_size
 
     def snapshot(self) -> LMDBSnapshot:

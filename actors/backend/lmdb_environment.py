@@ -33,7 +33,8 @@ from trioetcd.actors.backend.errors import damaged, naming
 from trioetcd.actors.backend.lmdb_files import lock_of
 from trioetcd.actors.backend.lmdb_format import META_PAGES, TREES
 from trioetcd.wire.errors import Refused, Status
-from trioetcd.wire.support import durable_files, portability
+from trioetcd.wire.support import durable_files
+from trioetcd.wire.support.portability import os_files, os_processes
 
 LIB_VERSION = 0  # LMDB 0.9; py-lmdb 3 also includes 1.0, and neither reads the other's files
 MAX_READERS = 64  # snapshots that are streamed at the same time, and the member's own reads
@@ -74,9 +75,9 @@ class OpenDatabase:
             OSError: there is no address space left; nothing has changed.
         """
         more = self.map_bytes
-        while more > MIN_MAP_GROWTH_BYTES and not portability.is_mappable(more):
+        while more > MIN_MAP_GROWTH_BYTES and not os_processes.is_mappable(more):
             more //= 2
-        if not portability.is_mappable(
+        if not os_processes.is_mappable(
             more
         ):  # LMDB would unmap the file first, and then have no map
             raise OSError(f"the database cannot grow: {NO_ADDRESS_SPACE}")
@@ -98,12 +99,12 @@ def open_environment(path: Path, map_bytes: int, sums: Sums | None, *, fsync: bo
     Raises:
         OSError: the file cannot be opened.
     """
-    portability.check_data_directory_support()
+    os_files.check_data_directory_support()
     size = path.stat().st_size if path.exists() else 0
     while map_bytes < 2 * size:
         map_bytes *= 2
     least = size + MIN_MAP_GROWTH_BYTES
-    while map_bytes > least and not portability.is_mappable(
+    while map_bytes > least and not os_processes.is_mappable(
         2 * map_bytes
     ):  # half is for other uses
         map_bytes = max(map_bytes // 2, least)
@@ -125,7 +126,7 @@ def open_environment(path: Path, map_bytes: int, sums: Sums | None, *, fsync: bo
             )
             try:
                 databases = {tree: environment.open_db(tree.encode()) for tree in TREES}
-                file = portability.open_without_access_times(path, os.O_RDWR)
+                file = os_files.open_without_access_times(path, os.O_RDWR)
             except (lmdb.Error, OSError):
                 environment.close()
                 raise
@@ -165,10 +166,10 @@ def _keeping_others_out(path: Path) -> Iterator[None]:
     They use the table of readers next to the file.  While it is locked, they do not set it up anew,
     and without its magic number they reject it.
     """
-    descriptor = portability.open_file(lock_of(path), os.O_RDWR)
+    descriptor = os_files.open_file(lock_of(path), os.O_RDWR)
     try:
-        portability.share_first_byte(descriptor)
-        if any(portability.read_at(descriptor, LOCK_MAGIC_BYTES, 0)):
+        os_files.share_first_byte(descriptor)
+        if any(os_files.read_at(descriptor, LOCK_MAGIC_BYTES, 0)):
             with suppress(OSError):  # a full copy-on-write disk must not keep a member down
                 durable_files.write_all(descriptor, bytes(LOCK_MAGIC_BYTES), 0)
         yield
@@ -184,7 +185,7 @@ def allocate(path: Path, size: int) -> None:
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     try:
         # On a full disk, XFS and btrfs refuse even to allocate what the file has already.
-        if portability.occupied_bytes(descriptor) < size:
+        if os_files.occupied_bytes(descriptor) < size:
             durable_files.allocate(descriptor, size)
     finally:
         os.close(descriptor)
@@ -226,7 +227,7 @@ class LMDBSnapshot:
         # Commits write the two meta pages in turn, so this one is unchanged until the second commit
         # from now.
         at = transaction.id() % META_PAGES * opened.page_bytes
-        self.meta = portability.read_at(opened.file, opened.page_bytes, at)
+        self.meta = os_files.read_at(opened.file, opened.page_bytes, at)
 
     def _read(self, opened: OpenDatabase) -> lmdb.Transaction[bytes]:
         self.opened = opened
@@ -283,7 +284,7 @@ class LMDBSnapshot:
         Otherwise the snapshot may keep pages until half of the free space is used.
         `must`: the snapshot cannot continue to read this file.
         """
-        free = portability.free_bytes(path.parent)
+        free = os_files.free_bytes(path.parent)
         if 2 * self.size <= free:
             self.copy = SnapshotCopy(self, path)
         elif must or self.opened.size() - self.size > free:
@@ -411,10 +412,10 @@ def copy_piece(source: int, target: int, at: int, size: int) -> int:
     Returns the number copied.
     """
     try:
-        return portability.copy_range(source, target, size, at)
+        return os_files.copy_range(source, target, size, at)
     except OSError as error:
         if error.errno not in NO_KERNEL_COPY:
             raise
-    piece = portability.read_at(source, min(size, READ_BYTES), at)
+    piece = os_files.read_at(source, min(size, READ_BYTES), at)
     durable_files.write_all(target, piece, at)
     return len(piece)

@@ -14,7 +14,7 @@ from trioetcd.actors.backend.checksums import Sums
 from trioetcd.actors.backend.engine import Row
 from trioetcd.actors.backend.errors import damaged, naming
 from trioetcd.actors.backend.lmdb_format import DatabaseFile, check_database
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_files
 
 INCOMING_NAME = "incoming.lmdb"  # another member's database while it is being received
 REBUILT_NAME = "rebuilt.lmdb"  # a database while it is being rebuilt from the log
@@ -75,7 +75,7 @@ def check_open_file(file: int) -> Sums:
     """Like `check_file`, for a file descriptor."""
     try:  # first, because a sector that cannot be read through the map kills the process
         for at in range(0, os.fstat(file).st_size, READ_BYTES):
-            portability.read_at(file, READ_BYTES, at)
+            os_files.read_at(file, READ_BYTES, at)
     except OSError as error:
         if error.errno != errno.EIO:
             raise

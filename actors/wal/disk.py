@@ -14,7 +14,8 @@ from collections.abc import Iterable
 from contextlib import closing, suppress
 from typing import NamedTuple, Protocol
 
-from trioetcd.wire.support import durable_files, portability
+from trioetcd.wire.support import durable_files
+from trioetcd.wire.support.portability import os_files, os_processes
 
 # A sync takes a third longer if what was written lies in blocks that were never written before: the
 # file system must also update their metadata. So zeros are written ahead of the data. Short writes
@@ -162,7 +163,7 @@ class RealDisk:
         self._fsync = fsync
 
     def mkdir(self, path: str) -> None:
-        portability.check_data_directory_support()
+        os_files.check_data_directory_support()
         durable_files.make_directory(path, sync=self._fsync)
 
     def list(self, path: str) -> list[str]:
@@ -173,12 +174,12 @@ class RealDisk:
 
     def create(self, path: str, preallocate: int) -> RealFile:
         with _DiskFullErrors(path):
-            descriptor = portability.open_file(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600)
+            descriptor = os_files.open_file(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600)
         file = RealFile(path, descriptor, 0, self._fsync)
         if preallocate:
             try:
-                if portability.is_copy_on_write(path):  # else each block could be written only once
-                    portability.overwrite_in_place(descriptor)
+                if os_files.is_copy_on_write(path):  # else each block could be written only once
+                    os_files.overwrite_in_place(descriptor)
                 file.allocate(preallocate)
             except OSError:
                 file.close()
@@ -188,7 +189,7 @@ class RealDisk:
     def append(self, path: str, offset: int | None) -> RealFile:
         if offset is None:
             return RotatableFile(path, self._fsync)
-        return RealFile(path, portability.open_file(path, os.O_RDWR), offset, self._fsync)
+        return RealFile(path, os_files.open_file(path, os.O_RDWR), offset, self._fsync)
 
     def open(self, path: str) -> RealReader:
         return RealReader(path)
@@ -208,7 +209,7 @@ class RealDisk:
 
     def write_unnamed_file(self, directory: str) -> None:
         """Write and sync one byte on a directory's disk, in a file that no other program sees."""
-        descriptor = portability.open_unnamed_file(directory)
+        descriptor = os_files.open_unnamed_file(directory)
         try:
             durable_files.write_all(descriptor, b"\0", 0)
             if self._fsync:
@@ -217,15 +218,15 @@ class RealDisk:
             os.close(descriptor)
 
     def space(self, path: str) -> Space | None:
-        free, size = portability.disk_usage(path)
-        free += portability.speculative_bytes(path)
+        free, size = os_files.disk_usage(path)
+        free += os_files.speculative_bytes(path)
         return Space(free, size, os.stat(path).st_dev) if size else None
 
     def lock(self, path: str) -> RealLock:
-        portability.check_data_directory_support()
-        descriptor = portability.open_file(path, os.O_RDWR | os.O_CREAT, 0o600)
+        os_files.check_data_directory_support()
+        descriptor = os_files.open_file(path, os.O_RDWR | os.O_CREAT, 0o600)
         try:
-            portability.lock_file(descriptor)
+            os_files.lock_file(descriptor)
         except BlockingIOError:
             os.close(descriptor)
             raise DataDirLocked(os.path.dirname(path)) from None
@@ -344,7 +345,7 @@ class RotatableFile(RealFile):
         super().__init__(path, self._open(), 0, fsync)
 
     def _open(self) -> int:
-        return portability.open_file(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
+        return os_files.open_file(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
 
     def write(self, data: bytes) -> None:
         with self._disk_full_errors:
@@ -365,13 +366,13 @@ class RealReader:
     """A file that is read with `pread`."""
 
     def __init__(self, path: str) -> None:
-        self._descriptor = portability.open_file(path, os.O_RDONLY)
+        self._descriptor = os_files.open_file(path, os.O_RDONLY)
         self.size = os.fstat(self._descriptor).st_size
 
     def read(self, offset: int, count: int) -> bytes:
         pieces = []
         while count:
-            piece = portability.read_at(self._descriptor, count, offset)
+            piece = os_files.read_at(self._descriptor, count, offset)
             if not piece:
                 break
             pieces.append(piece)
@@ -393,7 +394,7 @@ class RealLock:
     def release(self) -> None:
         """Release the lock at once, even if a new child process still has the file open."""
         if self in _locks:
-            portability.unlock_file(self._descriptor)
+            os_files.unlock_file(self._descriptor)
             self.drop()
 
     def drop(self) -> None:
@@ -414,7 +415,7 @@ def _after_fork() -> None:
         lock.drop()
 
 
-portability.after_fork(_after_fork)
+os_processes.after_fork(_after_fork)
 
 
 class DeviceLoad:
@@ -427,7 +428,7 @@ class DeviceLoad:
 
     def __init__(self, path: str) -> None:
         try:
-            self._descriptor = portability.open_device_statistics(path)
+            self._descriptor = os_files.open_device_statistics(path)
         except OSError:  # no block device, or another system
             self._descriptor = -1
         self._done = 0  # sectors written or discarded
@@ -437,7 +438,7 @@ class DeviceLoad:
         """Whether much was written or deleted since the last call, or waits. Takes 5 µs."""
         if self._descriptor < 0:
             return False
-        fields = portability.read_at(self._descriptor, 256, 0).split()
+        fields = os_files.read_at(self._descriptor, 256, 0).split()
         before, self._done = self._done, int(fields[_WRITTEN])
         if len(fields) > _DISCARDED:  # since Linux 4.18
             self._done += int(fields[_DISCARDED])

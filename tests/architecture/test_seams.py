@@ -13,7 +13,8 @@ from tests.architecture.source import ROOT, imports, nodes_of, sources
 # A module that is a seam, or the outermost edge, and what for.
 ALLOWED: dict[str, dict[str, str]] = {
     "socket": {
-        "wire/support/portability.py": "the calls that differ between operating systems",
+        "wire/support/portability/os_sockets.py": "the calls that differ between operating systems",
+        "wire/support/portability/os_terminals.py": "waits until a line is typed",
         "trioetcd/process/gevent_support.py": "gives Trio the `select` that gevent has replaced",
         "trioetcd/client/bridge/entry_queue.py": "wakes the thread of a blocking client",
         "wire/net/network.py": "the network seam",
@@ -25,11 +26,13 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/standard_streams.py": "waits until standard output takes more",
     },
     "ssl": {
-        "wire/support/portability.py": "the CA certificates of each system",
+        "wire/support/portability/os_sockets.py": "the CA certificates of each system",
         "wire/tls/files.py": "where the system keeps its CA certificates",
     },
     "files": {
-        "wire/support/portability.py": "the calls that differ between operating systems",
+        "wire/support/portability/os_files.py": "the calls that differ between operating systems",
+        "wire/support/portability/os_processes.py": "/proc, which is no disk",
+        "wire/support/portability/os_terminals.py": "standard input",
         "wire/tls/files.py": "certificates",
         "wire/tls/self_signed.py": "certificates that it has made",
         "wire/support/durable_files.py": "modes and owners of files that are replaced",
@@ -122,7 +125,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/moments.py": "words for a time, and back",
         "wire/support/unix_time.py": "converts the times that it is given",
         "trioetcd/cli/ctl/revisions.py": "compares a member's clock with this machine's",
-        "wire/support/portability.py": "the time that the system was suspended",
+        "wire/support/portability/os_processes.py": "the time that the system was suspended",
         "trioetcd/cli/tools/values/kubernetes.py": "words for a time in an object",
         "trioetcd/cli/tools/doctor/examination.py": "certificates end at some time from now",
         "trioetcd/cli/tools/doctor/migrate.py": "certificates end at some time from now",

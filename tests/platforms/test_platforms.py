@@ -13,7 +13,7 @@ from http.cookiejar import CookieJar
 import pytest
 
 from tests.architecture.source import PACKAGES, ROOT, sources
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_files
 
 
 def disguised(*command: object) -> list[str]:
@@ -58,14 +58,14 @@ def test_fsync_replaces_a_full_sync_only_where_that_is_not_supported(number, mon
         patch.setattr("fcntl.fcntl", fail)
         patch.setattr(os, "fsync", synced.append)
         if number == errno.ENOTSUP:
-            portability.sync_data(7)
+            os_files.sync_data(7)
         else:
             with pytest.raises(OSError, match=os.strerror(number)):
-                portability.sync_data(7)
+                os_files.sync_data(7)
     assert synced == ([7] if number == errno.ENOTSUP else [])
 
 
 @pytest.mark.slow
-def test_only_one_module_asks_for_the_platform():
+def test_only_one_package_asks_for_the_platform():
     asking = [path for path in sources(*PACKAGES) if "sys.platform" in (ROOT / path).read_text()]
-    assert list(map(str, asking)) == ["wire/support/portability.py"]
+    assert {str(path.parent) for path in asking} == {"wire/support/portability"}

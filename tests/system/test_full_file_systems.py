@@ -16,7 +16,7 @@ from tests.system.volumes import MIB, fill, mounted
 from trioetcd import blocking
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.errors import EtcdError, NoSpace
-from trioetcd.wire.support.portability import free_bytes
+from trioetcd.wire.support.portability.os_files import free_bytes
 
 NOT_YET = EtcdError  # while the member adapts to the disk
 RETRY_SECONDS = 40

@@ -22,7 +22,7 @@ from trioetcd.client.bridge.thread import Portal
 from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.lock import asking_task, enclosing_holders
 from trioetcd.process.statements import Statement, tracked_exit
-from trioetcd.wire.support.portability import steady_seconds
+from trioetcd.wire.support.portability.os_processes import steady_seconds
 from trioetcd.wire.support.tasks import is_in_trio
 from trioetcd.wire.support.unentered import Unentered, usage_of
 

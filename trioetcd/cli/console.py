@@ -23,6 +23,7 @@ from trioetcd.cli.standard_streams import write_whole, writing
 from trioetcd.cli.terminal import CLEAR_LINE, HOME, REDRAW_SECONDS, REST_OF_LINE, REST_OF_SCREEN
 from trioetcd.cli.text_lines import INPUT_BYTES, TextLines, read_limited
 from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_terminals
 from trioetcd.wire.support.tasks import background_tasks
 
 PASSWORD_BYTES = 64 << 10
@@ -37,7 +38,7 @@ def _give_up(number: int, frame: object) -> None:
 @asynccontextmanager
 async def until_quit(console: Console) -> AsyncIterator[None]:
     """Run the block until `q` is pressed, if the command is in the foreground of a terminal."""
-    if not (console.is_terminal and portability.can_read_keys(console.stdin)):
+    if not (console.is_terminal and os_terminals.can_read_keys(console.stdin)):
         yield
         return
 
@@ -57,9 +58,9 @@ async def until_quit(console: Console) -> AsyncIterator[None]:
         scope.cancel()
 
     with (
-        trio.open_signal_receiver(*portability.TERMINATING_SIGNALS) as signals,
+        trio.open_signal_receiver(*os_terminals.TERMINATING_SIGNALS) as signals,
         trio.CancelScope() as scope,
-        portability.single_keys(descriptor),
+        os_terminals.single_keys(descriptor),
     ):
         async with background_tasks(wait_for_key, wait_for_signal):
             yield
@@ -70,7 +71,7 @@ async def until_quit(console: Console) -> AsyncIterator[None]:
 @dataclass
 class Console:
     # Unbuffered, so that reading a password leaves the rest of the input to the next reader.
-    stdin: BinaryIO = field(default_factory=portability.standard_input)
+    stdin: BinaryIO = field(default_factory=os_terminals.standard_input)
     stdout: BinaryIO = field(default_factory=lambda: sys.stdout.buffer)
     stderr: BinaryIO = field(default_factory=lambda: sys.stderr.buffer)
     environ: Mapping[str, str] = field(default_factory=lambda: os.environ)
@@ -125,7 +126,9 @@ class Console:
         """
         self.print(prompt)
         is_typed = self.stdin.isatty()
-        line = portability.read_hidden(self.stdin, self.line, _give_up) if is_typed else self.line()
+        line = (
+            os_terminals.read_hidden(self.stdin, self.line, _give_up) if is_typed else self.line()
+        )
         self.print("\n")
         if not is_typed and line.strip() not in (line, ""):
             self.complain(

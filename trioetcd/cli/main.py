@@ -22,6 +22,7 @@ from trioetcd.cli.standard_streams import (
     say,
 )
 from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_processes
 
 USAGE = """Usage: trioetcd COMMAND [flags]
 
@@ -73,7 +74,7 @@ def main(arguments: Sequence[str] | None = None, name: str = "trioetcd") -> int:
 def _show_as(command: Sequence[str]) -> None:
     """Let stop scripts find the process by etcd's name; otherwise it is listed as `python`."""
     with suppress(OSError):  # the member also works without /proc
-        portability.set_process_title(command)
+        os_processes.set_process_title(command)
 
 
 def _run(arguments: Sequence[str], name: str) -> int:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import BinaryIO
 
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_terminals
 
 
 class OutputLost(Exception):
@@ -25,7 +25,7 @@ def writing() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        if portability.is_broken_pipe(error):
+        if os_terminals.is_broken_pipe(error):
             raise OutputLost from error
         raise OutputLost(f"write standard output: {(error.strerror or '').lower()}") from error
 

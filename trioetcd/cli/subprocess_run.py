@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 import trio
 
 from trioetcd.cli.console import Console
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_processes
 
 KILLED = 255  # exit status of a command whose program a signal has killed
 
@@ -35,7 +35,7 @@ async def run_child(command: Sequence[str], variables: Mapping[str, str], consol
     captured = not console.is_process
     try:
         done = await trio.run_process(
-            [portability.program_file(command[0]), *command[1:]],
+            [os_processes.program_file(command[0]), *command[1:]],
             env={**console.environ, **variables},
             capture_stdout=captured,
             capture_stderr=captured,

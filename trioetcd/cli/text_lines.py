@@ -12,7 +12,7 @@ from io import BufferedReader, RawIOBase
 from typing import BinaryIO
 
 from trioetcd.cli.errors import CommandFailed, Exit
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_terminals
 
 INPUT_BYTES = 128 << 20  # of a value, a line or a transaction; servers accept 1.5 MiB by default
 CONFIGURATION_BYTES = 1 << 20
@@ -64,7 +64,7 @@ class TextLines:
         """What has arrived on a pipe, whose writer may keep it open.  Raises OSError."""
         source = self._source
         return (
-            portability.peek_without_waiting(source) if isinstance(source, BufferedReader) else b""
+            os_terminals.peek_without_waiting(source) if isinstance(source, BufferedReader) else b""
         )
 
     def _whole(self, start: bytes, limit: int) -> bytes:

@@ -30,7 +30,7 @@ from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_processes
 from trioetcd.wire.support.unentered import Usage, explained
 
 if TYPE_CHECKING:
@@ -111,7 +111,7 @@ class Lease:
             self.lose("the server does not know it: it was revoked, or has expired")
         self.ttl, self.renewed_at, self._failure = ttl, sent_at, None
         self.ends_at = sent_at + ttl * (1 - MARGIN)
-        self._suspended = portability.suspended_seconds()
+        self._suspended = os_processes.suspended_seconds()
         self._stalls = [stall for stall in self._stalls if stall[0] > sent_at]
 
     def lose(self, why: str) -> None:
@@ -158,7 +158,9 @@ class Lease:
 
     def _now(self) -> float:
         """Trio's time, plus the whole seconds of a system suspend since the last renewal."""
-        return self._clock.current_time() + round(portability.suspended_seconds() - self._suspended)
+        return self._clock.current_time() + round(
+            os_processes.suspended_seconds() - self._suspended
+        )
 
     async def run_out(self) -> None:
         """Cancel the block when `ends_at` is reached."""

@@ -22,7 +22,7 @@ import trio
 
 from trioetcd.client.values import Value, value_bytes
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.support.portability import steady_seconds
+from trioetcd.wire.support.portability.os_processes import steady_seconds
 
 WHOLE_BYTES = 64 << 20  # of a generator's values that are read before any is written
 WHOLE_SECONDS = 1.0  # of reading before any value is written

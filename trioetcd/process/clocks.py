@@ -6,7 +6,7 @@ import sys
 
 import trio
 
-from trioetcd.wire.support.portability import steady_seconds
+from trioetcd.wire.support.portability.os_processes import steady_seconds
 
 
 class SteadyClock(trio.abc.Clock):

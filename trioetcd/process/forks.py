@@ -16,7 +16,7 @@ from typing import Protocol
 import trio
 
 from trioetcd.process.gevent_support import native
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_processes
 
 MAX_IDLE_THREADS = 100  # that the parent may have left in Trio's cache
 THREAD_START_SECONDS = 0.02  # after which such a thread counts as the parent's
@@ -45,7 +45,7 @@ class _ProcessID:
 def _new_flag() -> ProcessFlag:
     flag: ProcessFlag = _ProcessID()
     with suppress(OSError):
-        flag = portability.memory_wiped_on_fork()
+        flag = os_processes.memory_wiped_on_fork()
     flag[0] = 1
     return flag
 
@@ -97,4 +97,4 @@ _flag = _new_flag()
 _handlers: list[Callable[[], object]] = []
 # By process id: a lock, and the handlers that have not run yet.
 _first_uses: dict[int, tuple[AbstractContextManager[object], deque[Callable[[], object]]]] = {}
-portability.after_fork(_after_pythons_fork)
+os_processes.after_fork(_after_pythons_fork)

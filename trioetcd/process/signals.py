@@ -31,7 +31,7 @@ import trio
 from trioetcd.process import forks
 from trioetcd.process.c_handlers import SignalAction
 from trioetcd.process.clocks import is_time_virtual
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_processes
 
 STUCK_SECONDS = 1.0  # if the loop has not run for this long, a further exception is raised in place
 BUSY_PASSES = 16  # of Trio's loop between two looks; each costs a few percent of a local call
@@ -128,7 +128,7 @@ class SignalReceiver:
                 raise error
             self._interrupt()
 
-        now = portability.steady_seconds()
+        now = os_processes.steady_seconds()
         route = self._route_for(error, now)
         if route is _Route.IN_PLACE:
             return False

@@ -39,8 +39,8 @@ from trioetcd.process.gevent_support import (
     native_select,
     refuse_eventlet,
 )
-from trioetcd.wire.support import portability
-from trioetcd.wire.support.portability import steady_seconds
+from trioetcd.wire.support.portability import os_sockets
+from trioetcd.wire.support.portability.os_processes import steady_seconds
 
 NEWEST_TESTED = "0.35"  # the minor release of Trio
 
@@ -111,7 +111,7 @@ def bypass_gevent() -> None:
         from trio._core import _run, _thread_cache
 
         io_manager = vars(_run)["TheIOManager"]  # for epoll, kqueue or Windows
-        for module in (sys.modules[io_manager.__module__], portability):  # the latter serves ports
+        for module in (sys.modules[io_manager.__module__], os_sockets):  # the latter serves ports
             vars(module).update(select=native_select())
         _replace(_thread_cache, Thread=NativeThread, Lock=native("allocate_lock"))
         _use_native_lock_in_tokens()

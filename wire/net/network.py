@@ -25,7 +25,7 @@ import trio
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.net import resolver
 from trioetcd.wire.net.lookups import shared_in_run
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_sockets
 from trioetcd.wire.support.sandbox import sandbox_hint
 
 # Connections that the kernel queues until they are accepted; as in Go, its own limit decides
@@ -187,9 +187,9 @@ class RealNetwork:
         listening = trio.socket.socket(family, socket.SOCK_STREAM)
         try:
             if self.reuse_address:
-                portability.reuse_address(listening)
+                os_sockets.reuse_address(listening)
             if self.reuse_port:
-                portability.reuse_port(listening)
+                os_sockets.reuse_port(listening)
             if family == socket.AF_INET6:
                 only = address.host not in WILDCARDS
                 listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, only)
@@ -216,7 +216,7 @@ class RealNetwork:
         hosts = await self.look_up(address)
         try:
             if address.path:
-                portability.unix_family()  # raises OSError where there is none
+                os_sockets.unix_family()  # raises OSError where there is none
                 return await trio.open_unix_socket(address.path)
             stream = await _connect_to_any(hosts, address.port)
         except UnicodeError as error:
@@ -295,7 +295,7 @@ class UnixListener(trio.abc.Listener[trio.abc.Stream]):
     async def open(cls, path: str) -> UnixListener:
         if _is_socket(path):
             os.unlink(path)  # left over from an earlier run; the data directory's lock guards us
-        listening = trio.socket.socket(portability.unix_family(), socket.SOCK_STREAM)
+        listening = trio.socket.socket(os_sockets.unix_family(), socket.SOCK_STREAM)
         try:
             await listening.bind(path)
             listening.listen(ACCEPT_QUEUE_LENGTH)
@@ -360,7 +360,7 @@ def reason(error: BaseException) -> str:
     code = getattr(error, "errno", None)
     if code is None:
         return str(error) or type(error).__name__
-    message = portability.error_text(code)
+    message = os_sockets.error_text(code)
     return message[:1].lower() + message[1:]
 
 
@@ -418,7 +418,7 @@ def keep_alive(stream: trio.abc.Stream) -> None:
     """Turn on TCP's keepalive, so that the kernel detects a peer that has disappeared."""
     if isinstance(stream, trio.SocketStream) and stream.socket.family in _TCP_FAMILIES:
         with suppress(OSError):  # the connection is closed already
-            portability.enable_keepalive(stream.socket, KEEPALIVE_SECONDS)
+            os_sockets.enable_keepalive(stream.socket, KEEPALIVE_SECONDS)
 
 
 def send_eof_now(stream: trio.abc.Stream) -> bool:
@@ -443,12 +443,12 @@ def acknowledged_by(stream: trio.abc.Stream) -> Callable[[], int] | None:
 
     def known() -> int:
         try:
-            return portability.acknowledged_bytes(connected)
+            return os_sockets.acknowledged_bytes(connected)
         except OSError:  # it was closed
             return 0
 
     try:
-        portability.acknowledged_bytes(connected)
+        os_sockets.acknowledged_bytes(connected)
     except OSError:
         return None
     return known

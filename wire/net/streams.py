@@ -19,8 +19,8 @@ from typing import NamedTuple, Protocol, TypeGuard
 import trio
 
 from trioetcd.wire.net.network import acknowledged_by
-from trioetcd.wire.support import portability
-from trioetcd.wire.support.portability import real_os
+from trioetcd.wire.support.portability import os_sockets
+from trioetcd.wire.support.portability.os_sockets import real_os
 
 IS_PYPY = sys.implementation.name == "pypy"
 SHORT_BYTES = 8192  # that `read_in_parts` reads first: most requests are shorter
@@ -83,7 +83,7 @@ def transport_sender(stream: trio.abc.Stream) -> SendNow:
     """Like `sender_of`, for a stream without TLS."""
     if isinstance(stream, CheckedStream):
         return stream.send_now
-    if not isinstance(stream, trio.SocketStream) or not portability.SOCKETS_ARE_FILES:
+    if not isinstance(stream, trio.SocketStream) or not os_sockets.SOCKETS_ARE_FILES:
         return lambda data: 0
     fileno = stream.socket.fileno
 
@@ -169,8 +169,8 @@ class UploadMeter:
         if now < self._sampled_at + SAMPLE_SECONDS:
             return False
         try:
-            acknowledged = portability.acknowledged_bytes(self._stream.socket)
-            queued = portability.unacknowledged_bytes(self._stream.socket) + unwritten
+            acknowledged = os_sockets.acknowledged_bytes(self._stream.socket)
+            queued = os_sockets.unacknowledged_bytes(self._stream.socket) + unwritten
         except OSError:
             return False
         has_advanced = 0 < acknowledged - self._acknowledged < self._queued
@@ -232,7 +232,7 @@ def input_of(stream: trio.abc.Stream) -> SocketInput | None:
 
 def socket_input(stream: trio.abc.Stream) -> SocketInput | None:
     """Like `input_of`, for a stream without TLS."""
-    if not isinstance(stream, trio.SocketStream) or not portability.SOCKETS_ARE_FILES:
+    if not isinstance(stream, trio.SocketStream) or not os_sockets.SOCKETS_ARE_FILES:
         return None
     fileno, read = stream.socket.fileno, read_in_parts if IS_PYPY else real_os.read
 

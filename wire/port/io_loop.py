@@ -30,7 +30,7 @@ import trio
 
 from trioetcd.wire.net.network import UnixListener
 from trioetcd.wire.net.streams import SocketInput, input_of, receiver_of
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_sockets
 
 # When thousands of clients send or disconnect at once, all other tasks wait for the batch.
 BATCH_CONNECTIONS = 64
@@ -325,7 +325,7 @@ class Poller(Protocol):
 def poller_for(listeners: Sequence[trio.abc.Listener[trio.abc.Stream]]) -> Poller:
     """Return the fastest poller for the connections of these listeners."""
     are_sockets = all(isinstance(one, trio.SocketListener | UnixListener) for one in listeners)
-    if portability.HAS_EPOLL and are_sockets:
+    if os_sockets.HAS_EPOLL and are_sockets:
         return EpollPoller()
     return StreamPoller()
 
@@ -400,14 +400,14 @@ class EpollPoller:
     request would wait until all that were closed before it are cleaned up.
     """
 
-    _epoll: portability.Epoll  # between `open` and `close`
+    _epoll: os_sockets.Epoll  # between `open` and `close`
 
     def __init__(self) -> None:
         self._readers: dict[int, Reader] = {}  # by file descriptor
         self._closed: dict[int, Reader] = {}  # the deferred sockets; not in the epoll
 
     def open(self) -> None:
-        self._epoll = portability.open_epoll()
+        self._epoll = os_sockets.open_epoll()
 
     def close(self) -> None:
         self._epoll.close()
@@ -434,7 +434,7 @@ class EpollPoller:
         await trio.lowlevel.wait_task_rescheduled(waiter.abort)
 
     def _add(self, descriptor: int, reader: Reader) -> None:
-        self._epoll.register(descriptor, portability.EPOLLIN | _EPOLLRDHUP)
+        self._epoll.register(descriptor, os_sockets.EPOLLIN | _EPOLLRDHUP)
         self._readers[descriptor] = reader
 
     def _remove(self, descriptor: int) -> None:
@@ -451,7 +451,7 @@ class EpollPoller:
         while True:
             ready, closed_before = [], len(closed)
             for descriptor, events in epoll.poll(0, BATCH_CONNECTIONS):
-                if events == portability.EPOLLIN:
+                if events == os_sockets.EPOLLIN:
                     ready.append(readers[descriptor])
                 else:
                     epoll.unregister(descriptor)

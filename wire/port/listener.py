@@ -20,8 +20,8 @@ from trioetcd.wire.net.network import Peer, first_byte, keep_alive, peer_address
 from trioetcd.wire.net.streams import end_and_drain, receiver_of, socket_input
 from trioetcd.wire.port.io_loop import poller_for
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
-from trioetcd.wire.support import portability
 from trioetcd.wire.support.log import Log
+from trioetcd.wire.support.portability import os_processes, os_sockets
 from trioetcd.wire.support.tasks import Catch
 from trioetcd.wire.tls.errors import PeerRefused, handshake_words
 from trioetcd.wire.tls.factory import ServerTLS
@@ -282,7 +282,7 @@ def descriptors_for_connections() -> int:
 
 
 def max_descriptors() -> int:
-    return portability.descriptor_limit() or 1 << 20
+    return os_processes.descriptor_limit() or 1 << 20
 
 
 # -- Accepting in batches; part of the network seam
@@ -305,8 +305,8 @@ class Acceptor:
     def open(self) -> None:
         """Prepare for `accept`; after this, `aclose` has to be called."""
         listening = getattr(self._listener, "socket", None)  # simulated listeners have none
-        if isinstance(listening, trio.socket.SocketType) and portability.SOCKETS_ARE_FILES:
-            self._queue = socket.socket(fileno=portability.real_os.dup(listening.fileno()))
+        if isinstance(listening, trio.socket.SocketType) and os_sockets.SOCKETS_ARE_FILES:
+            self._queue = socket.socket(fileno=os_sockets.real_os.dup(listening.fileno()))
             self._queue.setblocking(False)
 
     async def accept(self) -> trio.abc.Stream:
@@ -342,4 +342,4 @@ def has_input(stream: trio.abc.Stream) -> bool:
     """Whether a socket has unread input, or the peer has closed it."""
     if not isinstance(stream, trio.SocketStream) or stream.socket.fileno() < 0:
         return False
-    return portability.is_readable(stream.socket)
+    return os_sockets.is_readable(stream.socket)

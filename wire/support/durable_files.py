@@ -20,7 +20,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Self
 
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_files
 
 PRIVATE = 0o600
 SYNC_PART_BYTES = 1 << 20  # of a large file; other syncs wait for one part, not for the whole file
@@ -33,9 +33,9 @@ StrPath = str | os.PathLike[str]
 
 def write_all(descriptor: int, data: bytes | bytearray, offset: int) -> None:
     """Write all of `data` at `offset`, continuing after short writes."""
-    written = portability.write_at(descriptor, data, offset)
+    written = os_files.write_at(descriptor, data, offset)
     while written < len(data):
-        written += portability.write_at(descriptor, memoryview(data)[written:], offset + written)
+        written += os_files.write_at(descriptor, memoryview(data)[written:], offset + written)
 
 
 def append_all(descriptor: int, data: bytes) -> None:
@@ -62,9 +62,9 @@ def allocate(descriptor: int, size: int, start: int = 0) -> None:
     demand free space for the whole range.
     """
     try:
-        portability.allocate(descriptor, size, start)
+        os_files.allocate(descriptor, size, start)
     except OSError as error:
-        if error.errno not in portability.UNSUPPORTED:
+        if error.errno not in os_files.UNSUPPORTED:
             raise
         if os.fstat(descriptor).st_size < size:  # this file system reserves nothing
             truncate(descriptor, size)
@@ -72,12 +72,12 @@ def allocate(descriptor: int, size: int, start: int = 0) -> None:
 
 def sync_data(descriptor: int) -> None:
     """Make the contents of a file durable, and the metadata that is needed to read them."""
-    portability.sync_data(descriptor)
+    os_files.sync_data(descriptor)
 
 
 def sync_file(descriptor: int) -> None:
     """Make the contents and all metadata of a file durable."""
-    portability.sync_file(descriptor)
+    os_files.sync_file(descriptor)
 
 
 def sync_large_file(descriptor: int) -> None:
@@ -88,9 +88,9 @@ def sync_large_file(descriptor: int) -> None:
     the one fsync at the end. But a part's error counts, because that fsync would not report it.
     """
     offsets = range(0, os.fstat(descriptor).st_size - SYNC_PART_BYTES, SYNC_PART_BYTES)
-    if offsets and portability.can_write_back(descriptor):
+    if offsets and os_files.can_write_back(descriptor):
         for offset in offsets:
-            portability.write_back(descriptor, offset, SYNC_PART_BYTES)
+            os_files.write_back(descriptor, offset, SYNC_PART_BYTES)
     sync_file(descriptor)
 
 
@@ -104,13 +104,13 @@ def sync_directory(path: StrPath) -> None:
     read, and on a file system that has no sync for directories (Windows, some network mounts).
     """
     try:
-        descriptor = portability.open_directory(path)
+        descriptor = os_files.open_directory(path)
     except PermissionError:
         return
     try:
         sync_file(descriptor)
     except OSError as error:
-        if error.errno not in portability.UNSUPPORTED:
+        if error.errno not in os_files.UNSUPPORTED:
             raise
     finally:
         os.close(descriptor)
@@ -218,7 +218,7 @@ def create_file(path: StrPath, mode: int = PRIVATE) -> int:
     """Create an empty file and return its descriptor; delete one that a failed run has left."""
     with suppress(FileNotFoundError):
         os.unlink(path)
-    return portability.open_file(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, mode)
+    return os_files.open_file(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, mode)
 
 
 def replace_file(finished: StrPath, path: StrPath) -> None:
@@ -258,10 +258,10 @@ def copy_access(source: StrPath, target: StrPath) -> None:
     found = os.stat(target)
     if (found.st_uid, found.st_gid) != (wanted.st_uid, wanted.st_gid):
         try:
-            portability.change_owner(target, wanted.st_uid, wanted.st_gid)
+            os_files.change_owner(target, wanted.st_uid, wanted.st_gid)
         except PermissionError:
             try:
-                portability.change_owner(target, -1, wanted.st_gid)
+                os_files.change_owner(target, -1, wanted.st_gid)
             except PermissionError:
                 mode &= ~_GROUP
         else:
@@ -272,14 +272,14 @@ def copy_access(source: StrPath, target: StrPath) -> None:
 
 def copy_owner(source: StrPath, directory: StrPath) -> None:
     """As root, change the owner of a directory and its contents to that of `source`, durably."""
-    if not portability.is_root():
+    if not os_files.is_root():
         return
     owner = os.stat(source)
     for folder, _, files in os.walk(directory, onerror=_raise):
         for path in (folder, *(os.path.join(folder, name) for name in files)):
             found = os.stat(path)
             if (found.st_uid, found.st_gid) != (owner.st_uid, owner.st_gid):
-                portability.change_owner(path, owner.st_uid, owner.st_gid)
+                os_files.change_owner(path, owner.st_uid, owner.st_gid)
                 _sync_metadata(path)
 
 
@@ -288,7 +288,7 @@ def _sync_metadata(path: StrPath) -> None:
     if os.path.isdir(path):
         sync_directory(path)
         return
-    descriptor = portability.open_file(path, os.O_RDONLY)
+    descriptor = os_files.open_file(path, os.O_RDONLY)
     try:
         sync_file(descriptor)
     finally:

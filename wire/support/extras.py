@@ -10,7 +10,7 @@ import sys
 from importlib.util import find_spec
 from shutil import which
 
-from trioetcd.wire.support.portability import shell_command
+from trioetcd.wire.support.portability.os_processes import shell_command
 
 REQUIREMENTS = {  # as in pyproject.toml; a source tree has no metadata to read them from
     "tracing": [

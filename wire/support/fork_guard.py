@@ -27,8 +27,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
 
-from trioetcd.wire.support import portability, stacks
+from trioetcd.wire.support import stacks
 from trioetcd.wire.support.gevent_patches import native
+from trioetcd.wire.support.portability import os_processes
 
 WAIT_SECONDS = 2.0  # after which a section or a fork counts as stuck, and is ignored
 LOCK_SECONDS = 0.05  # after which a thread that is acquiring a lock counts as waiting for it
@@ -95,11 +96,11 @@ def _of_other_threads(running: dict[object, int]) -> list[object]:
 
 def _wait_until(is_done: Callable[[], bool]) -> bool:
     """Return False after WAIT_SECONDS."""
-    deadline = portability.steady_seconds() + WAIT_SECONDS
+    deadline = os_processes.steady_seconds() + WAIT_SECONDS
     pause = native("allocate_lock")()  # gevent's `time.sleep` would run other greenlets
     pause.acquire()
     while not is_done():
-        if portability.steady_seconds() >= deadline:
+        if os_processes.steady_seconds() >= deadline:
             return False
         pause.acquire(timeout=POLL_SECONDS)
     return True
@@ -129,7 +130,7 @@ class _BusyThreads:
         busy = {thread: found.get(thread, []) for thread in self.threads}
         busy = {thread: stack for thread, stack in busy.items() if self._is_busy(thread, stack)}
         self.threads = set(busy)
-        now = portability.steady_seconds()
+        now = os_processes.steady_seconds()
         places = [(stack[0], stack[0].f_lasti) for stack in busy.values() if stack]
         self._acquiring_since = {
             place: self._acquiring_since.get(place, now)
@@ -192,5 +193,5 @@ def _in_child() -> None:
     _logging_threads.clear()
 
 
-portability.around_fork(_before_fork, _in_parent)
-portability.after_fork(_in_child)
+os_processes.around_fork(_before_fork, _in_parent)
+os_processes.after_fork(_in_child)

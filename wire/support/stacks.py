@@ -7,7 +7,7 @@ import gc
 import sys
 from types import FrameType
 
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_processes
 
 _ENTERING = {"BEFORE_WITH", "SETUP_WITH"}  # call `__enter__` themselves, before Python 3.14
 _BEGINS_OR_ENDS_CALL = ("LOAD_ATTR", "LOAD_METHOD", "LOAD_SPECIAL", "CALL")
@@ -36,7 +36,7 @@ def _after_fork() -> None:
         _pauses.clear()
 
 
-portability.after_fork(_after_fork)
+os_processes.after_fork(_after_fork)
 
 
 def stack_of(frame: FrameType | None) -> list[FrameType]:

@@ -20,8 +20,8 @@ from trioetcd.wire.certificates.pem import certificate_blocks, flaw_of
 from trioetcd.wire.certificates.revocation import revoked_serials
 from trioetcd.wire.certificates.verification import Roots
 from trioetcd.wire.net.network import reason
-from trioetcd.wire.support import portability
 from trioetcd.wire.support.log import Log
+from trioetcd.wire.support.portability import os_sockets
 from trioetcd.wire.tls.errors import TLSError
 
 MAX_FILE_BYTES = 64 << 20
@@ -171,6 +171,6 @@ def _system_certificates() -> Iterator[Certificate]:
     for name in dict.fromkeys(map(os.path.realpath, names)):
         with suppress(TLSError):  # such as a subfolder
             yield from certificates_in(read_file(name).data)
-    for text in portability.certificate_store():
+    for text in os_sockets.certificate_store():
         with suppress(TLSError):
             yield from certificates_in(text.encode())

@@ -98,7 +98,7 @@ async def test_a_snapshot_releases_its_pages_at_once_near_the_quota(
     tmp_path: Path, autojump_clock, monkeypatch, free: int
 ):
     monkeypatch.setattr("trioetcd.actors.backend.committer.MIN_COPY_BYTES", 1)  # as in a big file
-    monkeypatch.setattr("trioetcd.wire.support.portability.free_bytes", lambda _: free)
+    monkeypatch.setattr("trioetcd.wire.support.portability.os_files.free_bytes", lambda _: free)
     engine, quota = LMDBEngine(tmp_path, fsync=False), 14 * MIB
     async with running(engine, quota) as handle:
         await overwrite(handle, 0)

@@ -31,7 +31,7 @@ from trioetcd.client.watch import Watch
 from trioetcd.server.api.pages.endpoints import Pages
 from trioetcd.wire.errors import PermissionDenied
 from trioetcd.wire.net.network import RealNetwork
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_files
 from trioetcd.wire.tls.factory import TLSSettings
 
 pytestmark = pytest.mark.slow
@@ -173,7 +173,7 @@ async def test_a_system_without_databases_refuses_to_read_an_archive(tmp_path, m
             return (await Terminal(None).run("history", "k", *flags)).status == 0
 
         await until(is_archived)
-        monkeypatch.setattr(portability, "CAN_STORE_DATABASES", False)
+        monkeypatch.setattr(os_files, "CAN_STORE_DATABASES", False)
         for line in ("history k", "undo k --to=1 --dry-run"):
             done = await Terminal(None).run(*line.split(), *flags)
             assert (done.status, done.out) == (1, "")

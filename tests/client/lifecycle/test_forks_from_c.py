@@ -10,10 +10,10 @@ pytestmark = pytest.mark.realtime
 
 PRELUDE = """
 import asyncio, contextlib, ctypes, dataclasses, os, signal, sys, time, traceback, trio
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_processes
 url, mark = sys.argv[1:]
 if mark == "pid":
-    portability.memory_wiped_on_fork = lambda: os.close(-1)
+    os_processes.memory_wiped_on_fork = lambda: os.close(-1)
 import trioetcd
 stack = contextlib.ExitStack()
 

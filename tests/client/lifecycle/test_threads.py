@@ -13,7 +13,7 @@ from tests.client.lifecycle.process import PATIENCE_SECONDS, output_of
 from tests.polling import assert_in_time, wait_until
 from tests.prerequisites import require_module
 from trioetcd import LeaseLost, blocking
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_processes
 
 pytestmark = pytest.mark.realtime
 
@@ -73,8 +73,8 @@ def test_a_job_may_close_its_own_client(server):
 def test_a_suspend_of_the_system_counts_against_a_lease(server, monkeypatch):
     lock = server.client.lock("lock", ttl=60)
     lock.acquire()
-    suspended = portability.suspended_seconds()
-    monkeypatch.setattr(portability, "suspended_seconds", lambda: suspended + 60)
+    suspended = os_processes.suspended_seconds()
+    monkeypatch.setattr(os_processes, "suspended_seconds", lambda: suspended + 60)
     assert lock.is_lost
     with pytest.raises(LeaseLost):
         lock.release()

@@ -11,7 +11,7 @@ from tests.polling import wait_until
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.server.metrics import disk_probe
 from trioetcd.server.metrics.disk_probe import DiskProbe
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_files
 
 pytestmark = pytest.mark.realtime
 
@@ -55,7 +55,7 @@ def test_a_probe_changes_no_times(has_unnamed_files, tmp_path, monkeypatch):
 @pytest.mark.skipif(not hasattr(os, "O_TMPFILE"), reason="needs Linux")
 @pytest.mark.parametrize("call", ["write_at", "sync_data"])
 def test_a_probe_writes_data_because_a_clean_directory_needs_no_disk(call, tmp_path, monkeypatch):
-    monkeypatch.setattr(portability, call, Mock(side_effect=OSError(errno.EIO, "injected")))
+    monkeypatch.setattr(os_files, call, Mock(side_effect=OSError(errno.EIO, "injected")))
     assert not probe_once(tmp_path)
 
 

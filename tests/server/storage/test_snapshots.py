@@ -22,7 +22,7 @@ from trioetcd.actors.raft.types import ConfState
 from trioetcd.actors.snapshot.transfer import SnapshotBroken, chunks, metadata_of, store_rows
 from trioetcd.server.storage.snapshots import BackendSource, BackendTarget, IncomingBackend
 from trioetcd.wire.errors import Refused
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_files
 
 
 @pytest.fixture(params=["memory", "lmdb"])
@@ -83,7 +83,7 @@ def test_obsolete_snapshots_are_removed_when_the_next_arrives(engine: Engine, tm
 def test_a_received_database_is_synced_in_small_parts(fsync, tmp_path: Path, monkeypatch):
     engine = LMDBEngine(tmp_path, fsync=fsync)
     received, synced = engine.receive(0), [0]
-    monkeypatch.setattr(portability, "sync_data", lambda _: synced.append(received.size()))
+    monkeypatch.setattr(os_files, "sync_data", lambda _: synced.append(received.size()))
     for number in range(40):
         store_rows(received, {KEY: [(b"%02d" % number, bytes(INCOMING_SYNC_BYTES // 8))]})
         assert not fsync or received.size() - synced[-1] < INCOMING_SYNC_BYTES

@@ -7,7 +7,7 @@ import trio
 
 from trioetcd.wire.net.memory_network import memory_stream_pair
 from trioetcd.wire.net.streams import UploadMeter
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_sockets
 
 
 @pytest.fixture
@@ -31,8 +31,8 @@ async def ends():
 async def test_only_a_queue_that_drains_slowly_counts(ends, monkeypatch, samples, has_advanced):
     meter, results = UploadMeter(ends[0]), []
     for now, (acknowledged, queued, unwritten) in enumerate(samples):
-        monkeypatch.setattr(portability, "acknowledged_bytes", lambda _, count=acknowledged: count)
-        monkeypatch.setattr(portability, "unacknowledged_bytes", lambda _, count=queued: count)
+        monkeypatch.setattr(os_sockets, "acknowledged_bytes", lambda _, count=acknowledged: count)
+        monkeypatch.setattr(os_sockets, "unacknowledged_bytes", lambda _, count=queued: count)
         results.append(meter.has_advanced(now, unwritten))
     assert results == [False, has_advanced]
 
@@ -40,9 +40,9 @@ async def test_only_a_queue_that_drains_slowly_counts(ends, monkeypatch, samples
 async def test_the_system_counts_what_a_peer_has_not_taken(ends):
     near, far = ends
     far.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-    assert portability.unacknowledged_bytes(near.socket) == 0
+    assert os_sockets.unacknowledged_bytes(near.socket) == 0
     written = await near.socket.send(bytes(1 << 22))
-    assert 0 < portability.unacknowledged_bytes(near.socket) <= written
+    assert 0 < os_sockets.unacknowledged_bytes(near.socket) <= written
 
 
 async def test_streams_without_a_count_never_advance(ends):

@@ -36,7 +36,7 @@ from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.http2.limits import MAX_STREAMS, KeepAlive
 from trioetcd.wire.net.network import Address, Network, RealNetwork
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.support.portability import raise_descriptor_limit
+from trioetcd.wire.support.portability.os_processes import raise_descriptor_limit
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
 
 PAGE_SECONDS = 10.0  # for an HTTP endpoint of a member

@@ -50,7 +50,7 @@ from trioetcd.server.startup.start import may_start_again
 from trioetcd.server.storage.data_directory import DataDirectory
 from trioetcd.wire.net.dns import SystemNameService, resolve_blocking
 from trioetcd.wire.net.network import RealNetwork
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_files
 from trioetcd.wire.support.process_one import exit_at_once
 
 FATAL, MISUSED = 1, 2  # exit statuses
@@ -88,7 +88,7 @@ def serve(arguments: Sequence[str], program: str = "trioetcd serve") -> int:
         report_settings(error, arguments, program)
         return FATAL
     try:
-        portability.check_data_directory_support()
+        os_files.check_data_directory_support()
     except OSError as error:
         sys.stderr.write(f"Error: {error}\n")
         return FATAL

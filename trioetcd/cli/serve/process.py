@@ -9,7 +9,7 @@ from contextlib import suppress
 
 import trio
 
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_sockets
 
 
 def notify_systemd(state: str) -> None:
@@ -19,7 +19,7 @@ def notify_systemd(state: str) -> None:
         return
     if path.startswith("@"):
         path = "\0" + path[1:]
-    with suppress(OSError), socket.socket(portability.unix_family(), socket.SOCK_DGRAM) as sending:
+    with suppress(OSError), socket.socket(os_sockets.unix_family(), socket.SOCK_DGRAM) as sending:
         sending.connect(path)
         sending.sendall(state.encode())
 

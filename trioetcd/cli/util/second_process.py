@@ -12,7 +12,7 @@ from multiprocessing.connection import Connection
 from typing import Any
 
 from trioetcd.cli.errors import CommandFailed
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_processes
 
 Check = Callable[[], None]
 """Raises what is wrong."""
@@ -24,7 +24,7 @@ def begun(check: Check) -> Iterator[Check]:
 
     The process is terminated when the block exits.  Without fork, the check runs in that function.
     """
-    if not portability.HAS_FORK:
+    if not os_processes.HAS_FORK:
         yield cache(check)
         return
     context: Any = multiprocessing.get_context("fork")  # `check` need not be picklable

@@ -22,7 +22,7 @@ import trio
 
 from trioetcd.client.values import to_seconds
 from trioetcd.process import gevent_support
-from trioetcd.wire.support.portability import steady_seconds
+from trioetcd.wire.support.portability.os_processes import steady_seconds
 
 if TYPE_CHECKING:
     from datetime import timedelta

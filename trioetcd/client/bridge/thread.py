@@ -28,7 +28,7 @@ from trioetcd.process.gevent_support import GreenletQueue
 from trioetcd.process.last_exit_handler import register_last
 from trioetcd.process.statements import Statement
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_processes
 from trioetcd.wire.support.tasks import is_in_trio
 
 STOP_SECONDS = 20.0
@@ -152,9 +152,9 @@ class Loop(Generic[T]):
 
     def _join(self) -> None:
         # Not `is_alive`, which is wrong before Python 3.13 once a signal has interrupted `join`.
-        deadline = portability.steady_seconds() + STOP_SECONDS
+        deadline = os_processes.steady_seconds() + STOP_SECONDS
         while not self.has_ended:
-            if portability.steady_seconds() > deadline:
+            if os_processes.steady_seconds() > deadline:
                 raise TimeoutError(f"the client has not ended after {STOP_SECONDS:g} s")
             self._thread.join(STOP_POLL_SECONDS)
         if not self.is_lingering:
@@ -393,7 +393,7 @@ class Call(PooledCall):
             return self._callbacks.get()
         while True:
             with suppress(Empty):
-                return self._callbacks.get(timeout=portability.INTERRUPTIBLE_WAIT)
+                return self._callbacks.get(timeout=os_processes.INTERRUPTIBLE_WAIT)
 
     def cancel(self) -> None:
         """Any thread may cancel it."""

@@ -23,7 +23,7 @@ from trioetcd.client.errors import MaybeApplied, NotApplied
 from trioetcd.process import gevent_support
 from trioetcd.process.clocks import SteadyClock
 from trioetcd.wire.errors import Status
-from trioetcd.wire.support.portability import steady_seconds
+from trioetcd.wire.support.portability.os_processes import steady_seconds
 
 CALL_SECONDS = 5.0  # at most, for one call
 REFUSAL_SECONDS = 30.0  # after a timeout, since one collection can run thousands of finalizers

@@ -32,7 +32,7 @@ from trioetcd.compat.etcd3.transactions import (
     Put,
     Value,
 )
-from trioetcd.wire.support.portability import steady_seconds
+from trioetcd.wire.support.portability.os_processes import steady_seconds
 
 if TYPE_CHECKING:
     from trioetcd.wire.pb.etcdserverpb import LeaseKeepAliveResponse

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from trioetcd.server.metrics.cpu_limit import cpu_limit
 from trioetcd.server.metrics.families import Family, counter, gauge
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_processes
 from trioetcd.wire.support.timing import long_steps
 from trioetcd.wire.version import RELEASE
 
@@ -31,7 +31,7 @@ def families() -> Iterator[Family]:
     yield from _long_steps()
     yield from _cpu_limit()
     open_files = _open_files()
-    most_files = portability.descriptor_limit() or _UNLIMITED
+    most_files = os_processes.descriptor_limit() or _UNLIMITED
     yield gauge("os_fd_used", "File descriptors that are in use.", open_files)
     yield gauge("os_fd_limit", "File descriptors that may be in use.", most_files)
     yield gauge("process_open_fds", "File descriptors that are in use.", open_files)
@@ -39,7 +39,7 @@ def families() -> Iterator[Family]:
     yield gauge(
         "process_virtual_memory_max_bytes",
         "Address space that may be used.",
-        portability.address_space_limit() or _UNLIMITED,
+        os_processes.address_space_limit() or _UNLIMITED,
     )
     times = os.times()
     yield counter("process_cpu_seconds_total", "CPU time.", times.user + times.system)
@@ -65,7 +65,7 @@ def _cpu_limit() -> Iterator[Family]:
 def _from_proc() -> Iterator[Family]:
     # The name of the program, in parentheses, may contain anything: count fields after it.
     stat = (_PROC / "self" / "stat").read_text().rpartition(")")[2].split()
-    ticks, page = portability.clock_ticks(), mmap.PAGESIZE
+    ticks, page = os_processes.clock_ticks(), mmap.PAGESIZE
     yield gauge(
         "process_start_time_seconds",
         "When the process started, since the epoch.",

@@ -31,8 +31,8 @@ from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import PeerTLS
 from trioetcd.server.storage.data_directory import Databases
 from trioetcd.wire.net.network import Network
-from trioetcd.wire.support import portability
 from trioetcd.wire.support.log import Log
+from trioetcd.wire.support.portability import os_processes
 from trioetcd.wire.tls.factory import ClientTLS
 
 if TYPE_CHECKING:
@@ -83,7 +83,7 @@ async def real_seams(
 
 def _steady_clock() -> Callable[[], float]:
     """Trio's clock plus the time for which the system was suspended, during which it stands."""
-    running, suspended = trio.lowlevel.current_clock().current_time, portability.suspended_seconds
+    running, suspended = trio.lowlevel.current_clock().current_time, os_processes.suspended_seconds
     return lambda: running() + suspended()
 
 

@@ -47,7 +47,7 @@ from trioetcd.actors.snapshot.transfer import store_all
 from trioetcd.actors.wal.disk import RealDisk, write_file
 from trioetcd.server.offline.scratch import scratch_directory
 from trioetcd.server.storage.offline_state import OfflineState
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_files
 
 Progress = Callable[[str, int, int], None]
 """Receives what is being done, how much of it is done, and the total."""
@@ -332,7 +332,7 @@ def _differences(expected: dict[str, object], found: dict[str, object]) -> str:
 @contextmanager
 def open_replay(archive: Archive, chain: Chain, progress: Progress) -> Iterator[Replay]:
     """A replay with a directory in TMPDIR, which needs space for twice the database."""
-    if not portability.CAN_STORE_DATABASES:
+    if not os_files.CAN_STORE_DATABASES:
         raise BackupError("reading the keys of a backup is not supported on Windows: use WSL")
     archive.key_of(chain.history)
     with (

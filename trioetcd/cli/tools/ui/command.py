@@ -16,7 +16,7 @@ from trioetcd.cli.tools.ui.cluster import open_cluster, parsed_of
 from trioetcd.cli.tools.ui.request_guard import Guard
 from trioetcd.cli.tools.ui.server import Pages, serving
 from trioetcd.wire.net.network import RealNetwork
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_terminals
 
 PORT = 2385  # fixed, so that links to the page can be shared
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
@@ -59,7 +59,7 @@ def _announce(invocation: Invocation, address: str) -> None:
     """Print the address, and open it in the browser if there is a desktop."""
     console = invocation.session.console
     console.print(f"{address}\n")
-    has_desktop = portability.has_desktop(console.environ)
+    has_desktop = os_terminals.has_desktop(console.environ)
     if invocation.parsed.is_on("browser") and console.is_process and has_desktop:
         webbrowser.open(address)
 

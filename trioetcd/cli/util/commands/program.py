@@ -12,7 +12,7 @@ from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.wire.net.network import reason
-from trioetcd.wire.support import portability
+from trioetcd.wire.support.portability import os_files
 from trioetcd.wire.version import ETCD_VERSION
 
 
@@ -27,7 +27,7 @@ def version(invocation: Invocation) -> None:
 def link(invocation: Invocation) -> None:
     """Create the links; if one of the names is taken by another program, create none."""
     directory = Path(invocation.only_argument("link requires exactly one argument, a directory"))
-    if not portability.CAN_LINK_SCRIPTS:
+    if not os_files.CAN_LINK_SCRIPTS:
         raise CommandFailed("links are not supported on Windows: run `trioetcd ctl` instead")
     target = _executable()
     links = [directory / name for name in ETCD_NAMES]

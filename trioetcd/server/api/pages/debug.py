@@ -33,8 +33,8 @@ from trioetcd.server.api.pipeline.permissions import AUTHORIZATION, Permissions
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
-from trioetcd.wire.support import portability
 from trioetcd.wire.support.log import without_secrets
+from trioetcd.wire.support.portability import os_processes
 
 _JSON_UTF8 = [(b"content-type", b"application/json; charset=utf-8")]
 
@@ -49,7 +49,7 @@ class VariablesPage:
         await trio.lowlevel.checkpoint()
         visible = {
             "cmdline": without_secrets(sys.argv),
-            "file_descriptor_limit": portability.descriptor_limit() or 0,
+            "file_descriptor_limit": os_processes.descriptor_limit() or 0,
             "raft.status": raft_status(self._status()),
         }
         lines = ",\n".join(
