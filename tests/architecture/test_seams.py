@@ -144,7 +144,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/server/node/seams.py": "hands a generator in",
         "trioetcd/cli/proxies/grpc_proxy.py": "hands a generator in",
         "trioetcd/cli/serve/main.py": "hands a generator in",
-        "trioetcd/client/client.py": "hands a generator in",
+        "trioetcd/client/opening.py": "hands a generator in",
         "trioetcd/client/recipes/queue/ids.py": "the type of an id handed in",
         "trioetcd/testing/simulation.py": "makes all generators from the seed",
         "trioetcd/process/trio_internals.py": "seeds the scheduler of a simulation",

@@ -24,7 +24,7 @@ from tests.interop.processes import KINDS, Server, running
 from tests.interop.proxy_process import running_proxy
 from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads
 from tests.wire.ca_files import Authority
-from trioetcd.client.client import open_client
+from trioetcd.client.opening import open_client
 from trioetcd.wire.errors import NoAnswer
 from trioetcd.wire.grpc.client.channel import open_channel
 from trioetcd.wire.net.network import Address, RealNetwork

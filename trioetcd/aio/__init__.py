@@ -33,6 +33,7 @@ from trioetcd.aio._old_names import *  # noqa: F403
 from trioetcd.aio._proxies import Block, P, T, ValueBlock, _proxy_of, in_asyncio, run
 from trioetcd.aio._proxies import proxy_of_async_methods as proxy_of_async_methods
 from trioetcd.client import client as trio_client
+from trioetcd.client import opening
 from trioetcd.embedding.asyncio_in_trio import run_asyncio
 from trioetcd.embedding.threaded_node import ThreadedNode, open_threaded_node
 from trioetcd.wire.support.tasks import is_in_trio
@@ -146,6 +147,6 @@ def _asyncio_opener(
     return update_wrapper(opens, opened)
 
 
-open_client = _asyncio_opener(trio_client.open_client)
+open_client = _asyncio_opener(opening.open_client)
 if not TYPE_CHECKING:
     Client = _proxy_of(trio_client.Client)

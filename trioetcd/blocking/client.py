@@ -36,6 +36,7 @@ from trioetcd.blocking.signatures import blocking_doc, blocking_signature
 from trioetcd.blocking.startable import Startable, StartableBlock
 from trioetcd.blocking.wrapping import blocking, method, proxy_of
 from trioetcd.client import client as trio_client
+from trioetcd.client import opening
 from trioetcd.client.bridge.direct_reads import DIRECT_READS
 from trioetcd.client.bridge.proxies import proxy_class
 from trioetcd.client.bridge.thread import ENDED, Loop, Portal
@@ -297,9 +298,9 @@ def open_client(*urls: str, allow_plain: bool = False, **options: Any) -> Any:
     has_tls = options.get("tls") is not None
     addresses, _ = addresses_and_user(urls, user, has_tls=has_tls, allow_plain=allow_plain)
     check_proxy(with_proxy(RealNetwork(), os.environ), addresses)
-    opened = partial(trio_client.open_client, *urls, allow_plain=allow_plain, **options)
+    opened = partial(opening.open_client, *urls, allow_plain=allow_plain, **options)
     trio_client.timeout_seconds(options.get("timeout"))
-    trio_client.endpoints_factory(options.get("tracing", False))
+    opening.endpoints_factory(options.get("tracing", False))
     opened()  # raises TypeError for a wrong argument
 
     def begin() -> Portal:
@@ -310,7 +311,7 @@ def open_client(*urls: str, allow_plain: bool = False, **options: Any) -> Any:
     return Client(begin, Loop.stop)
 
 
-open_client.__signature__ = blocking_signature(trio_client.open_client).replace(  # type: ignore[attr-defined]
+open_client.__signature__ = blocking_signature(opening.open_client).replace(  # type: ignore[attr-defined]
     return_annotation="Client"
 )
 

@@ -17,7 +17,7 @@ import_trio()
 
 from trioetcd.client import op
 from trioetcd.client.background.work import BackgroundJob
-from trioetcd.client.client import Client, open_client
+from trioetcd.client.client import Client
 from trioetcd.client.errors import (
     BarrierFull,
     BarrierHeld,
@@ -35,6 +35,7 @@ from trioetcd.client.errors import (
 )
 from trioetcd.client.kv import Pages
 from trioetcd.client.lease import GrantedLease, Lease, TimeToLive
+from trioetcd.client.opening import open_client
 from trioetcd.client.recipes.blocks import Startable
 from trioetcd.client.recipes.lock import Hold, Leaders
 from trioetcd.client.recipes.schedule.scheduled_job import ScheduledJob

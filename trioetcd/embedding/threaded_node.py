@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from trioetcd.client.client import OPTIONS, Client, open_client, with_process
+from trioetcd.client.client import Client
 from trioetcd.client.errors import LeaseLost
+from trioetcd.client.opening import OPTIONS, open_client, with_process
 from trioetcd.client.seams import ClientSeams
 from trioetcd.embedding.member_thread import MemberThread, log_stop
 from trioetcd.embedding.socket_pairs import SocketPairs

@@ -23,7 +23,8 @@ import trio
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.wal.memory_disk import MemoryDisk
-from trioetcd.client.client import Client, open_client
+from trioetcd.client.client import Client
+from trioetcd.client.opening import open_client
 from trioetcd.client.seams import ClientSeams
 from trioetcd.embedding.member_thread import log_stop
 from trioetcd.embedding.trio_node import Node, open_node

@@ -22,7 +22,8 @@ from trioetcd.client.background.lasting import LastingBlock, end_blocks
 from trioetcd.client.background.work import Work, drain
 from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.thread import Portal
-from trioetcd.client.client import Client, open_client
+from trioetcd.client.client import Client
+from trioetcd.client.opening import open_client
 from trioetcd.embedding.member_thread import MemberThread
 from trioetcd.embedding.trio_node import Node
 from trioetcd.process import gevent_support

@@ -16,7 +16,8 @@ from typing import Any, Literal, TypeVar
 import trio
 import trio.testing
 
-from trioetcd.client.client import Client, open_client
+from trioetcd.client.client import Client
+from trioetcd.client.opening import open_client
 from trioetcd.client.seams import ClientSeams
 from trioetcd.process.trio_internals import bypass_gevent, repeatable
 from trioetcd.server.config.node_settings import NodeSettings

@@ -10,7 +10,7 @@ from dataclasses import replace
 from math import inf
 from typing import Any, NamedTuple, TypeAlias
 
-from trioetcd.client.client import OPTIONS
+from trioetcd.client.opening import OPTIONS
 from trioetcd.compat.etcd3.exceptions import NotSupportedError
 from trioetcd.wire.grpc.client.channel import ChannelOptions
 

@@ -20,7 +20,8 @@ import trio
 from trioetcd import blocking
 from trioetcd.blocking import client as blocking_client
 from trioetcd.client.bridge.thread import ENDED, Loop, Portal
-from trioetcd.client.client import Client, with_process
+from trioetcd.client.client import Client
+from trioetcd.client.opening import with_process
 from trioetcd.client.transport.credentials import Credentials
 from trioetcd.client.transport.endpoints import Endpoints, Retry
 from trioetcd.client.transport.nursery import IsolatingNursery, logging_failures

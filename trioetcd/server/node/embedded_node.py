@@ -223,7 +223,7 @@ async def open_node_client(
 ) -> AsyncIterator[Client]:
     """Open a client of a node in this program, without a socket.  It closes with the node."""
     # Servers without clients need not load them.
-    from trioetcd.client.client import open_channel_client
+    from trioetcd.client.opening import open_channel_client
     from trioetcd.wire.grpc.local.channel import LocalChannel
 
     async def close_with_node() -> None:
@@ -245,7 +245,7 @@ async def open_node_client(
 @asynccontextmanager
 async def serve_locally(node: ServingNode) -> AsyncIterator[LocalConnection]:
     """Serve one connection of a client in this program while the block runs."""
-    from trioetcd.client.client import OPTIONS, with_process
+    from trioetcd.client.opening import OPTIONS, with_process
     from trioetcd.wire.grpc.local.connection import LocalConnection
 
     user_agent = with_process(OPTIONS).user_agent

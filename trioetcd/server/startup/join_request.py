@@ -22,7 +22,8 @@ from trioetcd.actors.cluster.join_checks import (
 )
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.view import ClusterView
-from trioetcd.client.client import Client, open_client
+from trioetcd.client.client import Client
+from trioetcd.client.opening import open_client
 from trioetcd.client.seams import ClientSeams
 from trioetcd.client.transport.endpoints import Retry
 from trioetcd.server.config.node_settings import NodeSettings
