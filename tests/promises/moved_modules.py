@@ -2,6 +2,7 @@
 
 _CTL, _TOOLS = "trioetcd.cli.ctl", "trioetcd.cli.tools"
 _MONITOR = f"{_TOOLS}.monitor"
+_PORTABILITY = "trioetcd.wire.support.portability"
 
 MOVED = {
     **{
@@ -24,4 +25,12 @@ MOVED = {
     "MemberFacts, add_hashes": f"MemberFacts\nfrom {_MONITOR}.gathering import add_hashes",
     "cluster_facts.add_hashes": "gathering.add_hashes",
     'cluster_facts, "unreachable_reason"': f'"{_MONITOR}.member_endpoints.unreachable_reason"',
+    'portability, "CAN_STORE': f'"{_PORTABILITY}.os_files.CAN_STORE',
+    'portability, "suspended_seconds"': f'"{_PORTABILITY}.os_processes.suspended_seconds"',
+    "portability.suspended_seconds()": "portability.os_processes.suspended_seconds()",
+    "portability.memory_wiped_on_fork =": (
+        f"from {_PORTABILITY} import os_processes; os_processes.memory_wiped_on_fork ="
+    ),
+    'portability, "write_back"': 'portability.os_files, "write_back"',
+    "portability.write_back": "portability.os_files.write_back",
 }
