@@ -30,6 +30,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "wire/tls/files.py": "where the system keeps its CA certificates",
     },
     "files": {
+        "wire/support/portability/linux_guardian.py": "/proc, which is no disk",
         "wire/support/portability/os_files.py": "the calls that differ between operating systems",
         "wire/support/portability/os_processes.py": "/proc, which is no disk",
         "wire/support/portability/os_terminals.py": "standard input",
@@ -56,6 +57,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/compat/torchrun/settings.py": "the password file and certificates",
     },
     "threads": {
+        "wire/support/portability/linux_guardian.py": "a program of its own",
         "actors/kernel/executor.py": "the one door to threads",
         "wire/net/resolver.py": "name lookups, which Trio runs on a thread too",
         "wire/tls/pyopenssl_adapter.py": "a buffer for each thread, and none made",
@@ -85,6 +87,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/compat/torchrun/heartbeat.py": "renews leases while torchrun blocks",
     },
     "clock": {
+        "wire/support/portability/linux_guardian.py": "a program of its own",
         "actors/backup/s3.py": "pauses between the attempts of a request, on its thread",
         "trioetcd/client/recipes/settings_parser/scalars.py": "parses dates and durations",
         "trioetcd/client/recipes/settings_parser/dates.py": "parses dates and times",

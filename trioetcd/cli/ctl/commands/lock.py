@@ -16,7 +16,7 @@ from trioetcd.cli.ctl.commands.keys import encoded, range_answer
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag
-from trioetcd.cli.subprocess_run import ChildFailed, run_child
+from trioetcd.cli.subprocess_run import ChildFailed, run_guarded
 from trioetcd.client import Client, Hold, LeaseLost
 from trioetcd.client.errors import WatchCompacted
 from trioetcd.client.recipes.lock import DEFAULT_TTL
@@ -27,24 +27,27 @@ from trioetcd.wire.pb import etcdserverpb, mvccpb
 from trioetcd.wire.support.tasks import background_tasks
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
+STOP_SECONDS = 5  # between SIGTERM and SIGKILL, for a command whose lock is lost
 
 
 class Interruption:
     """Handles signals: waiting is given up, and a lock that is held is released.
 
-    A second signal aborts the release.  A running command is left alone: it gets its own signals.
+    A second signal aborts the release.  While a command runs, SIGTERM asks it to stop, and Ctrl-C
+    is left to the command, which gets that signal from the terminal.
     """
 
     def __init__(self) -> None:
         self.scope = trio.CancelScope()
         self.is_holding = False
-        self.ignores_signals = False
+        self.runs_command = False
         self.asked = trio.Event()
 
-    def signalled(self) -> None:
-        if self.ignores_signals:
-            return
-        if self.is_holding and not self.asked.is_set():
+    def signalled(self, number: int) -> None:
+        if self.runs_command:
+            if number == signal.SIGTERM:
+                self.asked.set()
+        elif self.is_holding and not self.asked.is_set():
             self.asked.set()
         else:
             self.scope.cancel()
@@ -61,8 +64,8 @@ async def until_signal(work: Callable[[Interruption], Awaitable[None]]) -> None:
     with trio.open_signal_receiver(*SIGNALS) as signals:
 
         async def listen() -> None:
-            async for _ in signals:
-                interruption.signalled()
+            async for number in signals:
+                interruption.signalled(number)
 
         async with background_tasks(listen):
             with interruption.scope:
@@ -91,15 +94,15 @@ async def lock(invocation: Invocation) -> None:
         raise Misused("lock takes a lock name argument and an optional command to execute")
     name, *command = invocation.arguments
     client = await invocation.session.client()
-    ttl = invocation.parsed.number("ttl")
+    # Zero or less selects the default: client/v3/concurrency/session.go (WithTTL).
+    ttl = max(invocation.parsed.number("ttl"), 0) or DEFAULT_TTL
 
     async def work(interruption: Interruption) -> None:
         try:
-            # Zero or less selects the default: client/v3/concurrency/session.go (WithTTL).
-            async with client.lock(encoded(name), ttl=ttl if ttl > 0 else DEFAULT_TTL) as held:
+            async with client.lock(encoded(name), ttl=ttl) as held:
                 if command:
-                    interruption.ignores_signals = True
-                    await _run_with(invocation.session, held, command)
+                    interruption.runs_command = True
+                    await _run_with(invocation.session, held, command, interruption.asked, ttl)
                 else:
                     await _show_key(invocation.session, client, held.key)
                     await interruption.hold()
@@ -109,14 +112,19 @@ async def lock(invocation: Invocation) -> None:
     await until_signal(work)
 
 
-async def _run_with(session: Session, held: Hold, command: Sequence[str]) -> None:
+async def _run_with(
+    session: Session, held: Hold, command: Sequence[str], stop: trio.Event, ttl: int
+) -> None:
     """Run a command.  Raises CommandFailed, with its exit status, if it fails."""
     variables = {
         "ETCD_LOCK_KEY": held.key.decode(errors="surrogateescape"),
         "ETCD_LOCK_REV": str(held.token),
     }
+    # The lock is still held during `grace`.  If this process is killed, it lasts for at least two
+    # thirds of the TTL.
+    grace, hurry = max(ttl, STOP_SECONDS), min(ttl / 2, STOP_SECONDS)
     try:
-        await run_child(command, variables, session.console)
+        await run_guarded(command, variables, session.console, stop, grace=grace, hurry=hurry)
     except ChildFailed as failed:
         raise CommandFailed(str(failed), failed.status) from failed
 

@@ -1,0 +1,127 @@
+"""`ctl lock` with a command: no process of the command works on after the lock has passed on."""
+
+from __future__ import annotations
+
+import os
+import pty
+import signal
+import subprocess
+import sys
+import time
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import pytest
+
+from tests.polling import wait_until
+from trioetcd.testing import serve
+
+pytestmark = [
+    pytest.mark.realtime,
+    pytest.mark.skipif(sys.platform != "linux", reason="only Linux has subreapers"),
+]
+
+# Each script writes the id of the process that does the work into the file `pid`.
+WORK = "sh -c 'echo $$ >new; mv new pid; exec sleep 100'"
+STUBBORN = "sh -c 'trap \"\" TERM; echo $$ >new; mv new pid; exec sleep 100'"
+SCRIPTS = {
+    "child": f"{WORK}; true",
+    "orphan in its own session": f"(setsid {WORK} &); sleep 100",
+    "suspended": "sh -c 'echo $$ >new; mv new pid; kill -STOP $$'; true",
+    "stubborn": f"{STUBBORN}; true",
+}
+CLEANS_UP = (
+    'sh -c \'trap "sleep 1; touch clean; exit" TERM INT; '
+    "echo $$ >new; mv new pid; while :; do sleep 0.1; done'; true"
+)
+
+
+@pytest.fixture(scope="module")
+def server():
+    with serve() as running:
+        yield running
+
+
+@pytest.fixture(autouse=True)
+def in_own_folder(server, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    yield
+    server.reset()
+
+
+@contextmanager
+def locking(server, script, *, ttl=2, before=(), **options):
+    ctl = [*before, sys.executable, "-m", "trioetcd", "ctl", f"--endpoints={server.url}"]
+    words = [*ctl, "lock", f"--ttl={ttl}", "job", "--", "sh", "-c", script]
+    with subprocess.Popen(words, start_new_session=not before, **options) as process:
+        try:
+            wait_until(Path("pid").exists)
+            yield process
+        finally:
+            process.kill()
+            if is_working():
+                os.kill(int(Path("pid").read_text()), signal.SIGKILL)
+
+
+def is_working() -> bool:
+    with suppress(FileNotFoundError, ProcessLookupError):
+        return ") Z" not in Path(f"/proc/{int(Path('pid').read_text())}/stat").read_text()
+    return False
+
+
+@pytest.mark.parametrize("script", SCRIPTS)
+def test_a_lost_lock_stops_every_process(server, script):
+    with locking(server, SCRIPTS[script], stderr=subprocess.PIPE) as ctl:
+        server.client.delete_prefix("job/")
+        assert ctl.wait(20) == 1
+        assert not is_working()
+        assert b"session expired" in ctl.stderr.read()
+
+
+@pytest.mark.parametrize("script", SCRIPTS)
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL, signal.SIGHUP])
+def test_the_next_holder_works_alone_after_a_signal(server, number, script):
+    with locking(server, SCRIPTS[script], ttl=3) as ctl:
+        ctl.send_signal(number)
+        with server.client.lock("job", wait=20):
+            assert not is_working()
+
+
+@pytest.mark.parametrize(
+    ("send", "number"),
+    [(os.kill, signal.SIGTERM), (os.killpg, signal.SIGINT), (os.kill, signal.SIGKILL)],
+)
+def test_the_lock_is_held_until_the_command_has_cleaned_up(server, send, number):
+    with locking(server, CLEANS_UP, ttl=6) as ctl:
+        send(ctl.pid, number)
+        with server.client.lock("job", wait=20):
+            assert Path("clean").exists()
+
+
+def test_a_normal_exit_stops_nothing(server):
+    with locking(server, f"{WORK} & exit 3") as ctl:
+        assert ctl.wait(20) == 3
+        with server.client.lock("job", wait=20):
+            time.sleep(0.3)
+            assert is_working()
+
+
+def test_the_command_reads_from_the_terminal_and_handles_ctrl_c(server):
+    script = "trap 'touch caught' INT; echo $$ >pid; sleep 20; read answer </dev/tty; exit $answer"
+    keyboard, terminal = pty.openpty()
+    with (
+        open(keyboard, "wb", 0) as keys,
+        open(terminal, "rb", 0) as stdin,
+        locking(server, script, before=["setsid", "--ctty"], stdin=stdin) as ctl,
+    ):
+        time.sleep(0.3)
+        keys.write(b"\x03")
+        wait_until(Path("caught").exists)
+        keys.write(b"7\n")
+        assert ctl.wait(20) == 7
+
+
+def test_a_long_command_is_left_alone(server):
+    """Trio ends the thread that has started a process after ten idle seconds."""
+    with locking(server, "echo $$ >pid; sleep 60", ttl=10) as ctl:
+        assert ctl.wait(90) == 0

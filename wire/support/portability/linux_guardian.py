@@ -1,0 +1,140 @@
+"""A program that runs a command, and stops all of the command's processes when it has to.
+
+`ctl lock` starts it in a Python of its own, so it imports only the standard library.  It is a
+process because it has to outlive a `ctl` that is killed.  As a *subreaper*, it becomes the parent
+of the command's orphans, so it finds every descendant, and knows when the last one has ended.  A
+process group would miss the processes that leave it, and would take the terminal away.
+
+If the command exits by itself, nothing is stopped.  Otherwise all processes get SIGTERM, and those
+that remain get SIGKILL:
+
+- after `grace`, if the guardian has received SIGTERM, or if a signal has ended the command;
+- after the shorter `hurry`, if it has received `HURRY`, or if its parent is gone.
+
+If Ctrl-C has ended the command, the others have received it too, and get `hurry` before SIGTERM.
+
+Arguments: the parent's id, a descriptor for the result, `grace` and `hurry` in seconds, and the
+command.  The result is `status N`, with a negative N for a signal, or `errno N` if it cannot start.
+Source: prctl(2), PR_SET_CHILD_SUBREAPER and PR_SET_PDEATHSIG.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from contextlib import suppress
+from math import inf
+
+assert sys.platform == "linux"
+
+HURRY = signal.SIGUSR1
+LOOK_SECONDS = 0.05  # between two looks at the processes while they are being stopped
+_PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36
+_AWAITED = {signal.SIGCHLD, signal.SIGTERM, HURRY}
+_FROM_TERMINAL = {signal.SIGINT, signal.SIGQUIT, signal.SIGHUP}  # the command gets its own
+
+
+class Guardian:
+    def __init__(self, parent: int, grace: float, hurry: float) -> None:
+        self._parent, self._grace, self._hurry = parent, grace, hurry
+        self._terminate_at = self._kill_at = inf
+        self._has_terminated = False
+        self._status: int | None = None  # of the command
+
+    def run(self, command: list[str]) -> int:
+        """Return the command's status once it has exited, or once all processes have been stopped.
+
+        Raises:
+            OSError: the command cannot be started.
+        """
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, _AWAITED | _FROM_TERMINAL)
+        _prctl(_PR_SET_CHILD_SUBREAPER, 1)
+        # This signal also comes when one of the parent's threads ends, so it only causes a look.
+        _prctl(_PR_SET_PDEATHSIG, signal.SIGCHLD)
+
+        def in_child() -> None:
+            _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)  # in case the guardian itself is killed
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+        child = subprocess.Popen(command, preexec_fn=in_child)
+        while self._reap(child.pid) and (self._status is None or self._kill_at < inf):
+            if os.getppid() != self._parent:
+                self._stop(self._hurry)
+            self._send_due_signals()
+            self._wait()
+        assert self._status is not None
+        child.returncode = self._status
+        return self._status
+
+    def _stop(self, seconds: float, delay: float = 0.0) -> None:
+        """Plan SIGTERM after `delay`, and SIGKILL `seconds` later, unless they are due sooner."""
+        self._terminate_at = min(self._terminate_at, time.monotonic() + delay)
+        self._kill_at = min(self._kill_at, time.monotonic() + delay + seconds)
+
+    def _reap(self, command: int) -> bool:
+        """Collect the children that have ended, and return whether others remain."""
+        with suppress(ChildProcessError):
+            while (ended := os.waitpid(-1, os.WNOHANG))[0]:
+                if ended[0] == command and self._status is None:
+                    self._status = os.waitstatus_to_exitcode(ended[1])
+                    if self._status < 0:
+                        is_ctrl_c = self._status == -signal.SIGINT
+                        self._stop(self._grace, delay=self._hurry if is_ctrl_c else 0.0)
+            return True
+        return False
+
+    def _send_due_signals(self) -> None:
+        if time.monotonic() >= self._kill_at:
+            _send_to_descendants(signal.SIGKILL)
+        elif time.monotonic() >= self._terminate_at and not self._has_terminated:
+            self._has_terminated = True  # only once, to spare the commands that clean up
+            _send_to_descendants(signal.SIGTERM, signal.SIGCONT)
+
+    def _wait(self) -> None:
+        received: signal.struct_siginfo | None
+        if self._kill_at == inf:
+            received = signal.sigwaitinfo(_AWAITED)
+        elif (received := signal.sigtimedwait(_AWAITED, LOOK_SECONDS)) is None:
+            return
+        if received.si_signo != signal.SIGCHLD:
+            self._stop(self._hurry if received.si_signo == HURRY else self._grace)
+
+
+def _prctl(option: int, value: int) -> None:
+    """A sandbox or an emulator may lack the call, and the command is more important."""
+    from ctypes import CDLL, c_ulong, get_errno
+
+    if CDLL(None, use_errno=True).prctl(option, *map(c_ulong, (value, 0, 0, 0))):
+        cause = f"prctl {option}: {os.strerror(get_errno())}"
+        print(f"some of the command's processes may outlive the lock: {cause}", file=sys.stderr)
+
+
+def _send_to_descendants(*numbers: int) -> None:
+    """Parents come first, so that a shell starts no further program."""
+    children: dict[int, list[int]] = {}
+    for name in filter(str.isdigit, os.listdir("/proc")):
+        with suppress(OSError), open(f"/proc/{name}/stat", "rb") as status:  # it may have ended
+            parent = int(status.read().rpartition(b")")[2].split()[1])
+            children.setdefault(parent, []).append(int(name))
+    found = children.pop(os.getpid(), [])
+    for process in found:
+        found += children.pop(process, [])
+        for number in numbers:
+            with suppress(ProcessLookupError, PermissionError):  # another user's is only awaited
+                os.kill(process, number)
+
+
+def main(parent: str, descriptor: str, grace: str, hurry: str, *command: str) -> None:
+    try:
+        result = f"status {Guardian(int(parent), float(grace), float(hurry)).run([*command])}"
+    except OSError as error:
+        result = f"errno {error.errno}"
+    with suppress(BrokenPipeError):  # the parent is gone
+        os.write(int(descriptor), result.encode())
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
