@@ -71,3 +71,16 @@ def test_a_password_in_a_flag_that_is_logged_is_refused(flag):
 def test_urls_without_commas_get_advice_for_the_command_line(separator):
     with pytest.raises(ConfigError, match="--join by commas"):
         settings(ETCD_JOIN=separator.join(URLS))
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        {"join": ("http://a:1", "https://root:s3cret@b:1")},
+        {"join": ("root:s3cret@b:1",)},
+        {"join": ("b:1",), "join_user": "root:s3cret"},
+    ],
+)
+def test_settings_do_not_show_a_password_for_joining(given):
+    shown = repr(NodeSettings(**given))
+    assert ("s3cret" in shown, "b:1" in shown) == (False, True)

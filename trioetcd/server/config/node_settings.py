@@ -400,6 +400,12 @@ class NodeSettings:
             for name in ("catchup_entries", "max_snapshots", "max_wals"):
                 _convert_count(self.retention, name)
 
+    def __repr__(self) -> str:
+        """Show no password, even if it was put into `join` or `join_user` by mistake."""
+        shown = {one.name: getattr(self, one.name) for one in fields(self) if one.repr}
+        shown |= {"join": self.shown_join, "join_user": str(self.join_user).partition(":")[0]}
+        return f"NodeSettings({', '.join(f'{name}={value!r}' for name, value in shown.items())})"
+
     def _check_types(self) -> None:
         _check_numbers(self)
         for name in ("name", "cluster_token", "release", "root_password"):
@@ -449,6 +455,13 @@ class NodeSettings:
     def request_timeout(self) -> float:
         """The time limit for a write: five seconds plus two election timeouts, as in etcd."""
         return 5.0 + 2 * self.election_timeout
+
+    @property
+    def shown_join(self) -> tuple[str, ...]:
+        """The URLs in `join` without any password, for messages."""
+        from trioetcd.client.transport.urls import without_password  # the client is slow to load
+
+        return tuple(map(without_password, self.join))
 
     @property
     def adds_itself(self) -> bool:
@@ -542,7 +555,7 @@ def _check_not_negative(setting: str, value: float | None, unit: str = "") -> No
 
 def _urls(setting: str, urls: Iterable[str] | None) -> tuple[str, ...]:
     if isinstance(urls, str):
-        raise TypeError(f"the URLs in {setting} must be a tuple: ({urls!r},)")
+        raise TypeError(f"the URLs in {setting} must be a tuple, such as ('http://a:2380',)")
     if urls is None:
         raise TypeError(f"`{setting}` must be a tuple of URLs, not None")
     return tuple(urls)

@@ -191,7 +191,8 @@ class JoinRequest:
         except EtcdError as error:
             if lasting := _lasting_refusal(error, settings):
                 raise StartError(lasting) from error
-            text = f"{','.join(self._access.urls)}: {_describe(error)}"
+            urls = self._settings.shown_join or self._access.urls
+            text = f"{','.join(urls)}: {_describe(error)}"
             await self._pause(_Obstacle(text, self._timeouts.join_progress))
         except _Obstacle as obstacle:
             await self._pause(obstacle)

@@ -80,7 +80,9 @@ def _running_voters(settings: NodeSettings, disk: DiskState, survey: Survey) -> 
     """The voters of this cluster that respond.  A member that demands a login may be one."""
     assert disk.identity is not None
     at_join = survey.responses.get(JOIN_URLS, Response())
-    running = {f"at {','.join(settings.join)} ({at_join.error})"} if at_join.is_final else set()
+    running = (
+        {f"at {','.join(settings.shown_join)} ({at_join.error})"} if at_join.is_final else set()
+    )
     for url, view in survey.histories.items():
         responder = view.member(view.responder)
         if view.cluster_id == disk.identity.cluster_id and not (responder and responder.is_replica):
