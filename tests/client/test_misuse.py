@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from dataclasses import replace
 
 import pytest
 
 from tests.client.conftest import CHANNELS
 from tests.seams import open_node
 from tests.wire.ca_files import Authority
-from trioetcd import StartError, TLSSettings, open_client
+from trioetcd import NodeSettings, StartError, TLSSettings, open_client
 from trioetcd.client import key, put
 from trioetcd.wire.errors import BadURL
 
@@ -116,6 +117,20 @@ async def test_nor_is_anybody_answered_so(tmp_path):
     with pytest.raises(StartError, match="none of the listen URLs uses https"):
         async with open_node(listen=["http://127.0.0.1:0"], tls=tls):
             pass
+
+
+async def test_a_demand_for_certificates_that_keeps_no_client_out_is_refused(tmp_path):
+    pair = Authority(tmp_path).issue("server")
+    tls = TLSSettings(cert_file=pair.cert_file, key_file=pair.key_file)
+    demanding = NodeSettings(client_cert_auth=True)
+    for settings, scheme, given in [
+        (demanding, "http", None),
+        (demanding, "https", tls),
+        (NodeSettings(), "https", replace(tls, client_cert_auth=True)),
+    ]:
+        with pytest.raises(StartError, match="`trusted_ca_file`"):
+            async with open_node(settings, listen=[f"{scheme}://127.0.0.1:0"], tls=given):
+                pass
 
 
 async def test_urls_in_one_text_are_refused_with_the_way_to_give_them():

@@ -82,6 +82,11 @@ async def open_running_node(
     log_doubtful_settings(settings, log)
     network = given.network or RealNetwork(reuse_port=False, reuse_address=True)
     certificate = _certificate(tls, log)
+    if listen and settings.client_cert_auth and not (tls and tls.requires_client_certificate):
+        raise StartError(
+            "`client_cert_auth` would keep no client out: listen at an https URL, and pass `tls` "
+            "with a `trusted_ca_file`"
+        )
     async with bound(network, listen) as places:
         client_urls = tuple(url for place in places for url in place.urls)
         settings = _with_defaults(settings, client_urls)
