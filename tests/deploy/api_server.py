@@ -23,6 +23,7 @@ from tests.prerequisites import require_program
 from tests.wire.ca_files import Authority
 
 CHART = ROOT / "deploy" / "helm" / "trioetcd"
+PLAIN = "tls.client.enabled=false"
 TOKEN = "test"
 GROUPS = {"statefulsets": "apis/apps/v1", "jobs": "apis/batch/v1"}
 
@@ -108,8 +109,12 @@ class Release:
         return run(require_program("helm"), "-n", self.namespace, *words, env=environment)
 
     def set(self, *values: str) -> str:
-        """Install the chart, or upgrade it with these values in addition to the earlier ones."""
-        flags = [f"--set={value}" for value in values]
+        """Install the chart, or upgrade it with these values in addition to the earlier ones.
+
+        Clients get no TLS unless the values ask for it.
+        """
+        is_new = "etcd" not in self.helm("list", "--short").split()
+        flags = [f"--set={value}" for value in ([PLAIN, *values] if is_new else values)]
         return self.helm("upgrade", "--install", "--reuse-values", "etcd", CHART, *flags)
 
     def api(self, path: str, method: str = "GET", body: dict | None = None) -> dict:

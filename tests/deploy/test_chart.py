@@ -3,22 +3,23 @@
 from __future__ import annotations
 
 import json
+import re
 import tomllib
 
 import pytest
 import yaml
 
 from tests.architecture.source import ROOT
-from tests.deploy.api_server import CHART
+from tests.deploy.api_server import CHART, PLAIN
 from tests.deploy.commands import Failed, run
 from tests.docs.machines import blocks
 from tests.prerequisites import require_program
 from trioetcd.server.config.server import load
 
 
-def render(*values: str, flag: str = "--set") -> dict[str, dict]:
-    """The resources, by kind and name."""
-    flags = [f"{flag}={value}" for value in values]
+def render(*values: str, flag: str = "--set", given: str = PLAIN) -> dict[str, dict]:
+    """The resources, by kind and name.  The values override those that are `given`."""
+    flags = [f"--set={given}", *(f"{flag}={value}" for value in values)]
     text = run(require_program("helm"), "template", "etcd", CHART, "--namespace=shop", *flags)
     return {f"{one['kind']}/{one['metadata']['name']}": one for one in yaml.safe_load_all(text)}
 
@@ -37,7 +38,7 @@ def test_the_chart_has_the_version_and_the_alert_rules_of_the_project():
 
 @pytest.mark.slow
 def test_the_defaults_limit_disruptions_and_reclaim_space():
-    run(require_program("helm"), "lint", "--strict", CHART)
+    run(require_program("helm"), "lint", "--strict", f"--set={PLAIN}", CHART)
     found = render()
     pod = found["StatefulSet/etcd"]["spec"]["template"]
     members = {"matchLabels": pod["metadata"]["labels"]}
@@ -46,6 +47,27 @@ def test_the_defaults_limit_disruptions_and_reclaim_space():
     assert spread["podAffinityTerm"]["labelSelector"] == members
     assert found["Service/etcd"]["spec"]["selector"] == pod["metadata"]["labels"]
     assert "--auto-reclaim" in container_of(found["StatefulSet/etcd"])["command"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "values",
+    [
+        "replicaCount=3",
+        "restore.enabled=true,restore.bucket=s3://a,auth.enabled=false",
+    ],
+)
+def test_nothing_is_rendered_until_tls_for_clients_is_chosen(values):
+    with pytest.raises(Failed, match=r"Set tls\.client\.enabled\."):
+        render(given=values)
+
+
+def test_each_installation_in_the_manual_has_tls_for_clients():
+    pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
+    text = "".join(page.read_text("utf-8") for page in pages).replace("\\\n", "")
+    commands = re.findall(r"^ *helm install .*", text, re.MULTILINE)
+    assert commands
+    assert [one for one in commands if "tls.client.enabled=true" not in one] == []
 
 
 @pytest.mark.slow

@@ -21,7 +21,7 @@ import yaml
 from cryptography import x509
 
 from tests.architecture.source import ROOT
-from tests.deploy.api_server import CHART, Release, api_server
+from tests.deploy.api_server import CHART, PLAIN, Release, api_server
 from tests.deploy.commands import Failed, background, run
 from tests.deploy.containers import Container, Runtime
 from tests.deploy.image import build_image
@@ -249,7 +249,8 @@ def test_generated_secrets_survive_upgrades_a_reinstallation_and_helm_template(r
     release.set("networkPolicy.enabled=true,spreadOverNodes=required,backup.bucket=s3://a/b")
     release.helm("uninstall", "etcd")
     release.set("tls.client.enabled=true")
-    rendered = release.helm("template", "etcd", CHART, "--show-only=templates/root-password.yaml")
+    only = "--show-only=templates/root-password.yaml"
+    rendered = release.helm("template", "etcd", CHART, f"--set={PLAIN}", only)
     with pytest.raises(Failed, match="immutable"):
         release.api("secrets/etcd-root", "PATCH", yaml.safe_load(rendered))
     assert list(map(release.secret, GENERATED)) == before

@@ -162,6 +162,8 @@ def parent_chart(folder, *aliases):
     uses = [{"name": "trioetcd", "version": "*", "alias": alias} for alias in aliases]
     parent = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": uses}
     (folder / "Chart.yaml").write_text(yaml.safe_dump(parent))
+    values = {alias: {"tls": {"client": {"enabled": False}}} for alias in aliases}
+    (folder / "values.yaml").write_text(yaml.safe_dump(values))
     return folder
 
 

@@ -31,8 +31,12 @@ class Release:
         return base64.b64decode(encoded).decode()
 
     def upgrade(self, *values: str, tree: str = "source") -> None:
-        """Install or upgrade the release with the chart and the image of /share/TREE, and wait."""
-        values += (f"image.repository={REPOSITORY}", f"image.tag={tree}")
+        """Install or upgrade the release with the chart and the image of /share/TREE, and wait.
+
+        Clients get no TLS unless these values ask for it, because `Writer` has no CA.
+        """
+        image = f"image.repository={REPOSITORY}", f"image.tag={tree}"
+        values = ("tls.client.enabled=false", *values, *image)
         flags = " ".join(f"--set={value}" for value in values)
         chart = f"/share/{tree}/{CHART}"
         self.machine.shell(f"helm upgrade --install --reuse-values {self.name} {chart} {flags}")

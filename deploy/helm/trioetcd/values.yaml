@@ -18,7 +18,7 @@ fullnameOverride: ""
 clusterDomain: cluster.local
 
 # A new cluster enables authentication before it serves clients.  These values never change the
-# users of an existing cluster.
+# users of an existing cluster.  If that has no user root, the members refuse clients.
 auth:
   enabled: true
   rootPassword: "" # By default, a password is generated.
@@ -34,7 +34,9 @@ tls:
     issuerRef: {}
     privateKey: {} # For cert-manager, such as {algorithm: RSA, size: 4096}.  By default, ECDSA P-256.
   client:
-    enabled: false
+    # You have to set this value.  With false, passwords and keys cross the network in plain text.
+    # Changing it in a running release cuts off the clients until they use the other scheme.
+    # enabled: true
     existingSecret: ""
     issuerRef: {}
     privateKey: {}

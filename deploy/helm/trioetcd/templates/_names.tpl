@@ -10,7 +10,7 @@
 {{- end }}
 
 {{- define "trioetcd.clientScheme" -}}
-{{ .Values.tls.client.enabled | ternary "https" "http" }}
+{{ if .Values.tls.client.enabled }}https{{ else }}http{{ end }}
 {{- end }}
 
 {{/* The first three pods bootstrap the cluster, so adding further members restarts no pod. */}}

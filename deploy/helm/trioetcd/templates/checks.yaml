@@ -4,6 +4,10 @@
 {{- $client := .Values.tls.client }}
 {{- $restore := .Values.restore }}
 
+{{- /* A default would cut off the clients of a release that is rendered without its earlier values. */}}
+{{- if not (kindIs "bool" $client.enabled) }}
+{{- fail "Set tls.client.enabled. With true, clients use https. With false, their passwords and keys are not encrypted. A running release that has never had this value uses http, so give it false to keep its clients connected." }}
+{{- end }}
 {{- range $names, $hasBoth := dict
   "auth.rootPassword or auth.existingSecret" (and .Values.auth.rootPassword .Values.auth.existingSecret)
   "tls.peer.existingSecret or tls.peer.issuerRef" (and .Values.tls.peer.existingSecret .Values.tls.peer.issuerRef)
