@@ -14,6 +14,7 @@ def run(lab: Lab) -> None:
 
 def _run_one_member(machine: Machine) -> None:
     build, start, put = manual.commands("install.md", "podman build")
+    machine.shell("export PASSWORD=s3cret")
     machine.shell(f"{build}\n{start}")
     machine.until("curl --fail http://127.0.0.1:2379/health")
     assert machine.shell(put) == "OK\n"
@@ -21,7 +22,8 @@ def _run_one_member(machine: Machine) -> None:
     machine.shell("podman stop --time=60 etcd")
     assert machine.shell("podman inspect --format '{{.State.ExitCode}}' etcd") == "0\n"
     machine.shell(f"podman rm etcd\n{start}")  # a new container finds the data in the volume
-    assert machine.until("podman exec etcd etcdctl get greeting") == "greeting\nhello\n"
+    get = "podman exec etcd etcdctl --user root:s3cret get greeting"
+    assert machine.until(get) == "greeting\nhello\n"
     machine.shell("podman rm --force --time=60 etcd")
 
 

@@ -123,7 +123,10 @@ def _restore(release: Release, keys: set[str]) -> None:
 def _apply_plain_manifest(machine: Machine) -> None:
     manifest = "deploy/kubernetes/statefulset.yaml"
     machine.shell(f"sed -i 's|image: .*|image: {REPOSITORY}:source|' {manifest}")
-    script = "\n".join(manual.commands(PAGE, f"kubectl apply -f {manifest}"))
-    assert machine.shell(script).endswith("OK\n")
-    read = "kubectl exec etcd-1 -- etcdctl --endpoints=http://etcd-client:2379 get greeting"
+    *steps, put = manual.commands(PAGE, f"kubectl apply -f {manifest}")
+    machine.shell("\n".join(steps))
+    password = Release(machine).password
+    assert "OK" in machine.shell(put, password)
+    flags = f"--endpoints=http://etcd-client:2379 --user=root:{password}"
+    read = f"kubectl exec etcd-1 -- etcdctl {flags} get greeting"
     assert machine.until(read) == "greeting\nhello\n"
