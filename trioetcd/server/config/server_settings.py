@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from ipaddress import ip_address
 
 from trioetcd.actors.cluster.urls import DEFAULT_PEER_URL
 from trioetcd.server.config import flag
 from trioetcd.server.config.flag import Flag, set_by
 from trioetcd.wire.http2.limits import KeepAlive, Limits
+from trioetcd.wire.net.network import Address, parse_url
 from trioetcd.wire.tls.settings import TLSSettings
 
 
@@ -40,6 +42,19 @@ class ListenSettings:
     )
     limits: Limits
     keep_alive: KeepAlive
+
+    @property
+    def is_open_to_network(self) -> bool:
+        """Whether a client on another machine can connect without a certificate."""
+        addresses = map(parse_url, (*self.client_urls, *self.client_http_urls))
+        is_guarded = self.client_tls.requires_client_certificate
+        return not all(_is_local(one) or (one.secure and is_guarded) for one in addresses)
+
+
+def _is_local(address: Address) -> bool:
+    """A listener has a path, an IP address or the name localhost."""
+    host = address.host.partition("%")[0]
+    return bool(address.path) or host == "localhost" or ip_address(host).is_loopback
 
 
 @dataclass(frozen=True, kw_only=True)
