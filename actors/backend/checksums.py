@@ -18,7 +18,7 @@ import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, META
+from trioetcd.actors.backend.buckets import ALL
 from trioetcd.actors.backend.errors import DatabaseDamaged, damaged
 from trioetcd.wire.support.crc import crc32c
 
@@ -150,7 +150,10 @@ _ROW = struct.Struct(f">QQ{len(ALL)}Q")
 
 
 class StoredSums(NamedTuple):
-    """The sums, stamped with the commit that they belong to."""
+    """The sums, stamped with the commit that they belong to.
+
+    A startup compares the sums whatever their stamp: another commit's stamp means a lost page.
+    """
 
     transaction: int  # LMDB's number of the commit
     consistent_index: int
@@ -168,22 +171,3 @@ class StoredSums(NamedTuple):
             raise damaged("its stored checksums are unreadable")
         transaction, index, *sums = _ROW.unpack(row)
         return StoredSums(transaction, index, dict(zip(ALL, sums, strict=True)))
-
-    def is_outdated(self, transaction: int, consistent_index: int, found: Sums) -> bool:
-        """Return whether a release without checksums has written to the database since.
-
-        Its commits change the transaction number.  Its defragmentation restarts the numbering, so
-        the same number may come again, but then with a later index.  A later index is damage only
-        if it differs in a single bit, and nothing else has changed.
-        """
-        if transaction != self.transaction:
-            return True
-        if consistent_index <= self.consistent_index:
-            return False
-        change = _index_checksum(consistent_index) - _index_checksum(self.consistent_index)
-        is_only_change = found == {**self.sums, META: self.sums[META] + change}
-        return not is_only_change or (consistent_index ^ self.consistent_index).bit_count() > 1
-
-
-def _index_checksum(index: int) -> int:
-    return checksum_of([(CONSISTENT_INDEX, index.to_bytes(8, "big"))])

@@ -24,7 +24,7 @@ from mmap import mmap
 from typing import NamedTuple
 
 from trioetcd.actors.backend import checksums
-from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, META
+from trioetcd.actors.backend.buckets import ALL
 from trioetcd.actors.backend.checksums import Part, StoredSums, Sums
 from trioetcd.actors.backend.errors import DatabaseDamaged, UnusableDatabase, damaged
 from trioetcd.wire.support.crc import crc32c
@@ -75,21 +75,16 @@ _EMPTY = Tree(0, 0, 0, 0, 0, 0, 0, NO_PAGE)
 def check_database(data: bytes | mmap) -> Sums:
     """Check every page of a file, and return the checksums of its rows.
 
-    They are compared with the stored ones, unless an earlier release has written the file last.
+    They are compared with the stored ones, unless the file has none yet.
 
     Raises:
         DatabaseDamaged: the file is damaged.
         UnusableDatabase: the file has another format version.
     """
     file = DatabaseFile(data)
-    meta = list(file.rows(META))
-    sums = {name: file.checksum(name) for name in ALL if name != META}
-    sums[META] = checksums.checksum_of(meta)
-    row = dict(meta).get(CONSISTENT_INDEX, b"")
-    index = int.from_bytes(row, "big") if len(row) == 8 else 0
-    for stored in [StoredSums.decode(*row) for row in file.rows(checksums.TREE)]:
-        if not stored.is_outdated(file.transaction, index, sums):
-            checksums.compare(sums, stored.sums)
+    sums = {name: file.checksum(name) for name in ALL}
+    for row in file.rows(checksums.TREE):
+        checksums.compare(sums, StoredSums.decode(*row).sums)
     file.check_free_list()
     return sums
 

@@ -43,7 +43,7 @@ class Commit(NamedTuple):
     """The trees that one transaction has left."""
 
     trees: dict[str, Tree]
-    sums: Sums | None  # None: lost, or outdated by a release without checksums
+    sums: Sums | None  # None: the file has none, or none of this commit
     free_list: int = NO_PAGE  # its root
 
 

@@ -6,7 +6,7 @@ import os
 import random
 import struct
 from contextlib import closing
-from itertools import islice
+from itertools import combinations, islice
 from pathlib import Path
 
 import lmdb
@@ -19,7 +19,7 @@ from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine
 from trioetcd.actors.backend.lmdb_environment import LIB_VERSION
 from trioetcd.actors.backend.lmdb_files import check_file
-from trioetcd.actors.backend.lmdb_format import check_database
+from trioetcd.actors.backend.lmdb_format import META_PAGES, TREES, check_database
 
 PAGE = 4096
 
@@ -199,42 +199,20 @@ def test_any_flipped_bit_is_either_reported_or_without_effect(tmp_path):
     assert reported > 500
 
 
-# -- Releases without checksums
+# -- The stored sums
 
 
-def earlier_release(directory: Path, *, commits: int, index: int, defragments=False) -> None:
-    """Open the buckets alone, and commit as those releases do."""
+def opened_without_engine(directory: Path) -> lmdb.Environment:
+    path = str(directory / FILE_NAME)
+    return lmdb.open(path, subdir=False, max_dbs=len(TREES), sync=False, lib_version=LIB_VERSION)
 
-    def opened():
-        path = str(directory / FILE_NAME)
-        return lmdb.open(path, subdir=False, max_dbs=len(ALL), sync=False, lib_version=LIB_VERSION)
 
-    if defragments:
-        with opened() as environment:
-            environment.copy(str(directory / "copy"), compact=True)
-        (directory / "copy").replace(directory / FILE_NAME)
-    with opened() as environment:
+def test_a_database_without_checksums_opens_and_gains_them(tmp_path):
+    with opened_without_engine(tmp_path) as environment:  # as 0.2 has written it
         buckets = {name: environment.open_db(name.encode()) for name in ALL}
-        for number in range(commits):
-            with environment.begin(write=True) as transaction:
-                transaction.delete(row(250 + number), db=buckets[KEY])
-                transaction.put(CONSISTENT_INDEX, index.to_bytes(8, "big"), db=buckets[META])
-
-
-@pytest.mark.parametrize(
-    "use",
-    [
-        {"commits": 3, "index": 65},
-        {"commits": 1, "index": 64},  # a compaction that continues without a leader
-        {"commits": 0, "index": 64, "defragments": True},
-        {"commits": 1, "index": 70, "defragments": True},  # the same transaction number again
-        {"commits": 1, "index": 68, "defragments": True},  # and an index that differs in one bit
-    ],
-)
-def test_a_database_gains_checksums_again_after_an_earlier_release(tmp_path, use):
-    with closing(filled(tmp_path)) as engine:
-        defragment(engine)
-    earlier_release(tmp_path, **use)
+        with environment.begin(write=True) as transaction:
+            transaction.put(b"alice", PLACES["user"], db=buckets[AUTH_USERS])
+    LMDBEngine(tmp_path).close()  # adds the tree of the sums, still without its row
     with closing(LMDBEngine(tmp_path, fsync=False)) as engine:
         for detect in DETECTORS.values():
             detect(engine)
@@ -242,6 +220,43 @@ def test_a_database_gains_checksums_again_after_an_earlier_release(tmp_path, use
     flip(tmp_path, PLACES["user"])
     with pytest.raises(DatabaseDamaged, match="checksum mismatch in bucket authUsers"):
         LMDBEngine(tmp_path)
+
+
+def test_a_compact_copy_opens_although_its_transactions_are_numbered_anew(tmp_path):
+    filled(tmp_path).close()
+    with opened_without_engine(tmp_path) as environment:
+        environment.copy(str(tmp_path / "copy"), compact=True)
+    assert check_file(tmp_path / "copy") == check_file(tmp_path / FILE_NAME)
+
+
+def test_pages_that_a_commit_has_lost_are_reported_also_if_the_sums_are_among_them(tmp_path):
+    """A lost page keeps its earlier contents.  These are often valid, since LMDB reuses pages."""
+
+    def pages() -> list[bytes]:
+        data = (tmp_path / FILE_NAME).read_bytes()
+        return [data[at : at + PAGE] for at in range(0, len(data), PAGE)]
+
+    def store(engine: Engine, number: int) -> None:
+        engine.begin()
+        engine.write(KEY, [(row(1), b"%04d" % number * 2500)])
+        engine.write(META, [(CONSISTENT_INDEX, number.to_bytes(8, "big"))])
+        engine.commit()
+        engine.renew()
+
+    reported = 0
+    with closing(LMDBEngine(tmp_path, fsync=False)) as engine:
+        for number in range(20):
+            old = pages()
+            store(engine, number)
+            new = pages()
+            written = [at for at in range(META_PAGES, len(old)) if old[at] != new[at]]
+            for lost in combinations(written, 2):
+                data = b"".join(old[at] if at in lost else new[at] for at in range(len(new)))
+                try:
+                    assert check_database(data) == engine.checksums()
+                except DatabaseDamaged:
+                    reported += 1
+    assert reported > 100
 
 
 # -- Setting aside
