@@ -17,13 +17,14 @@ from trioetcd.actors.backend.buckets import ALARM, QUOTA_ROW
 from trioetcd.actors.mvcc.checks import RangeSet
 from trioetcd.actors.mvcc.index import KeyIndex
 from trioetcd.actors.mvcc.ranges import bounds
-from trioetcd.actors.mvcc.rows import row_key
+from trioetcd.actors.mvcc.row_reads import read_row
+from trioetcd.actors.mvcc.rows import parse_row
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, NeedsIncrementalRun, Slices, run_to_end
 from trioetcd.actors.mvcc.store import Answer, Store
 from trioetcd.actors.mvcc.txn import TxnRun
 from trioetcd.actors.mvcc.txn_request import Operation, Txn
 from trioetcd.wire.errors import EtcdError, QuotaExceeded, Refused, Status
-from trioetcd.wire.pb import etcdserverpb, mvccpb, quotapb
+from trioetcd.wire.pb import etcdserverpb, quotapb
 
 MAX_QUOTAS = 10_000
 MAX_PREFIX_BYTES = 480  # with the name of its row it must fit into a key of the database
@@ -298,9 +299,7 @@ def _stored_size(rows: Backend, index: KeyIndex, key: bytes) -> int:
     record = index.get(key)
     if record is None or not record[3]:
         return 0
-    row = rows.row(row_key(record[0], record[1]))
-    assert row is not None
-    return len(key) + len(mvccpb.KeyValue.FromString(row).value)
+    return len(key) + len(parse_row(read_row(rows, record)).value)
 
 
 class _Tally:

@@ -291,7 +291,7 @@ async def run_backend(
     backend, engine, state = handle.backend, handle.backend.engine, handle.state
     writes, durations = handle.large_writes, handle.defragmentations
     scrub = Scrub(engine, scrub_interval, trio.current_time, cpu_seconds)
-    verifier = Verifier(engine, state, executor, scrub)
+    verifier = Verifier(backend, state, executor, scrub)
     committer = Committer(backend, state, executor, verifier, room, writes, times, log)
     defragmenter = Defragmenter(
         engine, state, executor, verifier, committer, room, writes, durations, directory, log

@@ -18,6 +18,7 @@ from typing import TypeVar
 
 from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, KEY, META, TERM
 from trioetcd.actors.backend.engine import Engine, Row
+from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.backend.row_cache import RowCache
 from trioetcd.wire.support.invariant import invariant
 
@@ -96,6 +97,7 @@ class Backend:
         self.generation += 1
         self.reloads += 1
         self.is_whole = True
+        self.has_wrong_row = False  # see `wrong_row`
         self.listed = RowCache()  # for ranges that `RangeCursor` reads in one step
         self._pending = Layer()
         self._committing: Layer | None = None
@@ -181,10 +183,6 @@ class Backend:
             return self.engine.get(KEY, revision)
         return value  # type: ignore[return-value]  # MISSING is gone
 
-    def rows(self, revisions: list[bytes]) -> list[bytes | None]:
-        """Return rows of bucket KEY, for a third of what single calls of `row` cost."""
-        return list(self._each_row(revisions))
-
     def rows_up_to(self, revisions: list[bytes], max_bytes: int) -> list[bytes | None]:
         """Return the first of these rows, up to the one that brings them to `max_bytes`.
 
@@ -208,6 +206,11 @@ class Backend:
             if layer is not None and layer.rows:
                 found = map(layer.rows.get, revisions, found)  # else the value below
         return found
+
+    def wrong_row(self) -> DatabaseDamaged:
+        """Record that a row is missing or differs from the key index, and return the error."""
+        self.has_wrong_row = True
+        return DatabaseDamaged("a row does not match the key index")
 
     def scan(
         self,

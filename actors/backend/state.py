@@ -5,6 +5,7 @@ bug that all members share, so it is a suspicion, upon which the whole database 
 
     INTACT  → SUSPECT   any task has read something that makes no sense
     SUSPECT → INTACT    the check has found nothing, or another database is installed
+    SUSPECT → exit      the check has found nothing, but a row does not match the key index
     either  → DAMAGED   a check or the scrub has found damage
     DAMAGED → INTACT    another database is installed; a quarantine alone does not end the damage
 """

@@ -11,7 +11,7 @@ from itertools import accumulate
 
 import trio
 
-from trioetcd.actors.backend.engine import Engine
+from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.backend.scrub import Scrub
 from trioetcd.actors.backend.state import BackendState
@@ -27,10 +27,11 @@ class Verifier:
     """Verifies the database, and the copies that defragmentations make of it."""
 
     def __init__(
-        self, engine: Engine, state: BackendState, executor: Executor, scrub: Scrub
+        self, backend: Backend, state: BackendState, executor: Executor, scrub: Scrub
     ) -> None:
         self.scrub = scrub
-        self._engine = engine
+        self._backend = backend
+        self._engine = backend.engine
         self._state = state
         self._executor = executor
 
@@ -47,11 +48,26 @@ class Verifier:
         steps.ended("scrub", began)
 
     async def check(self) -> None:
-        """Verify the whole database on the executor."""
+        """Verify the whole database on the executor.
+
+        Raises:
+            DatabaseDamaged: the file is intact, although a row did not match the key index.  The
+                member must exit, or each read of that row would start another check.
+        """
+        had_wrong_row = self._backend.has_wrong_row
         try:
             await self._executor.run(self._engine.check)
         except DatabaseDamaged as error:
             self._state.set_damaged(str(error))
+            return
+        if had_wrong_row:
+            raise DatabaseDamaged(
+                f"a row of {self._engine.name} did not match the key index, although the file is "
+                "intact; start the member again, which rebuilds the index, and test this "
+                "machine's memory"
+            )
+        if self._backend.has_wrong_row:  # it may have been damaged after the check had passed it
+            await self.check()
         else:
             self._state.set_intact()
 

@@ -18,6 +18,7 @@ from enum import Enum, auto
 import trio
 
 from trioetcd.actors.backend.engine import Snapshot
+from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.backup.access import ATTACH_GRACE, CHECK_INTERVAL, POLL_INTERVAL, ArchiveAccess
 from trioetcd.actors.backup.chain import MAX_COVERAGE_INTERVAL, MIN_COVERAGE_INTERVAL, Chain
 from trioetcd.actors.backup.destination import BackupError, DestinationError
@@ -309,7 +310,11 @@ class ArchiveWriter:
         is_latest = end.index == self._unshipped.latest.index and not source.backend.damage
         times = source.times.excerpt(end.index if is_gap else start.index, end.index)
         self._clock_changes = source.times.clock_changes
-        hashed = state_hash(applier) if is_latest else None
+        try:
+            hashed = state_hash(applier) if is_latest else None
+        except DatabaseDamaged:  # the entries are intact, but a wrong hash would fail their restore
+            source.backend.suspect()
+            hashed = None
         return Header(start, position, hashed, applier.leases.min_ttl, times)
 
     async def _extend_chain(

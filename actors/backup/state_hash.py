@@ -10,9 +10,8 @@ from __future__ import annotations
 from itertools import chain
 
 from trioetcd.actors.apply.applier import Applier
-from trioetcd.actors.backend.backend import limit_bytes
-from trioetcd.actors.backend.buckets import KEY
-from trioetcd.actors.mvcc.rows import row_key
+from trioetcd.actors.mvcc.row_reads import scan_events
+from trioetcd.actors.mvcc.rows import row_key, tombstone_key
 from trioetcd.wire.support.crc import crc32c
 
 HASHED_ROWS = 256
@@ -20,13 +19,18 @@ HASHED_BYTES = 256 << 10
 
 
 def state_hash(applier: Applier) -> int | None:
-    """Return None while a long entry is half applied."""
+    """Return None while a long entry is half applied.  Raises DatabaseDamaged."""
     store = applier.store
     if not store.backend.is_whole:
         return None
     # Compaction removes earlier rows at its own pace.
-    start = row_key(max(store.revision - HASHED_ROWS, store.compact_revision, 0) + 1, 0)
-    rows = store.backend.scan(KEY, start, None, HASHED_ROWS, 2 * HASHED_BYTES)
+    start = max(store.revision - HASHED_ROWS, store.compact_revision, 0) + 1, 0
+    stop = store.revision + 1, 0
+    events, _ = scan_events(store.index, store.backend, start, stop, HASHED_ROWS, HASHED_BYTES)
+    rows = [
+        (tombstone_key(main, sub) if is_deletion else row_key(main, sub), keyvalue)
+        for main, sub, _, keyvalue, is_deletion in events
+    ]
     counters = b"%d %d %d %d %d" % (
         store.revision,
         store.compact_revision,
@@ -34,5 +38,5 @@ def state_hash(applier: Applier) -> int | None:
         len(applier.leases),
         applier.auth.revision,
     )
-    parts = (counters, *applier.alarms.get(), *chain(*limit_bytes(rows, HASHED_BYTES)))
+    parts = (counters, *applier.alarms.get(), *chain(*rows))
     return crc32c(b"".join(parts))

@@ -51,7 +51,8 @@ from trioetcd.wire.pb.lenient_parser import parse, text_of
 from trioetcd.wire.pb.varint import encode
 
 _REPLACED = (CONSISTENT_INDEX, TERM, CONF_STATE, STORAGE_VERSION)  # the old cluster's
-_is_revision = re.compile(b"[\\x00-\\x7f].{7}_[\\x00-\\x7f].{7}t?", re.DOTALL).fullmatch
+# The key index has room for sub-revisions below 2 ** 30, which no transaction can reach.
+_is_revision = re.compile(b"[\\x00-\\x7f].{7}_\\x00{4}[\\x00-\\x3f].{3}t?", re.DOTALL).fullmatch
 _KVS = b"\x12"  # the tag of RangeResponse.kvs
 _MEMBERSHIP = (MEMBERS, MEMBERS_REMOVED, CLUSTER)
 

@@ -9,33 +9,14 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from operator import attrgetter
-from typing import NamedTuple
 
-from trioetcd.actors.backend.backend import Backend, may_be_cut
-from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.mvcc.index import KeyIndex, KeyRevision
-from trioetcd.actors.mvcc.rows import (
-    checked_rows,
-    is_tombstone,
-    key_of,
-    missing_row,
-    parse_row_key,
-    row_key,
-    tombstone_key,
-)
+from trioetcd.actors.mvcc.row_reads import Event as Event
+from trioetcd.actors.mvcc.row_reads import read_event, scan_events
 
 LIMIT_BYTES = 32 << 20
 EVENT_BYTES = 200  # memory of one event, in addition to its key and value
-
-
-class Event(NamedTuple):
-    """A change of a key: revision (main and sub), key, stored KeyValue, and whether it deletes."""
-
-    main: int
-    sub: int
-    key: bytes
-    keyvalue: bytes
-    dead: bool
 
 
 class ChangeFeed:
@@ -84,7 +65,8 @@ class ChangeFeed:
         `revision` is the store's current one.  The feed continues after it.
         """
         start, events = self.start, self.events
-        if self.unpublished:
+        # A transaction that has met a damaged row leaves a part of its revision, too.
+        if self.unpublished or (events and events[-1].main > revision):
             shown = bisect_right(events, revision, key=_main)
             self.start, self.events = max(start, revision + 1), events[shown:]
             return start, events[:shown]
@@ -111,19 +93,12 @@ FEW_BYTES = 1 << 20  # of those changes, read in one step; their previous values
 
 
 def changes_between(
-    rows: Backend, first: int, last: int, limit: int, sub: int, max_bytes: int
+    index: KeyIndex, rows: Backend, first: int, last: int, limit: int, sub: int, max_bytes: int
 ) -> list[Event]:
     """Return the earliest changes with first <= main <= last; see `Store.events`."""
-    found = checked_rows(
-        rows.scan(KEY, row_key(first, sub), row_key(last + 1, 0), limit, max_bytes)
-    )
-    if may_be_cut(found, limit, max_bytes):
-        main = parse_row_key(found[-1][0])[0]
-        found = [row for row in found if parse_row_key(row[0])[0] != main] or found
-    events = []
-    for row, keyvalue in found:
-        main, _, sub = parse_row_key(row)
-        events.append(Event(main, sub, key_of(keyvalue), keyvalue, is_tombstone(row)))
+    events, is_cut = scan_events(index, rows, (first, sub), (last + 1, 0), limit, max_bytes)
+    if is_cut:
+        return [event for event in events if event.main != events[-1].main] or events
     return events
 
 
@@ -148,12 +123,9 @@ def changes_of(
     found.sort()
     events: list[Event] = []
     size = 0
-    for (main, sub, is_deletion), changed in found:
-        if size >= FEW_BYTES and main != events[-1].main:
+    for change, key in found:
+        if size >= FEW_BYTES and change[0] != events[-1].main:
             break
-        keyvalue = rows.row(tombstone_key(main, sub) if is_deletion else row_key(main, sub))
-        if keyvalue is None:
-            raise missing_row()
-        events.append(Event(main, sub, changed, keyvalue, is_deletion))
-        size += len(keyvalue)
+        events.append(read_event(rows, key, change))
+        size += len(events[-1].keyvalue)
     return events

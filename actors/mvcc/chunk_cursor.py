@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator, Sequence
-from typing import cast
 
 from trioetcd.actors.backend.row_cache import frame_rows
 from trioetcd.actors.mvcc.ranges import (
@@ -22,7 +21,7 @@ from trioetcd.actors.mvcc.ranges import (
     revisions_at,
     stripper,
 )
-from trioetcd.actors.mvcc.rows import missing_row, row_keys
+from trioetcd.actors.mvcc.row_reads import Entry, read_rows
 from trioetcd.wire.errors import Compacted
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import decode, encode
@@ -60,12 +59,11 @@ class ChunkCursor:
         self.is_last = False
         self._store = store
         self._index = store.index
-        self._rows = store.backend.rows
         self._start, self._stop = bounds(request.key, request.range_end)
         self._count_only = self._is_searched = request.count_only
         self._strip = stripper(request, store) if request.keys_only else None
         self._remaining = request.limit if request.limit > 0 else NO_LIMIT  # rows until the limit
-        self._found: list[bytes] = []  # row keys that have not been read, the next one last
+        self._found: list[Entry] = []  # puts that have not been read, the next one last
         self._ahead: deque[bytes] = deque()  # rows that have been read and belong to a later chunk
         self._chunk: list[bytes] = []  # rows of the current chunk
         self._size = 0  # bytes of `_chunk`
@@ -124,25 +122,22 @@ class ChunkCursor:
 
     def _read(self) -> None:
         found = self._found
-        rows = self._rows(found[-BATCH_ROWS:][::-1])
+        kvs = read_rows(self._store.backend, found[-BATCH_ROWS:][::-1], NO_LIMIT)
         del found[-BATCH_ROWS:]
-        if None in rows:
-            raise missing_row()
-        kvs = cast("list[bytes]", rows)
         if self._strip is not None:
             kvs = list(map(self._strip, kvs))
         self._ahead.extend(frame_rows(kvs))
 
     def _search(self, revision: int) -> None:
-        """Find the row keys of the next keys."""
+        """Find the revisions of the next keys."""
         index, start, stop = self._index, self._start, self._stop
         if index.last <= revision:
             keys = index.keys(start, stop, SLICE_KEYS)
-            entries: Sequence[tuple[int, ...]] = index.records(keys)
+            entries: Sequence[Entry] = index.records(keys)
         else:
             keys = index.all_keys(start, stop, SLICE_KEYS, revision)
             entries = revisions_at(index, revision, keys)
-        self._found = row_keys(entries[: self._remaining])[::-1]
+        self._found = list(entries[: self._remaining])[::-1]
         self._remaining -= len(self._found)
         if len(keys) < SLICE_KEYS or not self._remaining:
             self._is_searched = True

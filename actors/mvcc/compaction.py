@@ -18,7 +18,7 @@ from collections.abc import Callable
 from trioetcd.actors.backend.buckets import FINISHED_COMPACTION, KEY, META
 from trioetcd.actors.backend.engine import size_fields
 from trioetcd.actors.mvcc.hash import KVHash
-from trioetcd.actors.mvcc.rows import row_key, tombstone_key
+from trioetcd.actors.mvcc.rows import row_key, sub_of, tombstone_key
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.wire.go import show_duration
 from trioetcd.wire.support.log import Log
@@ -43,7 +43,8 @@ class Compaction:
         store, keys = self._store, self._keys
         while work > 0 and keys:
             gone = store.index.compact(keys[-1], self.revision, work)
-            for main, sub, dead in gone:
+            for main, seal, dead in gone:
+                sub = sub_of(seal)
                 row = tombstone_key(main, sub) if dead else row_key(main, sub)
                 store.backend.delete(KEY, row)
             if len(gone) < work:

@@ -16,7 +16,7 @@ from itertools import chain
 
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import Row
-from trioetcd.actors.mvcc.rows import is_tombstone, key_of, parse_row_key
+from trioetcd.actors.mvcc.rows import is_tombstone, key_of, parse_row_key, sub_of
 from trioetcd.actors.mvcc.store import Hash, Store
 from trioetcd.actors.mvcc.verified_scan import VerifiedScan
 from trioetcd.wire.errors import Compacted, FutureRevision, MemberDamaged
@@ -79,7 +79,7 @@ class KVHash:
         self.compact_revision = store.compact_revision
         self.value = crc32c(KEY.encode())
         self._index = store.index
-        self._scan = VerifiedScan(store)
+        self._scan = VerifiedScan(store.backend, store.revision)
         self._anything_alive: bool | None = None
 
     def step(self, rows: int = SLICE_ROWS) -> bool:
@@ -118,7 +118,8 @@ class KVHash:
         at, revision, survivors = self._store.index.at, self.revision, []
         for row in rows:
             main, _, sub = parse_row_key(row[0])
-            if at(key_of(row[1]), revision) == (main, sub, False):
+            entry = at(key_of(row[1]), revision)
+            if entry is not None and (entry[0], sub_of(entry[1])) == (main, sub):
                 survivors.append(row)
         return survivors
 

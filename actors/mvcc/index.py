@@ -9,6 +9,9 @@ Live keys are in one ordered list.  Deleted keys that have not been compacted ar
 size of a range thus takes two searches, and reads of the current revision never see a deleted key.
 Its size at an older revision follows from that, and from the keys created and deleted since.
 
+Each revision also has the CRC of its row, with which `row_reads.py` checks what it reads.  The CRC
+and the sub-revision form one number, the *seal*, so that older revisions need no memory for it.
+
 Pure.  Rebuilt at startup by one scan of the rows.
 Source: etcd server/storage/mvcc/index.go, key_index.go.
 """
@@ -22,15 +25,17 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 
 from trioetcd.actors.mvcc.key_set import KeySet
+from trioetcd.actors.mvcc.revision_sizes import RevisionSizes
+from trioetcd.actors.mvcc.rows import sub_of
 from trioetcd.actors.mvcc.step_limits import DISTRIBUTED_ITEMS, Slices, merge_in_slices
 
 Record = tuple[int, int, int, int]
-"""The newest revision of a key: main, sub, create revision, version.  Version 0 means deleted."""
+"""The newest revision of a key: main, seal, create revision, version.  Version 0 is a deletion."""
 
 KeyRevision = tuple[int, int, bool]
-"""One revision of a key: main, sub, and whether it is a deletion."""
+"""One revision of a key: main, seal, and whether it is a deletion."""
 
-_PAST = struct.Struct("=qq")  # an older revision: main, and sub * 2, plus 1 for a deletion
+_PAST = struct.Struct("=qq")  # an older revision: main, and seal * 2, plus 1 for a deletion
 _pack, _unpack_from, _PAST_BYTES = _PAST.pack, _PAST.unpack_from, _PAST.size
 
 
@@ -78,6 +83,7 @@ class KeyIndex:
         self._dead = KeySet()
         self._created = _Journal()
         self._deleted = _Journal()
+        self.sizes = RevisionSizes()  # the store reports each revision's at its end
         self.last = 0  # main revision of the last change
         # The newest record of a key, or None; bound, because every request calls it.
         self.get = self._newest.get
@@ -89,60 +95,55 @@ class KeyIndex:
 
     # -- Changes
 
-    def put(self, key: bytes, main: int, sub: int) -> tuple[int, int]:
-        """Add a put.  Returns the key's create revision and version."""
-        self.last = main
-        newest = self._newest.get(key)
-        if newest is None:
-            self._newest[key] = (main, sub, main, 1)
+    def put(self, key: bytes, record: Record, previous: Record | None) -> None:
+        """Add a put.  `previous` is the result of `get`."""
+        self.last = main = record[0]
+        self._newest[key] = record
+        if previous is None:
             self._live.add(key)
             self._created.add(key, main)
-            return main, 1
-        old_main, old_sub, create, version = newest
+            return
+        old_main, old_seal, _, version = previous
         if version == 0:  # the key was deleted, and is created anew
             self._dead.remove([key])
             self._live.add(key)
             self._created.add(key, main)
-            create = main
         past = self._past.get(key)
         if past is None:
-            self._past[key] = bytearray(_pack(old_main, old_sub * 2 + (version == 0)))
+            self._past[key] = bytearray(_pack(old_main, old_seal * 2 + (version == 0)))
         else:
-            past += _pack(old_main, old_sub * 2 + (version == 0))
-        version += 1
-        self._newest[key] = (main, sub, create, version)
-        return create, version
+            past += _pack(old_main, old_seal * 2 + (version == 0))
 
-    def delete(self, key: bytes, main: int, sub: int) -> None:
+    def delete(self, key: bytes, main: int, seal: int) -> None:
         """Add the deletion of a live key."""
         self._live.remove([key])
         self._dead.add(key)
-        self._add_deletion(key, main, sub)
+        self._add_deletion(key, main, seal)
 
-    def delete_run(self, keys: list[bytes], main: int, sub: int) -> None:
-        """Add deletions of live keys that follow each other.  Their subs count from `sub`."""
+    def delete_run(self, keys: list[bytes], main: int, seals: list[int]) -> None:
+        """Add deletions of live keys that follow each other."""
         if not keys:
             return
         self._live.remove(keys)
         self._dead.update(keys)
-        for at, key in enumerate(keys, sub):
-            self._add_deletion(key, main, at)
+        for key, seal in zip(keys, seals, strict=True):
+            self._add_deletion(key, main, seal)
 
-    def _add_deletion(self, key: bytes, main: int, sub: int) -> None:
+    def _add_deletion(self, key: bytes, main: int, seal: int) -> None:
         """Make a deletion the newest revision of a key."""
         self.last = main
         self._deleted.add(key, main)
-        old_main, old_sub, _, _ = self._newest[key]
+        old_main, old_seal, _, _ = self._newest[key]
         past = self._past.get(key)
         if past is None:
-            self._past[key] = bytearray(_pack(old_main, old_sub * 2))
+            self._past[key] = bytearray(_pack(old_main, old_seal * 2))
         else:
-            past += _pack(old_main, old_sub * 2)
-        self._newest[key] = (main, sub, 0, 0)
+            past += _pack(old_main, old_seal * 2)
+        self._newest[key] = (main, seal, 0, 0)
 
     def restore(self, rows: Iterable[tuple[bytes, Record]], compacted: int) -> None:
         """Add rows in the order of their revisions, to a store with this compact revision."""
-        newest, past = self._newest, self._past
+        newest, past, sizes = self._newest, self._past, self.sizes
         main = self.last
         for key, record in rows:
             main = record[0]
@@ -159,6 +160,8 @@ class KeyIndex:
                     older += entry
             if main > compacted and was_alive != (record[3] != 0):
                 (self._deleted if was_alive else self._created).add(key, main)
+            if main >= compacted and sub_of(record[1]) == sizes.get(main):
+                sizes.set(main, sub_of(record[1]) + 1)
         self.last = main
 
     def sort_keys(self, *, ends_at_once: bool) -> Slices[None]:
@@ -214,6 +217,20 @@ class KeyIndex:
             return None
         entry = _unpack(past, found - 1)
         return None if entry[2] else entry
+
+    def has(self, key: bytes, change: KeyRevision) -> bool:
+        """Return whether this is one of the key's revisions."""
+        newest = self._newest.get(key)
+        if newest is not None and (newest[0], newest[1], not newest[3]) == change:
+            return True
+        past = self._past.get(key)
+        if past is None:
+            return False
+        end = _until(past, change[0])
+        for at in range(end - 1, -1, -1):  # one pass, unless a revision has changed the key twice
+            if (older := _unpack(past, at)) == change or older[0] < change[0]:
+                return older == change
+        return False
 
     def turnover(self, revision: int) -> int:
         """Return how often keys were created or deleted after `revision`."""
@@ -289,6 +306,7 @@ class KeyIndex:
         """
         self._created.drop_through(revision)
         self._deleted.drop_through(revision)
+        self.sizes.drop_before(revision)
         return [*self._past, *self._dead]
 
     def compact(self, key: bytes, revision: int, limit: int) -> list[KeyRevision]:
@@ -313,6 +331,9 @@ class KeyIndex:
             del past[: cut * _PAST_BYTES]  # a bytearray is cut in front without copying the rest
             if not past:
                 del self._past[key]
+            for main, seal, _ in gone:
+                if main == revision and sub_of(seal) < self.sizes.get(main):
+                    self.sizes.set(main, sub_of(seal))  # that revision has changed the key twice
         if newest[3] == 0 and newest[0] < revision and len(gone) < limit:
             gone.append((newest[0], newest[1], True))
             del self._newest[key]
@@ -327,8 +348,8 @@ def _until(past: bytearray, revision: int) -> int:
 
 def _unpack(past: bytearray, at: int) -> KeyRevision:
     """Unpack the older revision number `at`."""
-    main, sub = _unpack_from(past, at * _PAST_BYTES)
-    return main, sub >> 1, bool(sub & 1)
+    main, seal = _unpack_from(past, at * _PAST_BYTES)
+    return main, seal >> 1, bool(seal & 1)
 
 
 def _survives(entry: KeyRevision, revision: int) -> bool:

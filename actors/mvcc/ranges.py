@@ -13,13 +13,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from enum import Enum, auto
 from operator import attrgetter, itemgetter
-from typing import Any, Protocol, cast
+from typing import Any, Protocol
 
-from trioetcd.actors.backend.row_cache import RowCache, frame_rows, row_prefix, unframe_rows
+from trioetcd.actors.backend.row_cache import frame_rows, row_prefix, unframe_rows
 from trioetcd.actors.mvcc.checks import has_filters, is_key_order
 from trioetcd.actors.mvcc.index import KeyIndex, KeyRevision, Record
 from trioetcd.actors.mvcc.pins import Pin, Pins
-from trioetcd.actors.mvcc.rows import encode_put, missing_row, parse_row, row_keys
+from trioetcd.actors.mvcc.row_reads import RowReader, read_rows
+from trioetcd.actors.mvcc.rows import encode_put, parse_row
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, SORTED_ITEMS, sort_in_slices
 from trioetcd.wire.errors import Compacted, FutureRevision
 from trioetcd.wire.pb import etcdserverpb, mvccpb
@@ -40,19 +41,6 @@ class Reading(Enum):
     IN_STEPS = auto()  # only in later steps
     AT_ONCE_IF_SHORT = auto()  # as it is created, unless its keys or values are too much for a step
     AT_ONCE = auto()  # as it is created, however long that takes
-
-
-class RowReader(Protocol):
-    """The part of the backend that reads use."""
-
-    def row(self, revision: bytes) -> bytes | None: ...
-
-    def rows(self, revisions: list[bytes]) -> list[bytes | None]: ...
-
-    def rows_up_to(self, revisions: list[bytes], max_bytes: int) -> list[bytes | None]: ...
-
-    @property
-    def listed(self) -> RowCache: ...
 
 
 class ReadableStore(Protocol):
@@ -349,11 +337,7 @@ class RangeCursor:
         return len(kvs)
 
     def _read(self, entries: Sequence[tuple[int, ...]], max_bytes: int) -> list[bytes]:
-        kvs = self._rows.rows_up_to(row_keys(entries), max_bytes)
-        # `all` is four times as fast as `in`, but an empty row is false, too.
-        if not all(kvs) and None in kvs:
-            raise missing_row()
-        return cast("list[bytes]", kvs)
+        return read_rows(self._rows, entries, max_bytes)
 
     def _finish(self) -> bool:
         count = self._count

@@ -13,7 +13,7 @@ Source: etcd server/storage/mvcc/revision.go, api/mvccpb/kv.proto.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from operator import itemgetter
 from typing import cast
 
@@ -22,6 +22,7 @@ from google.protobuf.message import DecodeError
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.wire.pb import mvccpb
 from trioetcd.wire.pb.varint import decode, encode, encode_length, encode_signed
+from trioetcd.wire.support.crc import crc32c
 
 _ROW = struct.Struct(">Q1sQ")
 
@@ -38,11 +39,6 @@ pack_row_key = _ROW.pack
 def row_key(main: int, sub: int) -> bytes:
     """Return the row key of a put."""
     return pack_row_key(main, b"_", sub)
-
-
-def row_keys(revisions: Iterable[tuple[int, ...]]) -> list[bytes]:
-    """Return the row key of each revision, which is a tuple that begins with main and sub."""
-    return [pack_row_key(each[0], b"_", each[1]) for each in revisions]
 
 
 def tombstone_key(main: int, sub: int) -> bytes:
@@ -65,20 +61,29 @@ def is_tombstone(row: bytes) -> bool:
     return len(row) == TOMBSTONE_BYTES
 
 
+# -- Seals: what the index keeps of a row besides its main revision.  They sort by sub-revision.
+
+CRC_BITS = 32
+CRC_MASK = (1 << CRC_BITS) - 1
+
+
+def seal_of(sub: int, keyvalue: bytes) -> int:
+    """Return one number for the sub-revision of a row and the CRC of its value."""
+    return sub << CRC_BITS | crc32c(keyvalue)
+
+
+def sub_of(seal: int) -> int:
+    return seal >> CRC_BITS
+
+
 # -- Values
 
 _join = b"".join
 _parse = mvccpb.KeyValue.FromString
 
 
-def missing_row() -> DatabaseDamaged:
-    return DatabaseDamaged("a revision of the index has no row")
-
-
-def parse_row(keyvalue: bytes | None) -> mvccpb.KeyValue:
-    """Parse a stored KeyValue that the index refers to.  Raises DatabaseDamaged."""
-    if keyvalue is None:
-        raise missing_row()
+def parse_row(keyvalue: bytes) -> mvccpb.KeyValue:
+    """Parse a stored KeyValue.  Raises DatabaseDamaged."""
     try:
         return _parse(keyvalue)
     except DecodeError as error:

@@ -17,10 +17,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, Protocol, cast
+from typing import NamedTuple, Protocol
 
 from trioetcd.actors.backend.backend import Backend
-from trioetcd.actors.backend.buckets import FINISHED_COMPACTION, KEY, META, SCHEDULED_COMPACTION
+from trioetcd.actors.backend.buckets import FINISHED_COMPACTION, META, SCHEDULED_COMPACTION
 from trioetcd.actors.mvcc.change_feed import (
     ChangeFeed,
     Event,
@@ -38,18 +38,19 @@ from trioetcd.actors.mvcc.ranges import (
     Reading,
     bounds,
 )
+from trioetcd.actors.mvcc.row_reads import read_row, read_rows
 from trioetcd.actors.mvcc.rows import (
+    CRC_BITS,
     FIRST_REVISION,
     NEVER_COMPACTED,
     encode_put,
     encode_tombstone,
     is_tombstone,
-    missing_row,
     pack_row_key,
     parse_row,
     parse_row_key,
     row_key,
-    row_keys,
+    seal_of,
     tombstone_key,
 )
 from trioetcd.actors.mvcc.step_limits import (
@@ -60,9 +61,11 @@ from trioetcd.actors.mvcc.step_limits import (
     run_to_end,
     sort_in_slices,
 )
+from trioetcd.actors.mvcc.verified_scan import VerifiedScan
 from trioetcd.wire.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 from trioetcd.wire.pb.varint import encode, encode_length
+from trioetcd.wire.support.crc import crc32c
 from trioetcd.wire.support.log import Log
 
 Answer = tuple[int, bytes]
@@ -239,9 +242,7 @@ class Store:
         record = self.index.get(key)
         if record is None or not record[3]:
             return b""
-        row = self.backend.row(pack_row_key(record[0], b"_", record[1]))
-        if row is None:
-            raise missing_row()
+        row = read_row(self.backend, record)
         return b"".join((b"\x12", encode_length(len(row)), row, b"\x20\x01"))  # kvs = 2, count = 4
 
     def read_key_at(self, key: bytes, revision: int) -> bytes:
@@ -262,18 +263,12 @@ class Store:
         record = self.index.get(key)
         if record is None or not record[3]:
             return None
-        return self._row(record[0], record[1])
+        return read_row(self.backend, record)
 
     def row_at(self, key: bytes, revision: int) -> bytes | None:
         """Return the stored KeyValue that `key` had at `revision`, or None if it was not alive."""
         entry = self.index.at(key, revision)
-        return None if entry is None else self._row(entry[0], entry[1])
-
-    def _row(self, main: int, sub: int) -> bytes:
-        row = self.backend.row(row_key(main, sub))
-        if row is None:
-            raise missing_row()
-        return row
+        return None if entry is None else read_row(self.backend, entry)
 
     def events(
         self, first: int, last: int, limit: int, sub: int = 0, max_bytes: int = SLICE_BYTES
@@ -284,7 +279,7 @@ class Store:
         `max_bytes`. They are whole revisions, unless the first revision alone exceeds a limit.
         Then the rest of it follows from (main, sub of the last change + 1).
         """
-        return changes_between(self.backend, first, last, limit, sub, max_bytes)
+        return changes_between(self.index, self.backend, first, last, limit, sub, max_bytes)
 
     def keys_with_history(self, key: bytes, end: bytes | None) -> list[bytes] | None:
         """Return the live and deleted keys of [key, end), or only `key` if `end` is empty.
@@ -308,9 +303,12 @@ class Store:
         """Put a key as part of the current revision."""
         main, sub = self.revision + 1, self.changes
         self.changes = sub + 1
-        create, version = self.index.put(key, main, sub)
+        old = self.index.get(key)
+        create, version = (old[2], old[3] + 1) if old is not None and old[3] else (main, 1)
         self.counts.put_bytes += len(key) + len(value)
         keyvalue = encode_put(key, value, create, main, version, lease)
+        seal = sub << CRC_BITS | crc32c(keyvalue)  # `seal_of`, without its call
+        self.index.put(key, (main, seal, create, version), old)
         self.backend.put_row(pack_row_key(main, b"_", sub), keyvalue)
         if self.change_feed.is_active:
             self.change_feed.add(Event(main, sub, key, keyvalue, False))
@@ -391,23 +389,19 @@ class Store:
 
         Without `whole`, the keys at the end are left out if the values exceed SLICE_BYTES.
         """
-        found = row_keys(self.index.records(keys))
-        rows = self.backend.rows(found) if whole else self.backend.rows_up_to(found, SLICE_BYTES)
-        if None in rows:
-            raise missing_row()
-        return [b"\x1a%b%b" % (encode(len(row)), row) for row in cast("list[bytes]", rows)]
+        records = self.index.records(keys)
+        rows = read_rows(self.backend, records, NO_LIMIT if whole else SLICE_BYTES)
+        return [b"\x1a%b%b" % (encode(len(row)), row) for row in rows]
 
     def _delete_run(self, keys: list[bytes]) -> None:
         """Delete live keys that follow each other in the index."""
         main, sub = self.revision + 1, self.changes
         self.changes = sub + len(keys)
         if len(keys) == 1:
-            self.index.delete(keys[0], main, sub)
-            self._write_tombstone(keys[0], main, sub)
+            self.index.delete(keys[0], main, self._write_tombstone(keys[0], main, sub))
             return
-        self.index.delete_run(keys, main, sub)
-        for at, key in enumerate(keys, sub):
-            self._write_tombstone(key, main, at)
+        seals = [self._write_tombstone(key, main, at) for at, key in enumerate(keys, sub)]
+        self.index.delete_run(keys, main, seals)
 
     def delete(self, key: bytes) -> None:
         """Delete a key if it is alive."""
@@ -416,11 +410,10 @@ class Store:
             return
         main, sub = self.revision + 1, self.changes
         self.changes = sub + 1
-        self.index.delete(key, main, sub)
-        self._write_tombstone(key, main, sub)
+        self.index.delete(key, main, self._write_tombstone(key, main, sub))
 
-    def _write_tombstone(self, key: bytes, main: int, sub: int) -> None:
-        """Write the row and the event of a deletion, and detach the key from its lease."""
+    def _write_tombstone(self, key: bytes, main: int, sub: int) -> int:
+        """Write the row and the event of a deletion, detach its key, and return its seal."""
         keyvalue = encode_tombstone(key)
         self.backend.put_row(tombstone_key(main, sub), keyvalue)
         if self.change_feed.is_active:
@@ -428,11 +421,13 @@ class Store:
         lease = self.leases.lease_of(key)
         if lease:
             self.leases.detach(lease, key)
+        return seal_of(sub, keyvalue)
 
     def end_revision(self) -> None:
         """Close the current step.  If it changed something, the store has a new revision."""
         if self.changes:
             self.revision += 1
+            self.index.sizes.set(self.revision, self.changes)
             self.changes = 0
 
     # -- Revisions that take several steps
@@ -548,6 +543,9 @@ def read_state(
     """Read everything that `rows` has, in slices, since the old state may be served meanwhile.
 
     `at_startup` nothing is served, and the last slice may be long.  `log` gets the progress.
+
+    Raises:
+        DatabaseDamaged: the rows do not add up to their checksum, so their CRCs would be wrong.
     """
     found = StoredState()
     scheduled = rows.get(META, SCHEDULED_COMPACTION)
@@ -557,12 +555,11 @@ def read_state(
     if scheduled is not None:
         found.compact_revision = parse_row_key(scheduled)[0]
     found.compact_revision = max(found.compact_revision, found.finished_compaction)
-    start, count = b"", 0
+    scan, count = VerifiedScan(rows), 0
     newest = FIRST_REVISION
-    while some := rows.scan(KEY, start, None, RESTORED_ROWS, SLICE_BYTES):
+    while not scan.is_done and (some := scan.page(RESTORED_ROWS)):
         found.index.restore(_parse_rows(some, found.leased), found.compact_revision)
         newest = parse_row_key(some[-1][0])[0]
-        start = some[-1][0] + b"\0"
         count += len(some)
         if log is not None and count % LOGGED_ROWS < len(some):
             log.info("restoring the key index", rows=count, revision=newest)
@@ -581,10 +578,10 @@ def _parse_rows(
     for row, keyvalue in rows:
         main, _, sub = parse_row_key(row)
         parsed = parse(keyvalue)
-        key = parsed.key
+        key, seal = parsed.key, seal_of(sub, keyvalue)
         if is_tombstone(row):
             leased.pop(key, None)
-            yield key, (main, sub, 0, 0)
+            yield key, (main, seal, 0, 0)
             continue
         lease = parsed.lease
         if lease:
@@ -594,4 +591,4 @@ def _parse_rows(
         # `etcdutl snapshot restore --bump-revision` writes a put with an empty KeyValue at the new
         # revision. It is not a deletion, so it needs a version.
         create = parsed.create_revision  # often equal to `main`, and then one object serves both
-        yield key, (main, sub, main if create == main else create, parsed.version or 1)
+        yield key, (main, seal, main if create == main else create, parsed.version or 1)

@@ -22,6 +22,7 @@ from typing import Any
 from trioetcd.actors.mvcc.checks import DEFAULT_MAX_TXN_OPS
 from trioetcd.actors.mvcc.index import Record
 from trioetcd.actors.mvcc.ranges import (
+    NO_LIMIT,
     SLICE_KEYS,
     RangeCursor,
     ReadableStore,
@@ -29,7 +30,8 @@ from trioetcd.actors.mvcc.ranges import (
     bounds,
     keys_to_read,
 )
-from trioetcd.actors.mvcc.rows import parse_row, row_key, row_keys
+from trioetcd.actors.mvcc.row_reads import read_row, read_rows
+from trioetcd.actors.mvcc.rows import parse_row
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, SLICE_OPERATIONS, Slices
 from trioetcd.actors.mvcc.store import Answer, Store
 from trioetcd.actors.mvcc.txn_request import (
@@ -425,7 +427,7 @@ def _slice(
     if target not in TARGET_FIELDS:
         return keys, [0] * len(entries)
     field = operator.attrgetter(TARGET_FIELDS[target])
-    rows = source.backend.rows(row_keys(entries))
+    rows = read_rows(source.backend, entries, NO_LIMIT)
     return keys, [field(parse_row(row)) for row in rows if row != b""]
 
 
@@ -435,5 +437,5 @@ def _always(stored: object, given: object) -> bool:
 
 def _stored(source: ReadableStore, record: Record, target: int) -> Any:
     """Return the compared field from the row of a key's newest revision."""
-    row = source.backend.row(row_key(record[0], record[1]))
+    row = read_row(source.backend, record)
     return getattr(parse_row(row), TARGET_FIELDS[target]) if target in TARGET_FIELDS else 0

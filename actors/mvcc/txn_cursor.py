@@ -10,7 +10,8 @@ from collections.abc import Callable
 
 from trioetcd.actors.mvcc.index import KeyIndex
 from trioetcd.actors.mvcc.pins import Pins
-from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor, RowReader
+from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor
+from trioetcd.actors.mvcc.row_reads import RowReader
 from trioetcd.actors.mvcc.step_limits import (
     Slices,
 )

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from trioetcd.actors.mvcc.rows import parse_row, row_key
+from trioetcd.actors.mvcc.row_reads import read_row
+from trioetcd.actors.mvcc.rows import parse_row
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.mvcc.usage import KeyUsage
 
@@ -31,7 +32,7 @@ def read_slice(
     A key with many rows comes in parts, one in each slice, which add up.
 
     Raises:
-        DatabaseDamaged: a row is missing or unreadable.
+        DatabaseDamaged: a row is missing or wrong.
     """
     found: list[KeyUsage] = []
     rows_left, bytes_left = SLICE_ROWS, SLICE_BYTES
@@ -39,14 +40,13 @@ def read_slice(
     for key in keys:
         first = place.revision if key == place.key else 0
         rows = total = live = 0
-        for main, sub, is_deletion in store.index.changes(
-            key, first, store.revision, SLICE_ROWS + 1
-        ):
+        for change in store.index.changes(key, first, store.revision, SLICE_ROWS + 1):
+            main, _, is_deletion = change
             if rows_left <= 0 or bytes_left <= 0:
                 if rows:
                     found.append(KeyUsage(key, 0, rows, total))
                 return found, Place(key, main)
-            value = b"" if is_deletion else parse_row(store.backend.row(row_key(main, sub))).value
+            value = b"" if is_deletion else parse_row(read_row(store.backend, change)).value
             size = len(key) + len(value)
             rows, total, live = rows + 1, total + size, 0 if is_deletion else size
             rows_left, bytes_left = rows_left - 1, bytes_left - size

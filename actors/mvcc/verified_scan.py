@@ -4,27 +4,28 @@ from __future__ import annotations
 
 from bisect import bisect_left
 
-from trioetcd.actors.backend.backend import may_be_cut
+from trioetcd.actors.backend.backend import Backend, may_be_cut
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.checksums import checksum_of, mismatch
 from trioetcd.actors.backend.engine import Row
 from trioetcd.actors.backend.errors import naming
 from trioetcd.actors.mvcc.rows import checked_rows, row_key
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
-from trioetcd.actors.mvcc.store import Store
+
+_AFTER_ALL = 1 << 63  # revisions are int64
 
 
 class VerifiedScan:
-    """One pass over the rows up to the present revision.  Writes may continue meanwhile.
+    """One pass over the rows up to `revision`, the present one.  Writes may continue meanwhile.
 
     The rows that were committed at the start must add up to that commit's checksum.  A pass that
     overlaps with a compaction does not see all of them, and so verifies nothing.
     """
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, backend: Backend, revision: int = _AFTER_ALL) -> None:
         self.is_done = False
-        self._backend = backend = store.backend
-        self._start, self._stop = b"", row_key(store.revision + 1, 0)
+        self._backend = backend
+        self._start, self._stop = b"", row_key(revision + 1, 0)
         self._uncommitted = backend.first_uncommitted_row or self._stop
         self._remaining = backend.engine.visible_checksum(KEY)
         self._generation = backend.generation if backend.shows_committed_rows else None

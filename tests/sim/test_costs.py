@@ -197,8 +197,7 @@ def work(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
 
     count(Backend, "scan", "bytes", scanned)
     count(Backend, "row", "bytes", lambda row, *_: len(row or b""))
-    for name in ("rows", "rows_up_to"):
-        count(Backend, name, "bytes", lambda rows, *_: sum(len(row or b"") for row in rows))
+    count(Backend, "rows_up_to", "bytes", lambda rows, *_: sum(len(row or b"") for row in rows))
     for name in ("keys", "all_keys", "records", "begin_compaction"):
         count(KeyIndex, name, "keys", lambda keys, *_: len(keys))
     for name in ("at", "compact"):

@@ -30,6 +30,7 @@ from tests.sim.member import FaultyMember
 from tests.sim.workloads.admin import take_snapshot
 from trioetcd.actors.backend.buckets import ALL, AUTH_USERS, KEY, LEASE, META
 from trioetcd.actors.kernel import describe
+from trioetcd.actors.mvcc.rows import seal_of
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.errors import EtcdError, MemberDamaged
 from trioetcd.server.config.node_settings import CompactionSettings
@@ -391,11 +392,9 @@ REQUESTS = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("fault", "request_name"),  # a get sends its row without parsing it
-    [("lost", name) for name in REQUESTS] + [("unparsable", n) for n in REQUESTS if n != "get"],
-)
-def test_a_row_that_a_request_cannot_read_is_damage(fault: str, request_name: str):
+@pytest.mark.parametrize("request_name", REQUESTS)
+@pytest.mark.parametrize("fault", ["lost", "changed"])
+def test_a_request_that_meets_a_damaged_row_fails_and_leads_to_a_repair(fault, request_name):
     async def play(cluster: Cluster) -> None:
         member = (await followers(cluster))[0]
         rows = member.node.parts.rows.engine._buckets[KEY]
@@ -403,13 +402,66 @@ def test_a_row_that_a_request_cannot_read_is_damage(fault: str, request_name: st
         if fault == "lost":
             del rows[revision]
         else:
-            rows[revision] = b"\x0a\xff"
+            rows[revision] = rows[revision].replace(b"amount=0", b"amount=8")
         method, fields = REQUESTS[request_name]
         async with cluster.connect(member) as connection:
             with pytest.raises(EtcdError, match=r"is damaged|server stopped"):
                 await connection.call(method, **fields)
         await until(lambda: repairs(member))
         await assert_whole(cluster)
+
+    scenario(play, scrub_interval=0)
+
+
+@pytest.mark.slow
+def test_a_transaction_that_meets_a_damaged_row_has_the_same_effect_on_all_members():
+    async def play(cluster: Cluster) -> None:
+        member = (await followers(cluster))[0]
+        flip_alike(member)
+        is_same = etcdserverpb.Compare(key=b"k/00", target=3, value=KEYS[b"k/00"])
+        swap = etcdserverpb.RequestOp(request_put={"key": b"swapped", "value": b"1"})
+        async with cluster.connect(member) as connection:
+            with pytest.raises(EtcdError, match="server stopped"):  # which leaves the outcome open
+                await connection.call("KV/Txn", compare=[is_same], success=[swap])
+        await until(lambda: repairs(member))
+        await assert_whole(cluster, {b"swapped": b"1"})
+
+    scenario(play, scrub_interval=0)
+
+
+@pytest.mark.slow
+def test_long_lists_that_meet_a_damaged_row_are_refused_without_a_restart(monkeypatch):
+    monkeypatch.setattr("trioetcd.server.api.services.kv.SLICE_KEYS", 2)
+
+    async def play(cluster: Cluster) -> None:
+        member = (await followers(cluster))[0]
+        for count_so_far in range(8):  # more than the restarts that a minute allows
+            flip_alike(member)
+            async with cluster.connect(member) as connection:
+                with pytest.raises(MemberDamaged):
+                    await connection.call("KV/Range", key=b"k/", range_end=b"k0")
+            await until(lambda before=count_so_far: repairs(member) > before)
+        assert member.boots == 1
+
+    scenario(play, scrub_interval=0)
+
+
+@pytest.mark.slow
+def test_a_member_exits_if_a_row_does_not_match_although_its_database_is_intact():
+    async def play(cluster: Cluster) -> None:
+        member = (await followers(cluster))[0]
+        records = member.node.parts.store.index._newest
+        main, seal, *rest = records[b"k/07"]
+        records[b"k/07"] = main, seal ^ 1, *rest
+        async with cluster.connect(member) as connection:
+            with pytest.raises(MemberDamaged):
+                await connection.call("KV/Range", key=b"k/07")
+        await until(lambda: not member.is_up)
+        failure, member.failure = member.failure, None
+        assert "although the file is intact; start the member again" in describe(failure)
+        member.boot()
+        await assert_whole(cluster)
+        assert not repairs(member)
 
     scenario(play, scrub_interval=0)
 
@@ -441,6 +493,9 @@ def test_a_row_that_cannot_be_converted_is_damage_and_denies_no_write(path: str,
         member = cluster.members[0]
         rows = member.node.parts.rows.engine._buckets[KEY]
         rows[rows.keys()[0]] = rows.values()[0].replace(b"\x0bamount", b"\x4bamount")
+        records = member.node.parts.store.index._newest  # as if the row had passed its check
+        main, _, *rest = records[b"k/00"]
+        records[b"k/00"] = main, seal_of(0, rows.values()[0]), *rest
         request, sent = HTTPRequest("POST", f"/v3/{path}", body=body), Body()
         response = await gateway_of(member.node.registry).handle(request)
         if response.stream_body is not None:

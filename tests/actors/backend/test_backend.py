@@ -75,9 +75,10 @@ def test_many_rows_are_read_wherever_each_of_them_is(engine: Engine):
     backend.delete(KEY, b"r3")
     asked = [b"r5", b"r4", b"r3", b"r2", b"r1", b"r9"]
 
-    assert backend.rows(asked) == [b"pending", b"", None, None, b"on disk r1", None]
-    assert backend.rows(asked) == [backend.row(revision) for revision in asked]
-    assert backend.rows([]) == []
+    found = backend.rows_up_to(asked, 1000)
+    assert found == [b"pending", b"", None, None, b"on disk r1", None]
+    assert found == [backend.row(revision) for revision in asked]
+    assert backend.rows_up_to([], 1000) == []
     engine.abort()
 
 

@@ -109,6 +109,7 @@ def test_a_new_cluster_keeps_neither_members_nor_log_positions():
     [
         ("key", (b"short", b""), "not a revision"),
         ("key", (b"\xff" * 8 + b"_" + bytes(8), b""), "a negative revision"),
+        ("key", (bytes(8) + b"_" + (1 << 30).to_bytes(8, "big"), b""), "not a revision"),
         ("key", (row_key(1 << 40, 0), b"\xff\xff"), UNREADABLE),
         ("meta", (b"scheduledCompactRev", b"3"), "not a revision"),
         ("lease", (b"7", b""), "not a lease id"),

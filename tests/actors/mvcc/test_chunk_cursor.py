@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from tests.actors.mvcc.stores import commit, delete, new_store, put
-from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.mvcc.chunk_cursor import BATCH_ROWS, ChunkCursor
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
 from trioetcd.actors.mvcc.step_limits import DISTRIBUTED_ITEMS
@@ -40,8 +39,8 @@ def filled(keys: int, size: int = 1) -> Store:
 def test_a_step_reads_no_more_rows_than_a_slice():
     """It also reads few rows beyond the chunk, however large they are."""
     store = filled(3000)
-    rows, asked = store.backend.rows, []
-    store.backend.rows = lambda revisions: asked.append(len(revisions)) or rows(revisions)
+    rows, asked = store.backend.rows_up_to, []
+    store.backend.rows_up_to = lambda keys, size: asked.append(len(keys)) or rows(keys, size)
     cursor = ChunkCursor(everything(), store, TARGET)
     sent = 0
     while not cursor.is_last:
@@ -91,10 +90,3 @@ def test_a_revision_that_cannot_be_read_is_refused_without_a_pin():
         with pytest.raises(error):
             ChunkCursor(everything(revision=revision), store, TARGET)
     assert len(store.pins) == 0
-
-
-def test_a_missing_row_counts_as_damage():
-    store = filled(3)
-    store.backend.rows = lambda revisions: [None] * len(revisions)
-    with pytest.raises(DatabaseDamaged, match="has no row"):
-        read(ChunkCursor(everything(), store, TARGET))

@@ -41,7 +41,7 @@ def test_a_damaged_value_is_found(reader: str, revision: int):
 
 def test_writes_commits_and_compactions_during_a_scan_are_no_damage():
     rng, store, passes = random.Random(1), new_store(), 0
-    scan = VerifiedScan(store)
+    scan = VerifiedScan(store.backend, store.revision)
     for _ in range(3000):
         rng.choice((put, put, delete))(store, b"k%d" % rng.randrange(8))
         if rng.random() < 0.1 and store.revision > store.compact_revision:
@@ -51,5 +51,5 @@ def test_writes_commits_and_compactions_during_a_scan_are_no_damage():
             commit(store)
         scan.page(4)
         if scan.is_done:
-            scan, passes = VerifiedScan(store), passes + 1
+            scan, passes = VerifiedScan(store.backend, store.revision), passes + 1
     assert passes > 300

@@ -38,7 +38,8 @@ class Acknowledgements:
         earlier, self._last_put = self._last_put, put
         if earlier is None:
             return
-        for store in (one.node.parts.store for one in self._cluster.members if one.is_intact):
+        members = [one for one in self._cluster.members if one.is_intact and not one.flipped_bits]
+        for store in (one.node.parts.store for one in members):
             is_readable = store.compact_revision <= earlier.result.revision
             if is_readable and _has_applied(store, put) and not _has_applied(store, earlier):
                 self._report(put, earlier)

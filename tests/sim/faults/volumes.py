@@ -17,6 +17,8 @@ from tests.sim.workloads.rpc import ROOT
 from trioetcd.actors.backend.buckets import KEY, MEMBERS
 from trioetcd.actors.wal.log_end import LogEnd
 
+FLIPPED_ROWS = 100  # of a running member; a row can be hit several times
+
 
 @asynccontextmanager
 async def _losing_data(fault: Fault, among: Iterable[FaultyMember]) -> AsyncIterator[FaultyMember]:
@@ -31,20 +33,26 @@ async def _losing_data(fault: Fault, among: Iterable[FaultyMember]) -> AsyncIter
 
 
 async def flip_bit(fault: Fault) -> None:
-    """Flip a bit in the database of a stopped or a running member.
+    """Flip bits in the database of a stopped or a running member.
 
-    A running member would serve a wrong value until it is found, so it gets a row that only a
-    startup reads.
+    A running member gets so many that its clients are likely to ask for a damaged row.  If they
+    do not, the member is made to check its database.
     """
     async with _losing_data(fault, fault.cluster.members) as member:
         fault.measure(lambda: member.recoveries)
         node = member.node
-        if fault.rng.random() < 0.5:
+        if fault.rng.random() < 0.3:
             async with fault.downtime(member, member.kill):
                 member.flip_bit(KEY)
-        elif member.flip_bit(MEMBERS):
-            node.parts.backend.suspect()
+            return
+        fault.cluster.observer.look()  # or it would be the one to find the damage
+        if member.flip_bit(MEMBERS):
+            for _ in range(FLIPPED_ROWS):
+                member.flip_bit(KEY)
             fault.in_place.set()
+            await until(lambda: member.node is not node or not member.is_intact, 1.0)
+            if member.node is node and not fault.took_effect():
+                node.parts.backend.suspect()
             await until(lambda: fault.took_effect() or member.node is not node, math.inf)
 
 

@@ -328,6 +328,14 @@ STORAGE = [
         "if False:",
         _focus("power-failure", "short-log"),
     ),
+    _bug(
+        "damaged-row-is-served",
+        WrongResult,
+        "actors/mvcc/row_reads.py",
+        "if row is None or crc32c(row) != seal & CRC_MASK:",
+        "if row is None:",
+        _focus("flipped-bit"),
+    ),
 ]
 
 LEASES = [

@@ -16,7 +16,8 @@ from trioetcd.actors.backup.archive import open_archive
 from trioetcd.actors.backup.destination import BackupError
 from trioetcd.actors.backup.time_search import TimeSearch
 from trioetcd.actors.mvcc.ranges import NO_LIMIT
-from trioetcd.actors.mvcc.rows import parse_row, row_key
+from trioetcd.actors.mvcc.row_reads import read_row
+from trioetcd.actors.mvcc.rows import parse_row
 from trioetcd.cli.util.archive_histories import (
     RunningCluster,
     choose_history,
@@ -76,9 +77,9 @@ def _collect(replay: Replay, key: bytes, found: dict[int, ArchivedVersion]) -> N
     """Add the key's versions that follow those found so far."""
     state = replay.offline.state
     store, first = state.store, next(reversed(found), 0) + 1
-    for main, sub, is_delete in store.index.changes(key, first, store.revision, NO_LIMIT):
+    for main, seal, is_delete in store.index.changes(key, first, store.revision, NO_LIMIT):
         if is_delete:
             kv = mvccpb.KeyValue(key=key, mod_revision=main)
         else:
-            kv = parse_row(store.backend.row(row_key(main, sub)))
+            kv = parse_row(read_row(store.backend, (main, seal)))
         found[main] = ArchivedVersion(kv, is_delete, state.applier.authors.of(main))

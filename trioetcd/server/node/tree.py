@@ -227,7 +227,11 @@ def derived(parts: Components) -> list[Child]:
         Child("lessor", lessor, inbox=parts.lessor.inbox),
         Child("watch-hub", watch_hub, inbox=parts.hub.inbox),
         Child("reads", partial(run_reads, parts.reads), inbox=parts.reads.inbox),
-        Child("long-reads", partial(run_long_reads, parts.reads), inbox=parts.reads.long_inbox),
+        Child(
+            "long-reads",
+            partial(run_long_reads, parts.reads, parts.gate.unreadable_row),
+            inbox=parts.reads.long_inbox,
+        ),
         Child("compactor", compactor.run),
         Child("monitor", partial(run_monitor, parts), inbox=parts.monitor.inbox),
         Child("timekeeper", parts.timekeeper.run),

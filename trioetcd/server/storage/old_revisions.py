@@ -56,7 +56,7 @@ def measure(store: Store) -> Slices[OldRevisions]:
     """
     first, last = max(store.compact_revision, 0), store.revision
     width = (last - first) // STEPS + 1
-    freed, total, scan = Counter[int](), 0, VerifiedScan(store)
+    freed, total, scan = Counter[int](), 0, VerifiedScan(store.backend, last)
     while True:
         for row, keyvalue in scan.page(SLICE_ROWS):
             main = parse_row_key(row)[0]

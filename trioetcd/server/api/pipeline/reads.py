@@ -28,6 +28,7 @@ from functools import partial
 import trio
 
 from trioetcd.actors.apply.actor import MvccActor, WaitApplied
+from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.kernel import ActorStopped, Call, Inbox, Notice, Reply
 from trioetcd.actors.mvcc.txn_cursor import Cursor
 from trioetcd.actors.raft.actor import RaftActor, ReadIndex
@@ -360,12 +361,16 @@ class _PendingReads:
 
 
 async def run_long_reads(
-    reads: Reads, *, task_status: trio.TaskStatus[Reads] = trio.TASK_STATUS_IGNORED
+    reads: Reads,
+    unreadable_row: Callable[[], EtcdError],
+    *,
+    task_status: trio.TaskStatus[Reads] = trio.TASK_STATUS_IGNORED,
 ) -> None:
+    """`unreadable_row` reports damage, and returns the error for the list that has met it."""
     with reads.long_inbox:
         async with trio.open_nursery() as nursery:
             task_status.started(reads)
-            await reads.long_inbox.serve(_LongReads(nursery, reads.list_finished))
+            await reads.long_inbox.serve(_LongReads(nursery, reads.list_finished, unreadable_row))
 
 
 class _LongReads:
@@ -374,10 +379,14 @@ class _LongReads:
     deadline = math.inf
 
     def __init__(
-        self, nursery: trio.Nursery, finished: Callable[[UnaryCall, Cursor, float], None]
+        self,
+        nursery: trio.Nursery,
+        finished: Callable[[UnaryCall, Cursor, float], None],
+        unreadable_row: Callable[[], EtcdError],
     ) -> None:
         self._nursery = nursery
         self._finished = finished
+        self._unreadable_row = unreadable_row
         self._slots = FairLimiter(LONG_READS, LISTS_AT_ONCE, both_ends=True)
 
     def step(self, messages: list[LongRead]) -> None:
@@ -396,7 +405,8 @@ class _LongReads:
                     self._finished(call, cursor, trio.current_time() - began)
                 if not call.closed:
                     read.finish(call, cursor)
-        except EtcdError as refusal:
+        except (EtcdError, DatabaseDamaged) as error:
+            refusal = error if isinstance(error, EtcdError) else self._unreadable_row()
             if not reply.done:
                 reply.refuse(refusal)
         if not reply.done:
