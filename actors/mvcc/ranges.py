@@ -222,6 +222,11 @@ class RangeCursor:
         return [header, *self._response.pieces]
 
     @property
+    def known_bytes(self) -> int:
+        """A lower bound of the length of `body`, which grows while the range is read."""
+        return self._response.known_bytes
+
+    @property
     def count(self) -> int:
         """The number of keys in the range, whatever the limit.
 
@@ -354,6 +359,7 @@ class _ResponseBody:
 
     _slices: Iterator[list[bytes]] | None = None  # while many rows are sorted
     _has_more = False  # the index has shown that the limit leaves out rows which pass the filter
+    known_bytes = 0  # of the rows so far, unless a limit may drop them after the sort
     _rows_left = 0  # rows that may still be added from `_slices`
 
     def __init__(self, plan: RangePlan, store: ReadableStore) -> None:
@@ -404,6 +410,7 @@ class _ResponseBody:
         """Like `add`, for framed rows of `size` bytes in total."""
         if self._sort_key is None and self._filter is None and not self._plan.keys_only:
             self._matched += len(rows)
+            self.known_bytes += size
             if size >= LARGE_ROW_BYTES * len(rows):
                 self.pieces += rows
             else:
@@ -425,11 +432,13 @@ class _ResponseBody:
             kvs = list(map(stripper(plan.request, self._store), kvs))
         if self._sort_key is not None:
             self.pieces += frame_rows(kvs)
+            self.known_bytes += sum(map(len, kvs)) if plan.limit == NO_LIMIT else 0
         else:
             rows = [b""] * (2 * len(kvs))
             rows[::2] = map(row_prefix, map(len, kvs))
             rows[1::2] = kvs
             self.pieces.append(b"".join(rows))
+            self.known_bytes += len(self.pieces[-1])
 
     def finish(self, count: int) -> bool:
         """Add the field `more`, and sort if necessary.

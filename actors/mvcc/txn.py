@@ -9,6 +9,9 @@ Both passes are generators, which pause only in a *long* transaction: one that r
 a step may.  Entries are applied one after the other, so only the transaction itself changes the
 store between its slices, and readers do not see its changes before its end
 (`Store.begin_unpublished`).
+
+The index does not know the sizes of values.  So a transaction also becomes long if its second pass
+reads more bytes than a step may.  That pass begins again then, unless it has written already.
 Source: etcd server/etcdserver/txn/txn.go.
 """
 
@@ -32,7 +35,13 @@ from trioetcd.actors.mvcc.ranges import (
 )
 from trioetcd.actors.mvcc.row_reads import read_row, read_rows
 from trioetcd.actors.mvcc.rows import parse_row
-from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, SLICE_OPERATIONS, Slices
+from trioetcd.actors.mvcc.step_limits import (
+    SLICE_BYTES,
+    SLICE_OPERATIONS,
+    Slices,
+    StepLimitExceeded,
+    run_to_end,
+)
 from trioetcd.actors.mvcc.store import Answer, Store
 from trioetcd.actors.mvcc.txn_request import (
     CREATE,
@@ -85,10 +94,9 @@ def run_txn(store: Store, txn: Txn) -> Slices[Answer]:
 class TxnRun:
     """One run of a transaction."""
 
-    # Only long transactions change these defaults.
-    has_skipped = False  # a range was not read because of MAX_RESPONSE_BYTES
-    listed_keys = 0  # upper bound of the keys that the second pass has read
     _response_bytes = 0  # of the ranges read so far
+    # Only long transactions change these defaults.
+    listed_keys = 0  # upper bound of the keys that the second pass has read
     _visited = 0  # operations of both passes; there is a pause after every SLICE_OPERATIONS
     _slice_keys = _slice_bytes = 0  # read since the last pause between two ranges
 
@@ -110,6 +118,11 @@ class TxnRun:
         self._keys = 0  # that it will read; many or nested operations count as keys, too
         self._lookups = 0  # reads of the first pass, for the metrics
         self._compared: dict[Comparison, bool] = {}
+
+    @property
+    def is_too_large(self) -> bool:
+        """Whether the ranges have exceeded MAX_RESPONSE_BYTES.  The rest of them is not read."""
+        return self._response_bytes > MAX_RESPONSE_BYTES
 
     # -- The first pass
 
@@ -211,16 +224,23 @@ class TxnRun:
         if self.is_long:
             yield  # the first slice must change nothing; see `Store.in_one_step`
             store.begin_unpublished()
-        before = counts.puts + counts.ranges + counts.deletes
-        pieces = yield from self.execute(path)
-        self.count(txn, counts.puts + counts.ranges + counts.deletes - before, store.changes > 0)
+        before = counts.puts, counts.ranges, counts.deletes
+        try:
+            pieces = yield from self.execute(path)
+        except StepLimitExceeded:
+            counts.puts, counts.ranges, counts.deletes = before
+            self.is_long, self._response_bytes = True, 0
+            pieces = None
+        if pieces is None:  # outside of the handler, whose traceback keeps what was read
+            return (yield from self.apply(txn, path))
+        done = counts.puts + counts.ranges + counts.deletes - sum(before)
+        self.count(txn, done, store.changes > 0)
         if self.is_long:
             store.publish()
-            if self.has_skipped:
-                words = f"etcdserver: applied without a response: {TOO_LARGE}"
-                raise Refused(Status.UNKNOWN, words)
         else:
             store.end_revision()
+        if self._response_bytes > MAX_RESPONSE_BYTES:  # `is_too_large`, without its call
+            raise Refused(Status.UNKNOWN, f"etcdserver: applied without a response: {TOO_LARGE}")
         return store.revision, b"".join(pieces)
 
     def _apply_without_ranges(self, txn: Txn) -> Slices[None]:
@@ -262,14 +282,12 @@ class TxnRun:
             elif kind == "request_range":
                 counts.ranges += 1
                 tag = _RANGE
-                if not self.is_awaited():
+                if not self.is_awaited() or self.is_too_large:
                     continue
                 if is_long:
                     body = yield from self._read(request or etcdserverpb.RangeRequest(key=key))
-                elif request is None:
-                    body = store.read_key(key)
                 else:
-                    body = self._cursor(request, Reading.AT_ONCE).body
+                    body = self._read_at_once(key, request)
             elif kind == "request_delete_range":
                 counts.deletes += 1
                 tag = _DELETION
@@ -302,19 +320,40 @@ class TxnRun:
         if store.changes:
             store.revision += 1
         try:
-            return RangeCursor(request, self._source, reading)
+            return RangeCursor(request, self._source, reading, NO_LIMIT)
         finally:
             store.revision = before
 
+    def _read_at_once(self, key: bytes, request: etcdserverpb.RangeRequest | None) -> bytes:
+        """Read a range of a short transaction.  Raises StepLimitExceeded; see `_outgrow_step`."""
+        if request is None:
+            body = self._store.read_key(key)
+        elif (cursor := self._cursor(request, Reading.AT_ONCE_IF_SHORT)).is_complete:
+            body = cursor.body
+        else:
+            cursor.close()
+            self._outgrow_step()
+            return run_to_end(self._read(request))
+        self._response_bytes += len(body)
+        if self._response_bytes > SLICE_BYTES or self.is_too_large:
+            self._outgrow_step()
+        return body
+
+    def _outgrow_step(self) -> None:
+        """Raise StepLimitExceeded, unless the transaction has written and so must continue."""
+        if not self._store.changes:
+            raise StepLimitExceeded
+
     def _read(self, request: etcdserverpb.RangeRequest) -> Slices[bytes]:
         """Read a range in slices, and also pause when short ranges add up to a slice."""
-        if self._response_bytes > MAX_RESPONSE_BYTES:
-            self.has_skipped = True
-            return b""
         cursor = self._cursor(request, Reading.IN_STEPS)
         self.listed_keys += cursor.size
         self._slice_keys += 1 + cursor.size
         while cursor.step():
+            if self._response_bytes + cursor.known_bytes > MAX_RESPONSE_BYTES:
+                self._response_bytes += cursor.known_bytes
+                cursor.close()
+                return b""
             yield
         body = cursor.body
         self._slice_bytes += len(body)
@@ -397,13 +436,13 @@ def _holds_incrementally(source: ReadableStore, comparison: Comparison) -> Slice
     start, stop = bounds(key, range_end)
     is_anything = False
     while True:
-        keys, found = _slice(source, start, stop, target)
+        found, last = _slice(source, start, stop, target)
         if not all(map(relation, found, repeat(given))):
             return False
         is_anything = is_anything or bool(found)
-        if len(keys) < SLICE_KEYS:
+        if last is None:
             break
-        start = keys[-1] + b"\0"
+        start = last + b"\0"
         yield
     # A range without keys compares like one absent key. Its start key is not compared, because it
     # may be alive if the range ends before it.
@@ -413,22 +452,25 @@ def _holds_incrementally(source: ReadableStore, comparison: Comparison) -> Slice
 
 def _slice(
     source: ReadableStore, start: bytes, stop: bytes | None, target: int
-) -> tuple[list[bytes], Sequence[Any]]:
-    """Return the next keys, and the compared values of those that are alive."""
+) -> tuple[Sequence[Any], bytes | None]:
+    """Return the compared values of the next live keys, and the last key if more may follow."""
     index, revision = source.index, source.revision
-    if index.last <= revision:
+    is_current = index.last <= revision
+    if is_current:
         keys = index.keys(start, stop, SLICE_KEYS)
-        entries: Sequence[tuple[int, ...]] = index.records(keys)
-        if target in _PLACES:
-            return keys, list(map(operator.itemgetter(_PLACES[target]), entries))
     else:
         keys = index.all_keys(start, stop, SLICE_KEYS, revision)
-        entries = [entry for key in keys if (entry := index.at(key, revision)) is not None]
+    last = keys[-1] if len(keys) == SLICE_KEYS else None
+    if is_current and target in _PLACES:
+        return list(map(operator.itemgetter(_PLACES[target]), index.records(keys))), last
+    alive = {key: entry for key in keys if (entry := index.at(key, revision)) is not None}
     if target not in TARGET_FIELDS:
-        return keys, [0] * len(entries)
+        return [0] * len(alive), last
+    rows = read_rows(source.backend, list(alive.values()), SLICE_BYTES)
+    if len(rows) < len(alive):
+        last = list(alive)[len(rows) - 1]
     field = operator.attrgetter(TARGET_FIELDS[target])
-    rows = read_rows(source.backend, entries, NO_LIMIT)
-    return keys, [field(parse_row(row)) for row in rows if row != b""]
+    return [field(parse_row(row)) for row in rows if row != b""], last
 
 
 def _always(stored: object, given: object) -> bool:

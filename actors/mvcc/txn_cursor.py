@@ -126,7 +126,7 @@ class TxnCursor:
         if run.refusals:
             raise run.refusals[0]
         pieces = yield from run.execute(path)
-        if run.has_skipped:
+        if run.is_too_large:
             raise Refused(Status.RESOURCE_EXHAUSTED, f"etcdserver: {TOO_LARGE}")
         run.count(txn, len(path[1]))
         self._pieces, self.size = pieces, run.listed_keys

@@ -6,13 +6,15 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from tests.actors.mvcc.transactions import Put, Range, Txn, apply_txn, txn, txn_cursor, wide
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import MemoryEngine, Row
 from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.actors.mvcc.hash import KVHash
-from trioetcd.actors.mvcc.ranges import RangeCursor, Reading
-from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, NeedsIncrementalRun
+from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor, Reading
+from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, NeedsIncrementalRun, run_to_end
 from trioetcd.actors.mvcc.store import Store, read_state
+from trioetcd.wire.errors import Refused
 from trioetcd.wire.pb import etcdserverpb as pb
 
 LARGE = b"v" * (SLICE_BYTES // 16)
@@ -25,6 +27,11 @@ class CountingEngine(MemoryEngine):
     """Counts the bytes that were read from it."""
 
     read = 0
+
+    def get(self, bucket: str, key: bytes) -> bytes | None:
+        row = super().get(bucket, key)
+        self.read += len(row or b"")
+        return row
 
     def rows(self, revisions: list[bytes]) -> Iterator[bytes | None]:
         for row in super().rows(revisions):
@@ -181,3 +188,67 @@ def test_a_deletion_with_prev_kv_reads_a_limited_number_of_bytes_per_step(
     assert max(steps(engine, step)) <= MOST
     assert answers[0].deleted == len(answers[0].prev_kvs) == KEYS
     assert [kv.key for kv in answers[0].prev_kvs] == [b"k%04d" % number for number in range(KEYS)]
+
+
+# -- Transactions with few keys
+
+READS = {
+    "range": [Range(**ALL)],
+    "sorted range": [Range(**ALL, sort_order=Range.DESCEND)],
+    "small ranges": [Range(key=b"k0001", range_end=b"k0003")] * 50,
+    "single keys": [Range(key=b"k0001")] * 100,
+}
+
+
+def large_store() -> tuple[Store, CountingEngine]:
+    return filled_with([LARGE] * 100)
+
+
+@pytest.mark.parametrize("reads", [*READS, "comparison"])
+def test_a_transaction_that_reads_many_bytes_of_few_keys_does_so_in_slices(reads: str):
+    request = txn([*READS.get(reads, []), Put(key=b"last")])
+    if reads == "comparison":
+        request = Txn(compare=[pb.Compare(**ALL, target=pb.Compare.VALUE, value=LARGE)])
+    (store, engine), (twin, _) = large_store(), large_store()
+    twin.step_keys, answers = NO_LIMIT, []
+    with pytest.raises(NeedsIncrementalRun) as long:
+        apply_txn(store, request)
+    assert engine.read <= MOST + len(LARGE)
+
+    def work() -> Iterator[bool]:
+        answers.append((yield from long.value.work))
+
+    slices = work()
+    assert max(steps(engine, lambda: next(slices, "end") is None)) <= MOST + len(LARGE)
+    assert answers == [apply_txn(twin, request)]
+    response = pb.TxnResponse.FromString(answers[0][1])
+    assert response.succeeded
+    assert store.counts.ranges == len(READS.get(reads, ["comparison"]))
+
+
+@pytest.mark.parametrize("reads", READS)
+@pytest.mark.parametrize("form", ["read-only", "nested", "writes first", "writes last"])
+def test_a_transaction_stops_reading_at_the_limit_of_its_response(form, reads, monkeypatch):
+    limit = 2 * SLICE_BYTES
+    monkeypatch.setattr("trioetcd.actors.mvcc.txn.MAX_RESPONSE_BYTES", limit)
+    store, engine = large_store()
+    before, write = store.revision, [Put(key=b"written")]
+    operations = write * (form == "writes first") + READS[reads] + write * (form == "writes last")
+    request = txn([wide(operations)]) if form == "nested" else txn(operations)
+
+    def run() -> None:
+        try:
+            apply_txn(store, request)
+        except NeedsIncrementalRun as long:
+            if form != "read-only":
+                run_to_end(long.work)
+            steps(engine, txn_cursor(store, request).step)
+
+    engine.read = 0
+    with pytest.raises(Refused, match="the ranges of one transaction are limited") as refusal:
+        run()
+    assert engine.read <= limit + 2 * MOST
+    assert ("applied without a response" in str(refusal.value)) == (form != "read-only")
+    assert store.revision == before + form.startswith("writes")
+    assert not store.pins
+    assert not store.has_unpublished

@@ -212,11 +212,12 @@ async def test_the_results_of_one_slice_are_bounded_at_every_member(monkeypatch,
     assert max(sizes) < 5 * VALUE
 
 
+@pytest.mark.parametrize("step_keys", [2, 1000])
 async def test_a_transaction_with_too_large_a_response_says_whether_it_was_applied(
-    node, monkeypatch, autojump_clock
+    node, step_keys, monkeypatch, autojump_clock
 ):
-    monkeypatch.setattr("trioetcd.actors.mvcc.txn.MAX_RESPONSE_BYTES", 3 * VALUE)
-    node.parts.store.step_keys = 2
+    monkeypatch.setattr("trioetcd.actors.mvcc.txn.MAX_RESPONSE_BYTES", 3 * VALUE + 1000)
+    node.parts.store.step_keys = step_keys
     async with node.client() as client:
         await client.txn(then=[get_prefix("big")] * 3)
         with pytest.raises(
@@ -225,7 +226,9 @@ async def test_a_transaction_with_too_large_a_response_says_whether_it_was_appli
             await client.txn(then=[get_prefix("big")] * 9)
         with pytest.raises(MaybeApplied, match="applied without a response"):
             await client.txn(then=[*[get_prefix("big")] * 9, put("a", "v")])
-        assert await client.get("a") is not None
+        with pytest.raises(MaybeApplied, match="applied without a response"):
+            await client.txn(then=[put("c", "v"), *[get_prefix("big")] * 9, put("d", "v")])
+        assert [(await client.get(key)).value for key in "acd"] == [b"v"] * 3
     assert not node.parts.store.pins
 
 
