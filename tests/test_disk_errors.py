@@ -276,7 +276,7 @@ class OneChunk:
 def save_backup(root: Path) -> None:
     async def run() -> None:
         chunks = SnapshotChunks(OneChunk())
-        await chunks.begin()
+        await chunks._begin()
         await save(chunks, root / "backup", None)
 
     trio.run(run)

@@ -55,10 +55,6 @@ OWN_PROCESS = ("trioetcd.aio", "trioetcd.blocking", "trioetcd.testing")  # their
 PARTS = {  # public for the client's other classes alone
     "Auth": {"answers", "call"},
     "Maintenance": {"answers", "call"},
-    "Cache": {"close", "take"},
-    "Leaders": {"aclose"},
-    "Pages": {"aclose"},
-    "Watch": {"aclose"},
     "Lease": {"ends_at", "loss", "lose", "renewed", "renewed_at", "run_out", "scope"},
     "NodeSettings": {
         *("bootstrap_cluster", "fast_path", "gates", "has_peers", "inline_steps"),
@@ -66,11 +62,7 @@ PARTS = {  # public for the client's other classes alone
     },
     "Client": {"keep_alive_response", "watch_responses"},
     "Cluster": {"answers", "call"},
-    "SnapshotChunks": {"begin", "stream"},
-    "Startable": {"is_used", "mark_used"},
-    "STM": {"beaten_to", "commit"},
     "TLSSettings": {"files", "requires_client_certificate", "shown_to_servers"},
-    "Presence": {"close", "run"},
     "Retry": {"pause"},
 }
 SIBLINGS = {"PriorityQueue": "Queue"}  # the second class shows the methods that both inherit

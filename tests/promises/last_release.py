@@ -31,6 +31,8 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 # Internal names that the tests use and that have changed since, as replacements of text.  Prefer
 # this list to the next one, because the tests keep running.
 RENAMED: dict[str, str] = {
+    **{f"cache.{name}(": f"cache._{name}(" for name in ("close", "take")},
+    "chunks.begin(": "chunks._begin(",
     'Node, "hand_over"': '"trioetcd.server.node.running_node.RunningNode.hand_over"',
 }
 # Setups that depend on chance or on a corrected fault, as replacements of text.  They must

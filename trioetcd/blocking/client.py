@@ -171,7 +171,7 @@ class Opened(Proxy):
     ) -> Lock:
         def block(wait: float | timedelta) -> Block:
             manager = new_manager(wait)
-            manager.mark_used()  # `Lock` is entering it, even if a signal comes first
+            manager._mark_used()  # `Lock` is entering it, even if a signal comes first
             return Block(blocking, self._portal, manager)
 
         return Lock(block, wait, role)

@@ -152,8 +152,6 @@ class Cache:
         Use the iterator from one thread at a time.  If a key changes several times before you fetch
         the next item, you get a single `Change` with the latest value.
         """
-    def close(self) -> None:
-        """End all waits, since no more changes will come."""
     @overload
     def get(self, key: Data) -> KeyValue | None: ...
     @overload
@@ -199,11 +197,6 @@ class Cache:
 
         Raises:
             RuntimeError: the object is the value of a `with` block, and ends with that block.
-        """
-    def take(self, batch: Batch) -> None:
-        """Apply a batch of the watch, unless it is older than what `_poll_revision` has read.
-
-        A listing may still be older, after the store was restored from a backup.
         """
     def text(self, key: Data, default: str = "") -> str:
         """Return a key's value decoded as UTF-8, or `default` if the key does not exist."""
@@ -941,7 +934,8 @@ class Leaders:
     ) -> None: ...
     def __iter__(self) -> Self: ...
     def __next__(self) -> KeyValue: ...
-    def aclose(self) -> None: ...
+    def aclose(self) -> None:
+        """End the iteration.  This call never waits."""
     def start(self) -> None:
         """Open the stream without a `with` block.  `close` ends it."""
     def close(self) -> None:
@@ -1065,7 +1059,7 @@ class Pages:
     def __iter__(self) -> Self: ...
     def __next__(self) -> Listing: ...
     def aclose(self) -> None:
-        """Never waits."""
+        """End the iteration.  This call never waits."""
     @property
     def total(self) -> int:
         """The number of keys on all pages together.  It is 0 until the first page has arrived."""
@@ -1081,17 +1075,9 @@ class Presence:
     value: bytes
     ttl: float
     error: EtcdError | None
-    def close(self) -> None:
-        """End all waits, since the key is not written any more."""
     @property
     def is_there(self) -> bool:
         """Whether the key is in the store with the right value, as far as the client knows."""
-    def run(self) -> None:
-        """Keep the key until the presence's block ends.
-
-        Raises:
-            EtcdError: the key could not be put for the first time, or the client was closed.
-        """
     def stop(self) -> None:
         """End what `Startable.start` has begun, as leaving a block would.
 
@@ -1426,10 +1412,6 @@ class STM:
 
         `get` does not see the operation's writes, and its keys are not checked for conflicts.
         """
-    def beaten_to(self, changed: dict[bytes, Listing]) -> bytes:
-        """The key of a conflict: the first that changed since it was read, or one written."""
-    def commit(self) -> dict[bytes, Listing] | None:
-        """Commit.  Returns None on success, else the current state of the keys that were read."""
     def delete(self, key: Data) -> None:
         """Delete a key when the transaction commits."""
     def get(self, key: Data) -> bytes | None:
@@ -1553,8 +1535,6 @@ class SnapshotChunks:
     version: str
     def __iter__(self) -> Self: ...
     def __next__(self) -> bytes: ...
-    def begin(self) -> None:
-        """Wait for the first bytes.  Raises EtcdError if the server refuses."""
 
 class Terms:
     """The endless iterator of `Client.terms`.  Entering an item waits until this program leads."""

@@ -226,7 +226,7 @@ class Maintenance(Calls):
                 stream.send_nowait(etcdserverpb.SnapshotRequest().SerializeToString())
                 stream.done_sending()
                 chunks = SnapshotChunks(stream)
-                await chunks.begin()
+                await chunks._begin()
             except BaseException:
                 stream.cancel()
                 raise
@@ -236,7 +236,7 @@ class Maintenance(Calls):
         try:
             yield chunks
         finally:
-            chunks.stream.cancel()
+            chunks._stream.cancel()
 
     @takes(Arguments.LAZY)
     async def save_snapshot(
@@ -285,14 +285,14 @@ class SnapshotChunks:
         self.received_bytes = 0  # The number of bytes received so far.
         self.total_bytes = 0  # The snapshot's size.  It is 0 until the first chunk arrives.
         self.version = ""  # The server's version.  It is empty for servers before 3.6.
-        self.stream = stream
+        self._stream = stream
         self._next: bytes | None = None
         self._digest = hashlib.sha256()
         self._tail = b""  # the last bytes received; at the end, the server's digest
 
-    async def begin(self) -> None:
+    async def _begin(self) -> None:
         """Wait for the first bytes.  Raises EtcdError if the server refuses."""
-        self._next = await self.stream.receive()
+        self._next = await self._stream.receive()
 
     def __aiter__(self) -> Self:
         return self
@@ -302,7 +302,7 @@ class SnapshotChunks:
         if self._next is None:
             self._check()
             raise StopAsyncIteration
-        message, self._next = self._next, await self.stream.receive()
+        message, self._next = self._next, await self._stream.receive()
         answer = decoded(etcdserverpb.SnapshotResponse, message)
         self.version = answer.version or self.version
         if not self.total_bytes:

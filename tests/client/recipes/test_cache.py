@@ -81,11 +81,11 @@ async def test_a_change_undone_before_it_is_read_is_not_reported(autojump_clock)
         return Listing((), 1, False, 9)
 
     cache = Cache(b"", look)
-    cache.take(listing(3, kv(b"a", b"1", 2)))
+    cache._take(listing(3, kv(b"a", b"1", 2)))
     await cache.wait_revision(9)
-    cache.take(change("put", kv(b"b", b"1", 5)))
+    cache._take(change("put", kv(b"b", b"1", 5)))
     assert (len(cache), cache.revision) == (1, 9)
-    cache.take(change("put", kv(b"b", b"2", 10)))
+    cache._take(change("put", kv(b"b", b"2", 10)))
     assert (len(cache), cache.revision) == (2, 10)
 
 
@@ -95,18 +95,18 @@ async def test_wait_revision_sees_an_event_while_its_poll_hangs(autojump_clock):
         raise AssertionError
 
     cache = Cache(b"", look)
-    cache.take(listing(3, kv(b"a", b"1", 2)))
+    cache._take(listing(3, kv(b"a", b"1", 2)))
     with trio.fail_after(121):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(cache.wait_revision, 5)
             for revision in (4, 5):
                 await trio.sleep(60)
-                cache.take(change("put", kv(b"a", b"2", revision)))
+                cache._take(change("put", kv(b"a", b"2", revision)))
     with trio.fail_after(61):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(wait_in_vain, cache)
             await trio.sleep(60)
-            cache.close()
+            cache._close()
 
 
 async def wait_in_vain(cache: Cache) -> None:
@@ -133,9 +133,9 @@ def listing(revision: int, *items: KeyValue) -> Batch:
 
 async def test_a_new_listing_is_reported_as_the_difference():
     cache = Cache(b"", nobody_looks)
-    cache.take(listing(3, kv(b"a", b"1", 2), kv(b"b", b"1", 3)))
+    cache._take(listing(3, kv(b"a", b"1", 2), kv(b"b", b"1", 3)))
     changes = cache.changes()
-    cache.take(listing(9, kv(b"b", b"1", 3), kv(b"c", b"1", 8)))
+    cache._take(listing(9, kv(b"b", b"1", 3), kv(b"c", b"1", 8)))
     told = [await anext(changes) for _ in range(2)]
     assert [(one.key, one.is_delete) for one in told] == [(b"a", True), (b"c", False)]
     assert cache.revision == 9
@@ -143,12 +143,12 @@ async def test_a_new_listing_is_reported_as_the_difference():
 
 async def test_a_slow_reader_gets_the_last_change_of_each_key():
     cache = Cache(b"", nobody_looks)
-    cache.take(listing(1))
+    cache._take(listing(1))
     slow = cache.changes()
     for revision in range(2, 1000):
-        cache.take(change("put", kv(b"%d" % (revision % 2), b"%d" % revision, revision)))
-    cache.take(change("put", kv(b"short", b"", 1000)))
-    cache.take(change("delete", kv(b"short", b"", 1001)))
+        cache._take(change("put", kv(b"%d" % (revision % 2), b"%d" % revision, revision)))
+    cache._take(change("put", kv(b"short", b"", 1000)))
+    cache._take(change("delete", kv(b"short", b"", 1001)))
     told = [await anext(slow) for _ in range(2)]
     assert [(one.before, one.after.value) for one in told] == [(None, b"998"), (None, b"999")]
     with trio.move_on_after(0) as nothing_more:
@@ -158,7 +158,7 @@ async def test_a_slow_reader_gets_the_last_change_of_each_key():
 
 async def test_unreferenced_readers_are_dropped():
     cache = Cache(b"", nobody_looks)
-    cache.take(listing(1))
+    cache._take(listing(1))
     reader = cache.changes()
     assert len(cache._readers) == 1
     del reader
@@ -227,7 +227,7 @@ async def test_a_poll_advances_the_revision_only_if_nothing_has_changed(change, 
         return Listing(changed, 0 if change == "delete" else 1, False, 3)
 
     cache = Cache(b"", read_changed)
-    cache.take(Batch(2, listing=Listing((cached,), 1, False, 2)))
+    cache._take(Batch(2, listing=Listing((cached,), 1, False, 2)))
     with trio.move_on_after(5):
         await cache.wait_revision(3)
     assert cache.revision == (2 if change else 3)

@@ -35,7 +35,7 @@ class HeldBlock:
             raise RuntimeError(ENTERED_TWICE)
         self._state = state
         if isinstance(self._manager, RequiredBlock):
-            self._manager.mark_used()
+            self._manager._mark_used()
 
     def name(self, lease: Lease) -> str:
         """What the log calls this block, which depends on the lease."""

@@ -50,16 +50,16 @@ class RequiredBlock(AsyncUnentered, Generic[T]):
         self._warning = weakref.finalize(self, log.warning, NEVER_ENTERED, what)
 
     @property
-    def is_used(self) -> bool:
+    def _is_used(self) -> bool:
         return not self._warning.alive
 
-    def mark_used(self) -> None:
+    def _mark_used(self) -> None:
         self._warning.detach()
 
     async def __aenter__(self) -> T:
         if self._manager is not None:
             raise RuntimeError(ENTERED_TWICE)
-        self.mark_used()
+        self._mark_used()
         self._manager = self._new_manager()
         return await self._manager.__aenter__()
 
@@ -74,7 +74,7 @@ class RequiredBlock(AsyncUnentered, Generic[T]):
 
     def __call__(self, function: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
         """Decorate a function, as the context managers of `contextlib` do."""
-        self.mark_used()
+        self._mark_used()
 
         @wraps(function)
         async def in_block(*arguments: Any, **named: Any) -> Any:
@@ -98,7 +98,7 @@ class Startable(RequiredBlock[T], UnenteredCollection):
         self._usage = usage
         self._lasting = lasting
         if usage is not PRESENCE:  # a cache that is not entered fails at its first use
-            self.mark_used()
+            self._mark_used()
 
     async def start(self) -> T:
         """Open it without a block, and keep it until the client closes or you call its `stop`.
@@ -112,7 +112,7 @@ class Startable(RequiredBlock[T], UnenteredCollection):
         If settings or a cache can no longer be kept up to date, for example because a permission
         was revoked, the error is logged, and reading them raises it.
         """
-        self.mark_used()
+        self._mark_used()
         value: T = await self._lasting.start(self, self.what)
         return value
 
@@ -129,8 +129,8 @@ class BlockSequence:
     def next(self, manager: Callable[[], AbstractAsyncContextManager[T]]) -> RequiredBlock[T]:
         """Raises RuntimeError if the previous item was not entered."""
         previous = self._last
-        if previous is not None and not previous.is_used:
-            previous.mark_used()  # reported by this error
+        if previous is not None and not previous._is_used:
+            previous._mark_used()  # reported by this error
             raise RuntimeError(self._advice)
         block = self._last = RequiredBlock(self._what, manager)
         if previous is None:
@@ -141,5 +141,5 @@ class BlockSequence:
     async def _report_if_unused(self, block: RequiredBlock[Any]) -> None:
         """A body that never ends does not ask for the next item, so it cannot get the error."""
         await trio.sleep(ENTRY_SECONDS)
-        if not block.is_used:
+        if not block._is_used:
             log.error("%s.  The loop's body is running without that protection", self._advice)

@@ -271,14 +271,14 @@ class Cache(Stoppable):
             self._client, self.prefix, changes, lambda: not self._is_closed, function, grace
         )
 
-    def close(self) -> None:
+    def _close(self) -> None:
         """End all waits, since no more changes will come."""
         self._is_closed = True
         self._moved.unpark_all()
         for reader in self._readers:
             reader.end()
 
-    def take(self, batch: Batch) -> None:
+    def _take(self, batch: Batch) -> None:
         """Apply a batch of the watch, unless it is older than what `_poll_revision` has read.
 
         A listing may still be older, after the store was restored from a backup.
@@ -392,7 +392,7 @@ async def open_cache(
         cache._lifetime, cache._staleness = client._endpoints.lifetime, watch.staleness
         if parent is None:
             await watch.start(seconds)
-            cache.take(await anext(watch))
+            cache._take(await anext(watch))
         else:
             cache._items, cache.revision = dict(parent._items), parent.revision
         async with background_tasks() as nursery:
@@ -401,7 +401,7 @@ async def open_cache(
                 is_background.set(True)
                 try:
                     async for batch in watch:
-                        cache.take(batch)
+                        cache._take(batch)
                 except Exception as error:
                     cache._failure = error
                     nursery.cancel_scope.cancel()
@@ -413,6 +413,6 @@ async def open_cache(
             try:
                 yield cache
             finally:
-                cache.close()
+                cache._close()
     if cache._failure is not None:
         raise cache._failure

@@ -274,6 +274,7 @@ class Leaders(trio.abc.AsyncResource):
         return self
 
     async def aclose(self) -> None:
+        """End the iteration.  This call never waits."""
         await self._watch.aclose()
 
     def __aiter__(self) -> Self:

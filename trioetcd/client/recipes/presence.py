@@ -97,12 +97,12 @@ class Presence(Stoppable):
                 )
             await self._changed.park()
 
-    def close(self) -> None:
+    def _close(self) -> None:
         """End all waits, since the key is not written any more."""
         self._is_closed = True
         self._changed.unpark_all()
 
-    async def run(self) -> None:
+    async def _run(self) -> None:
         """Keep the key until the presence's block ends.
 
         Raises:
@@ -245,7 +245,7 @@ async def open_presence(
             nonlocal failure
             is_background.set(True)
             try:
-                await presence.run()
+                await presence._run()
             except Exception as error:
                 failure = error
                 nursery.cancel_scope.cancel()
@@ -255,6 +255,6 @@ async def open_presence(
             await presence.wait_there()
             yield presence
         finally:
-            presence.close()
+            presence._close()
     if failure is not None:
         raise failure

@@ -158,7 +158,7 @@ class STM:
             self._is_compacted = True
             raise
 
-    async def commit(self) -> dict[bytes, Listing] | None:
+    async def _commit(self) -> dict[bytes, Listing] | None:
         """Commit.  Returns None on success, else the current state of the keys that were read."""
         writes = [*self._written.values(), *self._added]
         if not writes and (self._is_snapshot or len(self._read) <= 1):
@@ -177,7 +177,7 @@ class STM:
             for name, one in zip(names, fetched, strict=True)
         }
 
-    def beaten_to(self, changed: dict[bytes, Listing]) -> bytes:
+    def _beaten_to(self, changed: dict[bytes, Listing]) -> bytes:
         """The key of a conflict: the first that changed since it was read, or one written."""
         names = (name for name, found in changed.items() if found.items != self._read[name].items)
         return next(names, None) or next(iter(self._written), b"")
@@ -263,13 +263,13 @@ async def run_stm(
             if stm._is_compacted:  # whether the function has raised, wrapped or ignored the error
                 known = {}
                 continue
-            changed = await stm.commit()
+            changed = await stm._commit()
             if changed is None:
                 return result
             known = changed
             if attempt:  # a conflict with another client: a random pause spreads the attempts
                 longest = min(FIRST_PAUSE * 2 ** min(attempt, 30), MAX_PAUSE)
                 await trio.sleep(rng.uniform(0, longest))
-            elif await stack.enter_async_context(retry_order.at(stm.beaten_to(changed))):
+            elif await stack.enter_async_context(retry_order.at(stm._beaten_to(changed))):
                 known = {}  # outdated after the pause
     raise Conflict(attempts)

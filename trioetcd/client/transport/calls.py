@@ -99,7 +99,7 @@ class Streaming(trio.abc.AsyncResource):
             self._stream = None
 
     async def aclose(self) -> None:
-        """Never waits."""
+        """End the iteration.  This call never waits."""
         self._drop()
 
     def __del__(self) -> None:
