@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from functools import partial
 from types import TracebackType
 from typing import Any
@@ -18,7 +18,7 @@ import trio
 from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.block_state import Activity, BlockState, Phase
 from trioetcd.client.bridge.held_block import HeldBlock, lease_of
-from trioetcd.client.bridge.thread import Portal
+from trioetcd.client.bridge.thread import LoopEnded, Portal
 from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.lock import asking_task, enclosing_holders
 from trioetcd.process.statements import Statement, tracked_exit
@@ -69,7 +69,7 @@ class Block(limits.Limit):
             limits.entered()  # which drops this block
         failure = self._held.failure if has_exited else error
         if self._state.is_closed:
-            failure = RuntimeError(self._portal.loop.ended)
+            failure = LoopEnded(self._portal.loop.ended)
         outcome = self._state.outcome(failure)
         if outcome is not None and outcome is not error:
             raise outcome
@@ -100,12 +100,9 @@ class Block(limits.Limit):
         if loop.is_current_thread or is_in_trio():
             loop.call_soon(self._held.update)
             return False
-        try:
-            if not self._exited.is_set():
+        if not self._exited.is_set():
+            with suppress(LoopEnded):
                 self._portal.run(partial(self._exit, self._exited), is_limited=False)
-        except RuntimeError as error:
-            if str(error) != loop.ended:
-                raise
         return True
 
     def _identify_caller(self) -> tuple[object, ...]:
@@ -132,7 +129,7 @@ class Block(limits.Limit):
             if self._lease is not None:
                 raise self._lease.loss()
             self._wait_for_exit()
-            raise self._held.failure or RuntimeError(self._portal.loop.ended)
+            raise self._held.failure or LoopEnded(self._portal.loop.ended)
 
     # -- In Trio
 

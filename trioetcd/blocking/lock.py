@@ -18,7 +18,12 @@ if TYPE_CHECKING:
 
     from trioetcd.blocking.interface import Hold, Lease
 
-NOT_ACQUIRED = "the lock is not acquired"
+
+class NotHeld(RuntimeError):
+    """The caller has used or released a lock that it has not acquired."""
+
+    def __init__(self, message: str = "the lock is not acquired") -> None:
+        super().__init__(message)
 
 
 class _Acquired(NamedTuple):
@@ -91,7 +96,7 @@ class Lock:
             RuntimeError: the lock is not acquired.
         """
         if self._is_shared and (current := self._current()).is_in_with and not current.is_callers:
-            raise RuntimeError(NOT_ACQUIRED)
+            raise NotHeld
         self.__exit__(None, None, None)
 
     def is_acquired(self) -> bool:
@@ -145,7 +150,7 @@ class Lock:
                 acquired = self._current()
             return acquired.block.__exit__(kind, error, trace)
         except BaseException as raised:  # it may be a signal handler's, from before the exit
-            if acquired is None and str(raised) != NOT_ACQUIRED and self._unreleased():
+            if acquired is None and not isinstance(raised, NotHeld) and self._unreleased():
                 acquired = self._current()
             if acquired is not None:
                 self._abandon(acquired.block, raised)
@@ -182,7 +187,7 @@ class Lock:
         """
         acquired = self._unreleased()[::-1]
         if not acquired:
-            raise RuntimeError(NOT_ACQUIRED)
+            raise NotHeld
 
         def closeness(one: _Acquired) -> tuple[bool, ...]:
             ties = one.ties_to_caller

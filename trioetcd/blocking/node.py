@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 from weakref import WeakSet
 
 from trioetcd.blocking.client import Client as ClientProxy
-from trioetcd.client.bridge.thread import Loop, Portal
+from trioetcd.client.bridge.thread import Loop, LoopEnded, Portal
 from trioetcd.embedding.threaded_node import SYMPTOMS, ThreadedNode
 from trioetcd.wire.support.tasks import is_in_trio
 
@@ -103,11 +103,8 @@ class Node:
             ExceptionGroup: an essential part of the member has failed.
         """
         thread = self._member.thread
-        try:
+        with suppress(LoopEnded):
             thread.run(thread.exited.wait)
-        except RuntimeError as error:
-            if str(error) != thread.portal.loop.ended:
-                raise
         self._raise_failure()
 
     def close(self) -> None:

@@ -10,7 +10,7 @@ from typing import TypeVar
 import outcome
 import trio
 
-from trioetcd.client.bridge.thread import Call, Loop, Portal
+from trioetcd.client.bridge.thread import Call, Loop, LoopEnded, Portal
 from trioetcd.wire.support.fork_guard import guarded_logger
 from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
 
@@ -46,7 +46,7 @@ class MemberThread:
     def require_running(self) -> None:
         """Raise RuntimeError after `stop`, and in a forked child."""
         if self._loop.has_ended:
-            raise RuntimeError(FORKED if self._loop.is_foreign else self._loop.ended)
+            raise RuntimeError(FORKED) if self._loop.is_foreign else LoopEnded(self._loop.ended)
 
     def run(self, function: Callable[[], Awaitable[T]]) -> T:
         """Await `function()` on this thread, and block until it returns.
@@ -70,7 +70,7 @@ class MemberThread:
         """
         self.require_running()
         caller, scope, done = trio.lowlevel.current_trio_token(), trio.CancelScope(), trio.Event()
-        result: outcome.Outcome[T] = outcome.Error(RuntimeError(self._loop.ended))
+        result: outcome.Outcome[T] = outcome.Error(LoopEnded(self._loop.ended))
 
         async def run() -> None:
             nonlocal result

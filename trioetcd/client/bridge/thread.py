@@ -55,6 +55,10 @@ def new_mailbox() -> Mailbox[Any]:
     return GreenletQueue() if gevent_support.is_patched() else SimpleQueue()
 
 
+class LoopEnded(RuntimeError):
+    """A call came after the end of its loop, whose `ended` is the message."""
+
+
 class Loop(Generic[T]):
     """A thread that runs Trio, with an async context manager open in it until `stop`."""
 
@@ -273,7 +277,7 @@ class Portal:
         except trio.RunFinishedError:
             if is_exiting.is_set() and threading.current_thread().daemon:
                 threading.Event().wait()  # the interpreter ends it here, without a traceback
-            raise RuntimeError(self.loop.ended) from None
+            raise LoopEnded(self.loop.ended) from None
         finally:
             limits.end(call, around)
 
