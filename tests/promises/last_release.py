@@ -33,6 +33,8 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 RENAMED: dict[str, str] = {
     **{f"cache.{name}(": f"cache._{name}(" for name in ("close", "take")},
     "chunks.begin(": "chunks._begin(",
+    # Python's error for `await` shows the name of the context manager's class.
+    '"use `async with`"):\n        await block': '"await"):\n        await block',
     'Node, "hand_over"': '"trioetcd.server.node.running_node.RunningNode.hand_over"',
 }
 # Setups that depend on chance or on a corrected fault, as replacements of text.  They must

@@ -1,6 +1,6 @@
 """Errors for a program that uses a context manager in place of its value, in all three clients.
 
-Python's own errors for `client.cache("a").get("b")` or `await open_client(url)` name a class that
+Python's own errors for `client.cache("a").get("b")` or `with open_client(url)` name a class that
 the programmer has never seen.  These have the same types, and show the statement that is missing.
 """
 
@@ -53,15 +53,11 @@ class Unentered:
 
 
 class AsyncUnentered(Unentered):
-    """The same for Trio and asyncio, where `await` and a plain `with` are mistakes too."""
+    """The same for Trio and asyncio, where a plain `with` is a mistake too.
 
-    def __init_subclass__(cls, **options: Any) -> None:
-        """Python's error for `await` shows only this name.
-
-        With an `__await__` that raises, programs that await whatever is awaitable would fail.
-        """
-        super().__init_subclass__(**options)
-        cls.__name__ = "context manager (use `async with`)"
+    `await` gets Python's own error: with an `__await__` that raises, programs that await whatever
+    is awaitable would fail.
+    """
 
     if not TYPE_CHECKING:
 
