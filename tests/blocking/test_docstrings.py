@@ -20,7 +20,7 @@ IDLE_SECONDS = 0.5  # after which an example counts as one that waits without en
 KINDS = [*kinds_with_proxies(), trioetcd.client.Startable]
 NOT_BLOCKING = re.compile(r"\b(async|await|tasks?|cancel(s|led|lation)|trio\.[a-z]\w*)\b")
 TRUE_OF_BLOCKING = re.compile(
-    r"cannot be cancelled|The Trio and asyncio clients also accept [^.]*\."
+    r"cannot be cancelled|(The Trio and asyncio clients also accept|In Trio and asyncio,) [^.]*\."
 )
 
 

@@ -57,7 +57,7 @@ def check_common_mistakes(client, keyword: str) -> None:
 async def check_async_block(block, statement: str) -> None:
     with advises(AttributeError, f"`async with {statement}"):
         block.put("a", "1")
-    with advises(TypeError, "await"):
+    with pytest.raises(TypeError, match="await"):
         await block
     assert not inspect.isawaitable(block)
     with pytest.raises(TypeError, match="async with"), block:  # from 3.14 on, Python says so

@@ -33,8 +33,9 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 RENAMED: dict[str, str] = {
     **{f"cache.{name}(": f"cache._{name}(" for name in ("close", "take")},
     "chunks.begin(": "chunks._begin(",
+    'ache, "take"': 'ache, "_take"',
     # Python's error for `await` shows the name of the context manager's class.
-    '"use `async with`"):\n        await block': '"await"):\n        await block',
+    'advises(TypeError, "use `async with`")': 'pytest.raises(TypeError, match="await")',
     'Node, "hand_over"': '"trioetcd.server.node.running_node.RunningNode.hand_over"',
 }
 # Setups that depend on chance or on a corrected fault, as replacements of text.  They must
@@ -42,6 +43,7 @@ RENAMED: dict[str, str] = {
 STEADIED: dict[str, str] = {}
 # Tests of internals, by the beginning of their IDs.
 INTERNAL = {
+    "tests/blocking/test_docstrings.py::test_no_blocking": "checks the wording of docstrings",
     "tests/cli/ctl/doctor/advice/test_coverage.py": "compares the source with the tests",
     "tests/client/bridge/test_proxy_decorators.py": "lists the methods with a private decorator",
     "tests/client/contract/test_planted.py": "edits the source",

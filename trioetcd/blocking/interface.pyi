@@ -105,7 +105,7 @@ class Barrier:
 
         Raises:
             BarrierHeld: another program holds the barrier.
-            LeaseLost: the barrier was lost.
+            LeaseLost: the barrier was lost.  The block was interrupted.
         """
     def hold(self, *, lease: AnyLease | None = None, lease_id: int = 0) -> int:
         """Hold the barrier until `release` is called, or until the given lease expires.
@@ -149,8 +149,8 @@ class Cache:
     def changes(self) -> Iterator[Change]:
         """Iterate over the changes from now on, until the cache's block ends.
 
-        Use the iterator from one thread at a time.  If a key changes several times before you fetch
-        the next item, you get a single `Change` with the latest value.
+        Only one caller at a time may wait for an item.  If a key changes several times before you
+        fetch the next item, you get a single `Change` with the latest value.
         """
     @overload
     def get(self, key: Data) -> KeyValue | None: ...
@@ -214,11 +214,16 @@ class Cache:
 class Client:
     """A client of one cluster, as returned by `open_client`.
 
-    Any number of threads may share a client.  Reads are linearizable by default, which means that
-    they see every write that completed before them.  With `serializable=True`, one member answers
-    from its own copy, which may be stale.
+    In Trio and asyncio, any number of threads may share a client.  In blocking code, any number of
+    threads may.  Reads are linearizable by default, which means that they see every write that
+    completed before them.  With `serializable=True`, one member answers from its own copy, which
+    may be stale.
 
     Every call can raise an `EtcdError`.  A write that is interrupted may still be applied.
+
+    A block is interrupted when the lock or lease that it depends on is lost.  In Trio and asyncio,
+    that cancels the block.  In blocking code, the block's calls raise the error, and `is_lost`
+    becomes true.
     """
     def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
         """Call a streaming gRPC method by its path, and return all its responses as a list."""
@@ -348,11 +353,11 @@ class Client:
                 client.put("workers/1", "busy", lease=lease)
 
         The server may grant more than `ttl` seconds.  If the lease is lost, its keys are deleted
-        and the block's calls raise.  For a key that should be written again in that case, use
+        and the block is interrupted.  For a key that should be written again in that case, use
         `presence`.
 
         Raises:
-            LeaseLost: the lease was revoked, or could not be kept alive.
+            LeaseLost: the lease was revoked, or could not be renewed.  The block was interrupted.
             NoAnswer: no server responded to the request for the lease.
         """
     def leases(self) -> list[int]:
@@ -553,9 +558,10 @@ class Client:
         outage.  The election is the same as that of `terms` and `leadership`.  The function is run
         as by `run_on_schedule`, and receives the `Hold` if it has a required argument.
 
-        When the leadership is lost, `is_lost` becomes true.
-        When the function has returned or raised, the job gives the leadership up, and campaigns
-        again a second later.  It never does so while the function is still running.
+        When the leadership is lost, `is_lost` becomes true.  In Trio and asyncio, an async function
+        is also cancelled.  When the function has returned or raised, the job gives the leadership
+        up, and campaigns again a second later.  It never does so while the function is still
+        running.
 
         `is_lost` also becomes true when you stop the job or close the client, which asks the
         function to return.  The process leads until it has returned.  After `grace` seconds, the
@@ -597,9 +603,9 @@ class Client:
         loop, and is cancelled when its lease is lost.
 
         When the client closes, a run in progress has `grace` seconds to finish.  After that it is
-        logged by name.  A plain function cannot be cancelled,
-        so it keeps its claim until it returns or the process exits, also after `time_limit`.  The
-        job stays with this process, and does not run in a forked child.
+        logged by name.  In Trio and asyncio, an async function is then cancelled.  A plain function
+        cannot be cancelled, so it keeps its claim until it returns or the process exits, also after
+        `time_limit`.  The job stays with this process, and does not run in a forked child.
 
         Raises:
             ValueError: the times or the time zone are invalid.
@@ -640,8 +646,8 @@ class Client:
         The most recent missed period runs however late it is, unless you give `max_lateness`.  A
         period is then skipped if its run would start more than that many seconds after its time.
 
-        If the worker loses its lease, the block's calls raise.  A lost lease and a `NoAnswer` in the
-        block are logged, and the loop continues, even through an outage.  The schedule uses the
+        If the worker loses its lease, the block is interrupted.  A lost lease and a `NoAnswer` in
+        the block are logged, and the loop continues, even through an outage.  The schedule uses the
         keys `name/last` and `name/running`, and keeps its records below `name/~meta/`.
 
         Raises:
@@ -718,8 +724,8 @@ class Client:
 
         Each item of the loop is one term, and entering it waits until this program is elected.  The
         term ends when its block exits, when the block raises `NoAnswer`, or when the leadership is
-        lost, which sets `is_lost`.  The loop then campaigns again as soon as a server responds,
-        until you leave it with `break`.
+        lost, which interrupts the block.  The loop then campaigns again as soon as a server
+        responds, until you leave it with `break`.
 
         The previous leader may have been interrupted in the middle of its writes, so read the
         current state before you continue its work.
@@ -876,7 +882,7 @@ class DoubleBarrier:
         Raises:
             BarrierFull: `count` programs have already entered.
             NotAcquired: not all programs arrived within `wait` seconds.
-            LeaseLost: this program's lease was lost.
+            LeaseLost: this program's lease was lost.  The block was interrupted.
         """
 
 class Hold:
@@ -960,7 +966,7 @@ class Lease:
         """The error for a block whose lease was lost."""
     @property
     def remaining(self) -> float:
-        """The seconds until the block's calls raise unless a renewal succeeds, or 0 if lost."""
+        """The seconds until the block is interrupted unless a renewal succeeds, or 0 if lost."""
     def renewed(self, sent_at: float, ttl: float) -> None:
         """Note that the server has confirmed a keep-alive sent at this (Trio) time."""
     def run_out(self) -> None:
@@ -1040,8 +1046,8 @@ class Maintenance:
 class Pages:
     """An iterator over the pages of `Client.pages`.  Each page is a `Listing`.
 
-    Use it from one thread at a time.  After an interruption, the iteration continues where it
-    stopped.  A page's `count` is the number of keys on that page and all later pages.
+    Only one caller at a time may wait for a page.  After an interruption, the iteration continues
+    where it stopped.  A page's `count` is the number of keys on that page and all later pages.
 
     On trioetcd and etcd 3.7, all pages after the first arrive in one stream, which the server
     pauses while the program is not reading.  On older servers, and after a broken stream, each page

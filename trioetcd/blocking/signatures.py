@@ -20,9 +20,6 @@ _BLOCKING_TYPES = (
 # passage may span lines.  tests/blocking/test_docstrings.py names any that is missing here.
 BLOCKING_PASSAGES = {
     r" The block was cancelled\.": "",
-    "the block is cancelled": "the block's calls raise",
-    "which cancels the block": "which sets `is_lost`",
-    ", and an async function is cancelled": "",
     "The remaining jobs are cancelled": "The remaining jobs get `is_lost`",
     r"\b((?:one|of|other) )task(s?)\b": r"\1thread\2",
 }

@@ -48,11 +48,16 @@ T = TypeVar("T")
 class Client(BaseClient):
     """A client of one cluster, as returned by `open_client`.
 
-    Any number of tasks may share a client.  Reads are linearizable by default, which means that
-    they see every write that completed before them.  With `serializable=True`, one member answers
-    from its own copy, which may be stale.
+    In Trio and asyncio, any number of tasks may share a client.  In blocking code, any number of
+    threads may.  Reads are linearizable by default, which means that they see every write that
+    completed before them.  With `serializable=True`, one member answers from its own copy, which
+    may be stale.
 
     Every call can raise an `EtcdError`.  A write that is interrupted may still be applied.
+
+    A block is interrupted when the lock or lease that it depends on is lost.  In Trio and asyncio,
+    that cancels the block.  In blocking code, the block's calls raise the error, and `is_lost`
+    becomes true.
     """
 
     def __init__(self, endpoints: Endpoints, nursery: IsolatingNursery) -> None:
@@ -147,7 +152,7 @@ class Client(BaseClient):
 
         Raises:
             NotAcquired: the lock did not become free within `wait` seconds.
-            LeaseLost: the lock was lost, or is about to be.  The block was cancelled.
+            LeaseLost: the lock was lost, or is about to be.  The block was interrupted.
             NoAnswer: no server responded.
             RuntimeError: this task already holds the lock, and would wait for itself.
         """
@@ -238,8 +243,8 @@ class Client(BaseClient):
 
         Each item of the loop is one term, and entering it waits until this program is elected.  The
         term ends when its block exits, when the block raises `NoAnswer`, or when the leadership is
-        lost, which cancels the block.  The loop then campaigns again as soon as a server responds,
-        until you leave it with `break`.
+        lost, which interrupts the block.  The loop then campaigns again as soon as a server
+        responds, until you leave it with `break`.
 
         The previous leader may have been interrupted in the middle of its writes, so read the
         current state before you continue its work.
@@ -280,9 +285,10 @@ class Client(BaseClient):
         outage.  The election is the same as that of `terms` and `leadership`.  The function is run
         as by `run_on_schedule`, and receives the `Hold` if it has a required argument.
 
-        When the leadership is lost, `is_lost` becomes true, and an async function is cancelled.
-        When the function has returned or raised, the job gives the leadership up, and campaigns
-        again a second later.  It never does so while the function is still running.
+        When the leadership is lost, `is_lost` becomes true.  In Trio and asyncio, an async function
+        is also cancelled.  When the function has returned or raised, the job gives the leadership
+        up, and campaigns again a second later.  It never does so while the function is still
+        running.
 
         `is_lost` also becomes true when you stop the job or close the client, which asks the
         function to return.  The process leads until it has returned.  After `grace` seconds, the
@@ -330,8 +336,8 @@ class Client(BaseClient):
         The most recent missed period runs however late it is, unless you give `max_lateness`.  A
         period is then skipped if its run would start more than that many seconds after its time.
 
-        If the worker loses its lease, the block is cancelled.  A lost lease and a `NoAnswer` in the
-        block are logged, and the loop continues, even through an outage.  The schedule uses the
+        If the worker loses its lease, the block is interrupted.  A lost lease and a `NoAnswer` in
+        the block are logged, and the loop continues, even through an outage.  The schedule uses the
         keys `name/last` and `name/running`, and keeps its records below `name/~meta/`.
 
         Raises:
@@ -389,9 +395,9 @@ class Client(BaseClient):
         loop, and is cancelled when its lease is lost.
 
         When the client closes, a run in progress has `grace` seconds to finish.  After that it is
-        logged by name, and an async function is cancelled.  A plain function cannot be cancelled,
-        so it keeps its claim until it returns or the process exits, also after `time_limit`.  The
-        job stays with this process, and does not run in a forked child.
+        logged by name.  In Trio and asyncio, an async function is then cancelled.  A plain function
+        cannot be cancelled, so it keeps its claim until it returns or the process exits, also after
+        `time_limit`.  The job stays with this process, and does not run in a forked child.
 
         Raises:
             ValueError: the times or the time zone are invalid.
@@ -593,7 +599,7 @@ class Client(BaseClient):
 
         Raises:
             NoAnswer: no server responded when the block was entered.
-            EtcdError: the copy can no longer be kept up to date.  The block was cancelled.
+            EtcdError: the copy can no longer be kept up to date.  The block was interrupted.
         """
         opened = partial(open_cache, self, prefix, wait=wait)
         return Startable(f"the copy of {prefix!r}", CACHE, opened, self._lasting)
@@ -627,7 +633,7 @@ class Client(BaseClient):
             NoAnswer: no server responded when the block was entered, even if there is a `fallback`.
             InvalidSettings: the keys are invalid when the block is entered, and there is no
                 `fallback`.
-            EtcdError: the settings can no longer be kept up to date.  The block was cancelled.
+            EtcdError: the settings can no longer be kept up to date.  The block was interrupted.
         """
         opened = partial(open_settings, self, prefix, kind, wait=wait, fallback=fallback)
         return Startable(f"the copy of {prefix!r}", SETTINGS, opened, self._lasting)

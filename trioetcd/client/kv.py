@@ -343,8 +343,8 @@ class KV:
 class Pages(Streaming):
     """An iterator over the pages of `Client.pages`.  Each page is a `Listing`.
 
-    Use it from one task at a time.  After an interruption, the iteration continues where it
-    stopped.  A page's `count` is the number of keys on that page and all later pages.
+    Only one caller at a time may wait for a page.  After an interruption, the iteration continues
+    where it stopped.  A page's `count` is the number of keys on that page and all later pages.
 
     On trioetcd and etcd 3.7, all pages after the first arrive in one stream, which the server
     pauses while the program is not reading.  On older servers, and after a broken stream, each page

@@ -151,7 +151,7 @@ class Lease:
 
     @property
     def remaining(self) -> float:
-        """The seconds until the block is cancelled unless a renewal succeeds, or 0 if lost."""
+        """The seconds until the block is interrupted unless a renewal succeeds, or 0 if lost."""
         if self.lost_because or self._lifetime.has_ended:
             return 0.0
         return max(0.0, self.ends_at - self._now())
@@ -286,11 +286,11 @@ class Leases:
                 await client.put("workers/1", "busy", lease=lease)
 
         The server may grant more than `ttl` seconds.  If the lease is lost, its keys are deleted
-        and the block is cancelled.  For a key that should be written again in that case, use
+        and the block is interrupted.  For a key that should be written again in that case, use
         `presence`.
 
         Raises:
-            LeaseLost: the lease was revoked, or could not be kept alive.  The block was cancelled.
+            LeaseLost: the lease was revoked, or could not be renewed.  The block was interrupted.
             NoAnswer: no server responded to the request for the lease.
         """
         lease = await self._granted(lease_seconds(ttl))

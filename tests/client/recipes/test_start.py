@@ -103,7 +103,7 @@ async def test_a_later_failure_is_logged_and_raised_by_reads(autojump_clock, cap
         def refuse(_):
             raise errors.PermissionDenied
 
-        monkeypatch.setattr(cache, "take", refuse)
+        monkeypatch.setattr(cache, "_take", refuse)
         await client.put("a", "1")
         await trio.sleep(1)
         assert "is no longer kept up to date: etcdserver: permission denied" in caplog.text

@@ -105,7 +105,7 @@ class Barrier:
 
         Raises:
             BarrierHeld: another program holds the barrier.
-            LeaseLost: the barrier was lost.  The block was cancelled.
+            LeaseLost: the barrier was lost.  The block was interrupted.
         """
         return RequiredBlock(f"the barrier {shown(self._key)!r}", lambda: self._held(ttl))
 
@@ -146,7 +146,7 @@ class DoubleBarrier:
         Raises:
             BarrierFull: `count` programs have already entered.
             NotAcquired: not all programs arrived within `wait` seconds.
-            LeaseLost: this program's lease was lost.  The block was cancelled.
+            LeaseLost: this program's lease was lost.  The block was interrupted.
         """
         return RequiredBlock(f"the barrier {shown(self._name)!r}", lambda: self._inside(ttl, wait))
 

@@ -229,8 +229,8 @@ class Cache(Stoppable):
     def changes(self) -> AsyncIterator[Change]:
         """Iterate over the changes from now on, until the cache's block ends.
 
-        Use the iterator from one task at a time.  If a key changes several times before you fetch
-        the next item, you get a single `Change` with the latest value.
+        Only one caller at a time may wait for an item.  If a key changes several times before you
+        fetch the next item, you get a single `Change` with the latest value.
         """
         reader = _Reader(self._lifetime)
         self._readers.add(reader)
