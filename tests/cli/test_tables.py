@@ -7,6 +7,7 @@ import pytest
 from trioetcd.cli.formatting import Table, wrapped
 
 FOUR_COLUMNS = ["東京", "ＡＢ", "서울", "cafe\u0301", "été!", "🚀🚀", "👩\u200d💻👍🏽"]
+FOUR_COLUMNS += ["❤\ufe0f1\ufe0f\u20e3", "🇩🇪🇯🇵", "東\x85京"]
 
 
 @pytest.mark.parametrize("cell", FOUR_COLUMNS)

@@ -6,7 +6,6 @@ Source: github.com/dustin/go-humanize (bytes.go), github.com/olekukonko/tablewri
 from __future__ import annotations
 
 import re
-import unicodedata
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
@@ -18,8 +17,6 @@ LONG = 30  # columns of a cell on one line
 # text; line and paragraph separators.
 _UNSAFE = r"\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069"
 _IN_TEXT, _IN_LINE = re.compile(f"[{_UNSAFE}]"), re.compile(rf"[{_UNSAFE}\t\n]")
-# What is drawn as part of the emoji before it: a skin tone, or an emoji after a zero-width joiner.
-_JOINED = re.compile("\u200d[\u2600-\u2bff\U0001f000-\U0001faff]|(?<=.)[\U0001f3fb-\U0001f3ff]")
 _ASCII_BORDERS = ("+++", "+++", "+++", "-", "|")  # top, middle, bottom, horizontal, vertical
 _BOX_BORDERS = ("┌┬┐", "├┼┤", "└┴┘", "─", "│")
 
@@ -51,15 +48,12 @@ def _escape(found: re.Match[str]) -> str:
 
 
 def display_width(text: str) -> int:
-    """The columns that a text takes on a terminal.  Source: Unicode Standard Annex 11."""
+    """The columns that a text takes on a terminal."""
     if text.isascii():
         return len(text)
-    shown = _JOINED.sub("", unicodedata.normalize("NFC", text))
-    return sum(
-        2 if unicodedata.east_asian_width(character) in ("W", "F") else 1
-        for character in shown
-        if unicodedata.category(character) not in ("Mn", "Me", "Cf")  # marks on the one before
-    )
+    import wcwidth  # its tables are slow to load, and most output is ASCII
+
+    return wcwidth.width(text, control_codes="ignore")
 
 
 def _blanks(text: str, width: int) -> str:
