@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import os
 from contextlib import suppress
 
@@ -12,6 +11,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from trioetcd.actors.backup.destination import BackupError
+from trioetcd.wire.support.text import decode_text
 
 SECRET_BYTES = range(32, 4097)
 NONCE_BYTES = 12  # random, which is safe for 2**32 frames: decades of backups
@@ -58,9 +58,9 @@ def read_key(path: str | os.PathLike[str]) -> Key:
 
 def _secret(contents: bytes) -> bytes:
     """Text is one key in any encoding and with any white space; other bytes count as they are."""
-    is_wide = contents.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     with suppress(UnicodeDecodeError):
-        text = "".join(contents.decode("utf-16" if is_wide else "utf-8-sig").split())
-        if text.isprintable() and (text.isascii() or not is_wide):
+        spaced, is_utf16 = decode_text(contents)
+        text = "".join(spaced.split())
+        if text.isprintable() and (text.isascii() or not is_utf16):
             return text.encode()
     return contents

@@ -1,6 +1,7 @@
 """Reads the input of commands, within size limits: values, configuration files and lines of text.
 
-Text may have a byte order mark or be UTF-16, as from Windows.
+Text may have a byte order mark or be UTF-16, as from Windows.  `decode_text` is of no use for
+lines, because they may be binary, and its library's incremental decoder holds a short line back.
 """
 
 from __future__ import annotations

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import codecs
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-_ABSENT = object()  # the value of an entry that only has keys below it, or nothing
+from trioetcd.wire.support.text import decode_text
 
-# Python would import these codecs at their first use, which fails after `chroot`.
-codecs.lookup("utf-8-sig")
-codecs.lookup("utf-16")
+_ABSENT = object()  # the value of an entry that only has keys below it, or nothing
 
 
 class Unreadable(Exception):
@@ -62,9 +59,8 @@ class Entry:
         """The value; a key's bytes become text, without what an editor or `echo` adds to it."""
         if not isinstance(self.value, bytes):
             return _plain(self.value)
-        is_utf16 = self.value.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
         try:
-            text = self.value.decode("utf-16" if is_utf16 else "utf-8-sig")
+            text = decode_text(self.value).text
         except UnicodeDecodeError:
             raise Unreadable("it is not UTF-8") from None
         return text.removesuffix("\n").removesuffix("\r")
