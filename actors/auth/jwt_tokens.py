@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from math import inf, isfinite
 from typing import Any
 
@@ -25,8 +26,9 @@ from jwt.exceptions import PyJWTError
 from trioetcd.actors.auth.tokens import BadTokenOptions, JWTSettings, Principal, StatelessTokens
 from trioetcd.wire.certificates.certificate import Certificate
 from trioetcd.wire.certificates.keys import private_key_in
-from trioetcd.wire.certificates.pem import pem_blocks
+from trioetcd.wire.certificates.pem import flaw_of, pem_blocks
 from trioetcd.wire.errors import Refused, Status
+from trioetcd.wire.support.text import decode_text
 
 CACHED_TOKENS = 4096  # verified tokens; checking a signature takes 50 to 200 µs
 MAX_UNIX_SECONDS = (1 << 63) - 1  # latest expiry that a token may claim; Go's largest time
@@ -171,11 +173,8 @@ def _keys(settings: JWTSettings) -> tuple[Any, Any]:
             raise BadTokenOptions("auth: missing key data")
         return settings.private_key, settings.private_key
     private_kind, public_kind = _KINDS[settings.method[:2]]
-    try:
-        private = private_key_in(settings.private_key) if settings.private_key else None
-        public = _public_key(settings.public_key) if settings.public_key else None
-    except (ValueError, TypeError, UnsupportedAlgorithm, InternalError) as error:
-        raise BadTokenOptions(f"auth: invalid key: {error}") from error
+    private = _loaded("private", settings.private_key, private_key_in)
+    public = _loaded("public", settings.public_key, _public_key)
     if private is None and public is None:
         raise BadTokenOptions("auth: missing key data")
     if private is not None and not isinstance(private, private_kind):
@@ -188,6 +187,28 @@ def _keys(settings: JWTSettings) -> tuple[Any, Any]:
     if public is not None and _encoded(public) != _encoded(own):
         raise BadTokenOptions("auth: public and private keys don't match")
     return private, own
+
+
+def _loaded(which: str, pem: bytes, load: Callable[[bytes], Any]) -> Any:
+    """Return the key, or None if none is given.  Raises BadTokenOptions."""
+    try:
+        return load(pem) if pem else None
+    except (ValueError, TypeError, UnsupportedAlgorithm, InternalError) as error:
+        flaw = flaw_of(pem)
+        cause = f"the {which} key {flaw}" if flaw else error
+        raise BadTokenOptions(f"auth: invalid key: {cause}") from error
+
+
+def doubt_about_secret(settings: JWTSettings) -> str:
+    """A warning about a shared secret.  Any bytes are a valid secret, so it cannot be refused."""
+    with suppress(UnicodeDecodeError):
+        text, is_utf16 = decode_text(settings.private_key)
+        if settings.method.startswith("HS") and is_utf16 and text.isascii():
+            return (
+                "the JWT secret is saved as UTF-16, so its tokens differ from those of the same "
+                "text in UTF-8: unless all members and issuers have this file, save it as UTF-8"
+            )
+    return ""
 
 
 def _public_key(pem: bytes) -> Any:

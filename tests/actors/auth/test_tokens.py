@@ -19,7 +19,13 @@ from jwt.api_jws import PyJWS
 
 from tests.actors.auth.world import Clock, simple_tokens
 from trioetcd.actors.auth import simple_tokens as simple_tokens_module
-from trioetcd.actors.auth.jwt_tokens import CANNOT_SIGN, METHODS, NO_REVISION, JWTTokens
+from trioetcd.actors.auth.jwt_tokens import (
+    CANNOT_SIGN,
+    METHODS,
+    NO_REVISION,
+    JWTTokens,
+    doubt_about_secret,
+)
 from trioetcd.actors.auth.passwords import effective_cost, hash_password, matches_hash
 from trioetcd.actors.auth.tokens import BadTokenOptions, JWTSettings, NoTokens, Principal
 from trioetcd.server.config.node_settings import SimpleTokenSettings
@@ -275,6 +281,29 @@ def test_keys_must_match_the_signing_method():
     with pytest.raises(BadTokenOptions, match="don't match"):
         JWTTokens(JWTSettings("RS256", mismatch, private("RS256")), clock)
     JWTTokens(JWTSettings("RS256", public("RS256"), private("RS256")), clock)
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize(("which", "make"), [("private", private), ("public", public)])
+def test_a_key_that_is_saved_as_utf_16_is_refused_with_that_cause(which: str, make, encoding: str):
+    text = make("ES256").decode().replace("\n", "\r\n")
+    with pytest.raises(BadTokenOptions, match=f"the {which} key is saved as UTF-16: save it as"):
+        JWTTokens(JWTSettings("ES256", **{f"{which}_key": text.encode(encoding)}), UnixClock())
+    JWTTokens(JWTSettings("ES256", **{f"{which}_key": text.encode("utf-8-sig")}), UnixClock())
+
+
+@pytest.mark.parametrize(
+    ("secret", "is_doubtful"),
+    [
+        ("a secret\r\n".encode("utf-16"), True),
+        (b"a secret\n", False),
+        (b"\xff\xfe" + bytes(range(200, 230)), False),
+        (b"\xff\xfe" + bytes(range(100, 130)), False),
+    ],
+)
+def test_only_a_secret_that_is_text_in_utf_16_gets_a_warning(secret: bytes, is_doubtful: bool):
+    warning = doubt_about_secret(JWTSettings("HS256", private_key=secret))
+    assert "saved as UTF-16" in warning if is_doubtful else warning == ""
 
 
 def test_without_tokens_every_login_is_refused():
