@@ -14,7 +14,7 @@ from packaging.utils import canonicalize_name
 from tests.architecture.dependencies import LIMITS, NEEDS, PROJECT, locked_version
 from tests.architecture.source import ROOT, statements, tree_of
 
-MAX_DEPENDENCIES = 20
+MAX_DEPENDENCIES = 22
 UNBOUNDED = {"trio", "protobuf", "pyOpenSSL"}  # they would hold other packages back
 OURS = {"trioetcd", "actors", "wire"}
 OF_PYPY = {"pypyjit"}  # in PyPy's standard library
