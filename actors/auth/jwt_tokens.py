@@ -35,7 +35,7 @@ MAX_UNIX_SECONDS = (1 << 63) - 1  # latest expiry that a token may claim; Go's l
 NO_REVISION = (1 << 64) - 1  # larger than the revision of any auth store
 CANNOT_SIGN = "auth: token signing attempted with verify-only key"
 _LONE_SURROGATE = re.compile("[\ud800-\udfff]")
-_KINDS: dict[str, tuple[type, type]] = {  # by the method's first letters: private, public
+_KINDS: dict[str, tuple[Any, Any]] = {  # by the method's first letters: private, public
     "RS": (rsa.RSAPrivateKey, rsa.RSAPublicKey),
     "PS": (rsa.RSAPrivateKey, rsa.RSAPublicKey),
     "ES": (ec.EllipticCurvePrivateKey, ec.EllipticCurvePublicKey),
