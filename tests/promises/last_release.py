@@ -51,7 +51,11 @@ INTERNAL = {
     "tests/client/recipes/queue/exploration": "drives the queue's private state machine",
 }
 # Wrong results, and the tests that expect them.  The changelog announces each correction.
-CORRECTED: dict[str, list[str]] = {}
+CORRECTED: dict[str, list[str]] = {
+    "a started presence took a site down during an outage": [
+        "tests/client/recipes/test_start.py::test_a_start_that_fails_or_is_cancelled_leaves_nothing"
+    ],
+}
 EXPLAINED = [*INTERNAL, *chain(*CORRECTED.values())]
 # Tests that may be skipped, by the beginning of their IDs.  Any other skip is a failure.
 MAY_SKIP = [  # both need etcd 3.6 in TRIOETCD_EXTRA_ETCD

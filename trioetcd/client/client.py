@@ -475,7 +475,8 @@ class Client(BaseClient):
         Each presence has a lease of its own.
 
         `wait` is the number of seconds to wait for the cluster at the start, as for `settings`.  To
-        keep the key until the client closes, use `Startable.start` in place of a block.
+        keep the key until the client closes, use `Startable.start` in place of a block.  With
+        `wait=math.inf`, `start` returns even during an outage, and the key is written later.
 
         Raises:
             NoAnswer: no server responded when the block was entered, or the client was closed.

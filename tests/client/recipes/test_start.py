@@ -68,7 +68,7 @@ async def test_a_start_that_fails_or_is_cancelled_leaves_nothing(autojump_clock)
         with pytest.raises(errors.NoAnswer):
             await client.cache("a").start()
         with trio.move_on_after(5):
-            await client.presence("web/1", wait=inf).start()
+            await client.presence("web/1", wait=60).start()
         async with served():
             await trio.sleep(5)
             assert (await direct.get("web/1"), client._lasting.blocks) == (None, {})

@@ -7,13 +7,20 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, suppress
+from contextvars import ContextVar
 from typing import Any
 
 import trio
 
 from trioetcd.client.errors import log
+from trioetcd.client.transport.endpoints import Retry
 from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.transport.nursery import IsolatingNursery
+
+# Whether the block that is being entered is such a block.  No code of the program is inside it to
+# receive an error, so it has to try again by itself.
+is_lasting = ContextVar("is_lasting", default=False)
+AFTER_REFUSAL = Retry(first_pause=0.5, most=8.0)  # the pauses; each try may cost a server a login
 
 
 class LastingBlock:
@@ -32,6 +39,7 @@ class LastingBlock:
         self._scope = trio.CancelScope()
 
     async def hold(self, manager: AbstractAsyncContextManager[Any], what: str) -> None:
+        is_lasting.set(True)
         try:
             with self._scope:
                 async with manager as value:

@@ -109,8 +109,9 @@ class Startable(RequiredBlock[T], UnenteredCollection):
         The call waits, returns and raises as entering the block does.  When the client closes, the
         object ends after the client's background jobs, so they can use it during their `grace`.
 
-        If settings or a cache can no longer be kept up to date, for example because a permission
-        was revoked, the error is logged, and reading them raises it.
+        Later errors, such as a refused login, are logged, and the object keeps trying.  Meanwhile,
+        settings and a cache keep their contents, and their `staleness` grows.  After
+        `PermissionDenied`, reading them raises that error until a retry succeeds.
         """
         self._mark_used()
         value: T = await self._lasting.start(self, self.what)

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Self, TypeVar, overload
 import trio
 
 from trioetcd.client.background.caller import JobFunction
-from trioetcd.client.background.lasting import Stoppable
+from trioetcd.client.background.lasting import AFTER_REFUSAL, Stoppable, is_lasting
 from trioetcd.client.background.work import BackgroundJob
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import log, shown
@@ -36,7 +36,8 @@ from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.transport.tracing import is_background
 from trioetcd.client.values import Data, KeyValue, Listing, prefix_range, to_bytes
 from trioetcd.client.watch import Batch
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, PermissionDenied
+from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.support.tasks import background_tasks
 
 if TYPE_CHECKING:
@@ -96,6 +97,7 @@ class Cache(Stoppable):
         self._has_warned = False  # of a key outside the prefix
         self._lifetime = Lifetime()  # its client's
         self._failure: Exception | None = None  # that has ended the watch
+        self._denial: PermissionDenied | None = None  # of a started cache, until a retry succeeds
         self._staleness: Callable[[], float] = lambda: 0.0
         self._after_change: Callable[[], None] = lambda: None  # for a batch that has changed keys
         self._client: BaseClient
@@ -108,17 +110,20 @@ class Cache(Stoppable):
         election timeouts, and a server that has stopped responding within 11 s, also behind a
         reverse proxy.
         """
-        self._check()
+        if self._denial is None or self._lifetime.has_ended:
+            self._check()
         return self._staleness()
 
     def _check(self) -> None:
-        """Raise if the contents may be outdated for ever."""
+        """Raise if the contents may be outdated for ever, or the user may not read them."""
         if not self._lifetime.process_flag[0]:  # a call would add a tenth to each read
             self._lifetime.require_own_process()
         if self._lifetime.is_closed:
             raise RuntimeError("the client is closed, and its cache is not kept up to date")
         if self._failure is not None:
             raise self._failure.with_traceback(None)
+        if self._denial is not None:
+            raise self._denial.with_traceback(None)
 
     @property
     def _contents(self) -> dict[bytes, KeyValue]:
@@ -293,10 +298,32 @@ class Cache(Stoppable):
                 self._set(kv.key, kv)
         for event in batch.events:
             self._set(event.key, None if event.is_delete else event.kv)
-        self.revision = batch.revision
+        self.revision, self._denial = batch.revision, None
         if batch.listing is not None or batch.events:
             self._after_change()
         self._moved.unpark_all()
+
+    async def _follow(self, watch: CacheWatch, *, keeps_trying: bool) -> None:
+        """Apply the watch's batches.  Raises the error that ends them."""
+        endpoints, failures, reported = self._client._endpoints, 0, set[type]()
+        while True:
+            try:
+                batch = await anext(watch)
+            except Exception as error:  # which the `password` function may have raised
+                if not keeps_trying or isinstance(error, ChannelClosed) or self._lifetime.is_closed:
+                    raise
+                if isinstance(error, PermissionDenied):
+                    self._denial = error
+                if type(error) not in reported:
+                    reported.add(type(error))
+                    log.error("the copy of %r is stale, and keeps trying: %r", self.prefix, error)
+                await trio.sleep(AFTER_REFUSAL.pause(failures, endpoints.rng))
+                failures += 1
+            else:
+                if failures:
+                    log.info("the copy of %r is up to date again", self.prefix)
+                    failures, reported = 0, set()
+                self._take(batch)
 
     def _set(self, key: bytes, after: KeyValue | None) -> None:
         before = self._items.get(key)
@@ -400,8 +427,7 @@ async def open_cache(
             async def follow() -> None:
                 is_background.set(True)
                 try:
-                    async for batch in watch:
-                        cache._take(batch)
+                    await cache._follow(watch, keeps_trying=is_lasting.get())
                 except Exception as error:
                     cache._failure = error
                     nursery.cancel_scope.cancel()

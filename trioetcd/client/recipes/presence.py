@@ -21,9 +21,9 @@ from math import inf
 
 import trio
 
-from trioetcd.client.background.lasting import Stoppable
+from trioetcd.client.background.lasting import AFTER_REFUSAL, Stoppable, is_lasting
 from trioetcd.client.base import BaseClient
-from trioetcd.client.errors import LeaseLost, shown
+from trioetcd.client.errors import LeaseLost, log, shown
 from trioetcd.client.lease import KEEP_ALIVES, Lease, lease_seconds
 from trioetcd.client.recipes.first_contact import wait_for_cluster
 from trioetcd.client.recipes.leased_keys import reporting_loss
@@ -50,7 +50,7 @@ class Presence(Stoppable):
         self.key = to_bytes(name)  # The key that is kept in the store.
         self.value = value_bytes(value)  # The value that the key should have.
         self.ttl = ttl  # The seconds after which the key expires if the program crashes.
-        self.error: EtcdError | None = None  # Why the key cannot be written, or None if it can.
+        self.error: Exception | None = None  # Why the key cannot be written, or None if it can.
         self._client = client
         self._seen: KeyValue | None = None  # the key as it was last read
         self._revision = 0  # the store's revision at that time
@@ -59,6 +59,8 @@ class Presence(Stoppable):
         self._unreleased: list[Lease] = []  # those that have not been revoked, the newest first
         self._has_begun = False  # the key has been written once
         self._is_patient = is_patient
+        self._is_started = False  # `start` has returned, so no error can reach the program
+        self._refusals = 0  # since the key was last there
         self._is_closed = False
         self._wakeup = trio.CancelScope()  # cancelled to wake the task that keeps the key
         self._changed = trio.lowlevel.ParkingLot()  # tasks that wait for `is_there`
@@ -97,6 +99,13 @@ class Presence(Stoppable):
                 )
             await self._changed.park()
 
+    async def _wait_for_first_attempt(self, purpose: str) -> None:
+        """Wait until the key is there, or an outage keeps it from being written."""
+        while not self.is_there and self.error is None:
+            await self._changed.park()
+        if self.error is not None:
+            log.warning("waiting for the cluster in the background, to %s: %s", purpose, self.error)
+
     def _close(self) -> None:
         """End all waits, since the key is not written any more."""
         self._is_closed = True
@@ -126,8 +135,8 @@ class Presence(Stoppable):
                     await self._keep(lease)
             except ChannelClosed:
                 raise
-            except EtcdError as error:
-                if not (self._has_begun or (self._is_patient and self._is_outage(error))):
+            except Exception as error:  # which the `password` function may have raised
+                if not self._tries_again_after(error):
                     raise
                 pause = self._pause_after(error)
             await self._release_except(self._leases)
@@ -138,13 +147,20 @@ class Presence(Stoppable):
         self._unreleased = [lease for lease in self._unreleased if lease.id in kept]
         await self._client._release(*released)
 
-    @staticmethod
-    def _is_outage(error: EtcdError) -> bool:
-        return isinstance(error, LeaseLost) or classify(error).is_transient
+    def _tries_again_after(self, error: Exception) -> bool:
+        if self._is_started or (self._has_begun and isinstance(error, EtcdError)):
+            return True
+        return self._is_patient and self._is_outage(error)
 
-    def _pause_after(self, error: EtcdError) -> float:
+    @staticmethod
+    def _is_outage(error: Exception) -> bool:
+        is_transient = isinstance(error, EtcdError) and classify(error).is_transient
+        return is_transient or isinstance(error, LeaseLost)
+
+    def _pause_after(self, error: Exception) -> float:
         """Seconds to wait after an error; warns of lasting ones, like a revoked permission."""
         last, self.error = self.error, error
+        self._changed.unpark_all()
         endpoints = self._client._endpoints
         if self._is_outage(error) or endpoints.lifetime.is_closed:
             return endpoints.retry.pause(0, endpoints.rng)
@@ -155,7 +171,8 @@ class Presence(Stoppable):
             )
             with delaying_forks():
                 warnings.warn(text, RuntimeWarning, stacklevel=2)
-        return self.ttl / KEEP_ALIVES
+        self._refusals += 1
+        return min(AFTER_REFUSAL.pause(self._refusals - 1, endpoints.rng), self.ttl / KEEP_ALIVES)
 
     async def _keep(self, lease: Lease) -> None:
         """Keep the key at its intended value until the lease is lost."""
@@ -174,7 +191,7 @@ class Presence(Stoppable):
                     await self._release_except({lease.id})
                     continue
                 if self.is_there:
-                    self._has_begun, self.error = True, None
+                    self._has_begun, self.error, self._refusals = True, None, 0
                     self._changed.unpark_all()
                 with trio.CancelScope() as self._wakeup:
                     self._apply(await anext(batches))
@@ -235,8 +252,9 @@ async def open_presence(
 ) -> AsyncIterator[Presence]:
     """See `Client.presence`."""
     presence = Presence(client, name, value, ttl, is_patient=wait > 0)
-    if wait:
-        purpose = f"register {shown(presence.key)!r}"
+    purpose = f"register {shown(presence.key)!r}"
+    may_register_later = is_lasting.get() and wait == inf
+    if wait and not may_register_later:
         await wait_for_cluster(client._endpoints, lambda: client.get(name), wait, purpose)
     failure: Exception | None = None
     async with background_tasks() as nursery:
@@ -252,7 +270,11 @@ async def open_presence(
 
         nursery.start_soon(run)
         try:
-            await presence.wait_there()
+            if may_register_later:
+                await presence._wait_for_first_attempt(purpose)
+            else:
+                await presence.wait_there()
+            presence._is_started = is_lasting.get()
             yield presence
         finally:
             presence._close()

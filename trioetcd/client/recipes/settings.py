@@ -173,7 +173,7 @@ class _Reader(Generic[T]):
         while settings._current is self._seen or settings._current == self._seen:
             if cache._is_closed:
                 raise StopAsyncIteration
-            cache._check()  # raises the error that has ended the watch, if there is one
+            cache._lifetime.require_own_process()
             await cache._moved.park()  # until the cache's next update
         self._seen = settings._current
         return settings._current
