@@ -99,8 +99,10 @@ class Cache(Stoppable):
         self._failure: Exception | None = None  # that has ended the watch
         self._denial: PermissionDenied | None = None  # of a started cache, until a retry succeeds
         self._staleness: Callable[[], float] = lambda: 0.0
-        self._after_change: Callable[[], None] = lambda: None  # for a batch that has changed keys
+        self._changed_batches = 0  # that have changed keys, or may have
         self._client: BaseClient
+        # Runs a task until the block ends.  Its error ends the block.
+        self._start_task: Callable[[Callable[[], Awaitable[None]]], None]
 
     @property
     def staleness(self) -> float:
@@ -300,7 +302,7 @@ class Cache(Stoppable):
             self._set(event.key, None if event.is_delete else event.kv)
         self.revision, self._denial = batch.revision, None
         if batch.listing is not None or batch.events:
-            self._after_change()
+            self._changed_batches += 1
         self._moved.unpark_all()
 
     async def _follow(self, watch: CacheWatch, *, keeps_trying: bool) -> None:
@@ -424,15 +426,16 @@ async def open_cache(
             cache._items, cache.revision = dict(parent._items), parent.revision
         async with background_tasks() as nursery:
 
-            async def follow() -> None:
+            async def run(task: Callable[[], Awaitable[None]]) -> None:
                 is_background.set(True)
                 try:
-                    await cache._follow(watch, keeps_trying=is_lasting.get())
+                    await task()
                 except Exception as error:
                     cache._failure = error
                     nursery.cancel_scope.cancel()
 
-            nursery.start_soon(follow)
+            cache._start_task = lambda task: nursery.start_soon(run, task)
+            cache._start_task(partial(cache._follow, watch, keeps_trying=is_lasting.get()))
             if parent is not None:
                 with trio.move_on_after(FORK_WAIT):
                     await cache._moved.park()

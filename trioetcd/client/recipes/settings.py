@@ -7,9 +7,10 @@ Operators edit the keys while programs run, and make mistakes.  A program must n
 a change, nor crash because of a typo.
 
 A `Cache` keeps a copy of the keys below the prefix, which a watch updates by whole revisions.
-After each update, all keys are parsed into a new object, which replaces `current` in one
-assignment.  If a transaction changes `config/host` and `config/port`, no object therefore has the
-new host with the old port.
+Then all keys are parsed into a new object, which replaces `current` in one assignment.  If a
+transaction changes `config/host` and `config/port`, no object therefore has the new host with the
+old port.  Parsing has a task of its own, which gets its turn when the cache has applied all batches
+that have arrived.  So a burst of changes is parsed once.
 
 If the keys are invalid, as with `config/port` set to "eighty", the previous object stays, and
 `error` says why.  A program that is only starting has no previous object.  It uses the `fallback`
@@ -55,6 +56,7 @@ class Settings(Stoppable, Generic[T]):
         self._kind = kind
         self._error: InvalidSettings | None = None
         self._warnings: list[str] = []  # about the present keys; each is logged once
+        self._parsed_batches = cache._changed_batches
         try:
             self._current = self._parse()
         except InvalidSettings as error:
@@ -62,7 +64,7 @@ class Settings(Stoppable, Generic[T]):
                 raise
             log.warning("starting with fallback settings: %s", error)
             self._current, self._error = inherited, error
-        cache._after_change = self._update
+        cache._start_task(self._keep_updating)
 
     @property
     def current(self) -> T:
@@ -94,6 +96,7 @@ class Settings(Stoppable, Generic[T]):
             trio.ClosedResourceError: the block has ended.
         """
         await self._cache.wait_revision(revision)
+        self._update()
 
     def changes(self) -> AsyncIterator[T]:
         """Iterate over each new valid settings object, until the block ends.
@@ -144,7 +147,16 @@ class Settings(Stoppable, Generic[T]):
         self._warnings = warnings
         return parsed
 
+    async def _keep_updating(self) -> None:
+        while True:
+            self._update()
+            await self._cache._moved.park()
+
     def _update(self) -> None:
+        if self._parsed_batches == self._cache._changed_batches:
+            return
+        self._parsed_batches = self._cache._changed_batches
+        self._cache._moved.unpark_all()  # readers that ran first have seen the old object
         try:
             parsed, self._error = self._parse(), None
         except InvalidSettings as error:
