@@ -910,6 +910,11 @@ class Hold:
         Raises:
             ElectionNotLeader: the leadership has been lost.
         """
+    def wait_lost(self, timeout: float | timedelta = ...) -> bool:
+        """Wait until `is_lost` is true, for at most `timeout` seconds, and return `is_lost`.
+
+        Use it in place of a sleep between two rounds of work, to stop at once.
+        """
 
 class Job:
     """A queue item that this worker has claimed with `Queue.take` or `Queue.run_worker`."""

@@ -10,12 +10,18 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from math import inf
+from typing import TYPE_CHECKING, Any
 
 from trioetcd.blocking.jobs import JobCall
 from trioetcd.client.bridge import limits, proxies
 from trioetcd.client.bridge.thread import Portal
+from trioetcd.client.errors import LeaseLost
 from trioetcd.client.lease import Lease
+from trioetcd.client.recipes.lock import Hold
+
+if TYPE_CHECKING:
+    from datetime import timedelta
 
 
 class Proxy(proxies.Proxy):
@@ -63,6 +69,20 @@ class Leased(Proxy):
     def _lease(self) -> Lease:
         lease: Lease = getattr(self._target, "lease", self._target)
         return lease
+
+
+class Held(Leased):
+    """The proxy of a `Hold`."""
+
+    def wait_lost(self, timeout: float | timedelta = inf) -> bool:
+        try:
+            self._portal.run(partial(self._target.wait_lost, timeout))
+        except (LeaseLost, RuntimeError):  # how a lost block and a closed client end each call
+            if not self.is_lost:
+                raise
+        return self.is_lost
+
+    wait_lost.__doc__ = Hold.wait_lost.__doc__
 
 
 def as_async(function: Callable[..., Any], *arguments: Any, **named: Any) -> Callable[[], Any]:

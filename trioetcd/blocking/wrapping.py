@@ -23,7 +23,7 @@ from typing import Any
 
 from trioetcd.blocking.blocks import ValueBlock
 from trioetcd.blocking.jobs import JobCall, ThreadCaller
-from trioetcd.blocking.proxy import Leased, Proxy, as_async
+from trioetcd.blocking.proxy import Held, Leased, Proxy, as_async
 from trioetcd.blocking.reopening import Collection, LocalCopy, Reopened
 from trioetcd.blocking.signatures import blocking_doc, blocking_signature
 from trioetcd.blocking.startable import StartableBlock
@@ -35,6 +35,7 @@ from trioetcd.client.lease import Lease
 from trioetcd.client.proxy_decorators import Arguments, arguments_of, is_held_by_lease
 from trioetcd.client.recipes.blocks import Startable
 from trioetcd.client.recipes.cache import Cache
+from trioetcd.client.recipes.lock import Hold
 from trioetcd.client.recipes.settings import Settings
 from trioetcd.client.transport.callers import on_callers_thread
 from trioetcd.client.value_stream import open_values
@@ -59,7 +60,7 @@ def proxy_of(kind: type) -> Callable[[Portal, Any], Any] | None:
     if is_block:
         return partial(StartableBlock if kind is Startable else ValueBlock, blocking)
     if kind is Lease or is_held_by_lease(kind):
-        return _subclass(kind, Leased)
+        return _subclass(kind, Held if kind is Hold else Leased)
     if not has_waiting_methods(kind):
         return None
     return _subclass(kind, {Cache: Collection, Settings: LocalCopy}.get(kind, Reopened))

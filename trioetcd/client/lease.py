@@ -95,6 +95,7 @@ class Lease:
         self.key = b""  # The key of the lock that uses this lease, if any.
         self.lost_because = ""  # Why the lease was lost.  It is empty while the lease is alive.
         self._failure: Exception | None = None  # in the background, since the last renewal
+        self._waits: list[trio.CancelScope] = []  # of `_wait_lost`
         self._lifetime = Lifetime()  # notices a fork
         self._clock = trio.lowlevel.current_clock()  # which other threads can read, too
         self._check_at = inf  # when `run_out` should wake next
@@ -118,7 +119,17 @@ class Lease:
         """Cancel the block."""
         if not self.scope.cancel_called:
             self.lost_because = self._blocked_loop() or why
-            self.scope.cancel()
+            for scope in (self.scope, *self._waits):
+                scope.cancel()
+
+    async def _wait_lost(self) -> None:
+        """Wait until the lease is lost, or its block has ended."""
+        with trio.CancelScope() as scope:
+            self._waits.append(scope)
+            try:
+                await trio.sleep(0 if self.is_lost else inf)
+            finally:
+                self._waits.remove(scope)
 
     def _blocked_loop(self) -> str:
         """The explanation if the lease has run out because this program could not renew it."""

@@ -236,3 +236,57 @@ def test_the_job_stays_with_the_parent_and_resigns_at_its_exit(etcd):
     output = output_of("-Wignore::DeprecationWarning", "-c", FORKS, etcd.url)
     assert output.splitlines() == ["False 1", "True 1", "1 at the exit"]
     assert etcd.client.leases() == []
+
+
+async def test_a_function_that_ignores_its_loss_is_reported_again_and_again(autojump_clock, caplog):
+    terms = Terms(cleanup_seconds=200)
+    async with open_node() as node, node.client() as client:
+        client.run_as_leader("x", terms.lead)
+        await trio.sleep(5)
+        await client.delete(terms.leader.key)
+        await trio.sleep(1)
+        assert caplog.text.count("its function is still running") == 1
+        await trio.sleep(200)
+        assert caplog.text.count("its function is still running") == 6
+        await trio.sleep(500)
+        assert caplog.text.count("its function is still running") == 6
+        terms._cleanup_seconds = 0
+
+
+async def test_a_function_that_ends_at_its_loss_or_stop_is_not_reported(autojump_clock, caplog):
+    terms = Terms()
+    async with open_node() as node, node.client() as client:
+        job = client.run_as_leader("x", terms.lead)
+        await trio.sleep(5)
+        await client.delete(terms.leader.key)
+        await trio.sleep(100)
+        job.stop()
+        await trio.sleep(100)
+    assert terms.events == 2 * ["begins", "ends"]
+    assert "still running" not in caplog.text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["blocking", "trio"])
+@pytest.mark.parametrize("ending", ["loss", "stop", "close"])
+def test_a_leader_waits_for_its_loss(etcd, kind, ending):
+    def lead(leader):
+        said.put((leader.key, leader.wait_lost(0.01)))
+        said.put(leader.wait_lost(10 * SECONDS))
+
+    async def lead_in_trio(leader):
+        said.put((leader.key, await leader.wait_lost(0.01)))
+        try:
+            await leader.wait_lost()
+        finally:  # a loss cancels it
+            said.put(leader.is_lost)
+
+    said, function = SimpleQueue(), lead if kind == "blocking" else lead_in_trio
+    with open_face(kind, etcd.url) as call:
+        job = call(lambda client: client.run_as_leader("x", function, grace=10 * SECONDS))
+        key, is_lost = said.get(timeout=SECONDS)
+        assert not is_lost
+        if ending != "close":
+            job.stop() if ending == "stop" else etcd.client.delete(key)
+            assert said.get(timeout=SECONDS) is True
+    assert ending != "close" or said.get_nowait() is True

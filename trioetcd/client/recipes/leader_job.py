@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from itertools import chain, repeat
 from typing import TYPE_CHECKING
 
 import trio
@@ -15,6 +16,7 @@ from trioetcd.client.background.caller import JobFunction
 from trioetcd.client.background.claiming import Stopped, next_claim
 from trioetcd.client.background.work import BackgroundJob, BackgroundJobs, CutOff, Work
 from trioetcd.client.errors import log, shown
+from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.causes import log_failure
 from trioetcd.client.recipes.lock import Terms
 from trioetcd.client.values import to_bytes
@@ -24,6 +26,8 @@ if TYPE_CHECKING:
     from datetime import timedelta
 
 PAUSE_SECONDS = 1.0  # between terms, so that a function that ends at once does not flood the store
+# A function that outlasts its leadership is reported after the first pause, which then grows.
+REPORT_SECONDS = 0.1, 5.0, 15.0, 30.0, 60.0
 
 
 def start_leader_job(
@@ -57,7 +61,7 @@ class _Candidate:
             nursery.start_soon(self._end_at_stop, nursery.cancel_scope)
             while not self._work.is_stopping:
                 try:
-                    await self._serve_term()
+                    await self._serve_term(nursery)
                 except (Stopped, CutOff):
                     return
                 except Exception:
@@ -74,12 +78,29 @@ class _Candidate:
         else:
             everything.cancel()
 
-    async def _serve_term(self) -> None:
+    async def _serve_term(self, nursery: trio.Nursery) -> None:
         work = self._work
         async with AsyncExitStack() as stack:
             hold = await next_claim(work, stack, self._terms._term)
             self._is_leading = True
             if not work.is_stopping:
                 # A leader's function has no end of its own, so it has to learn of the stop.
+                reporting = trio.CancelScope()
+                stack.callback(reporting.cancel)
+                nursery.start_soon(self._report_overrun, hold.lease, reporting)
                 with self._terms._endpoints.tracer.outside_spans():
-                    await work.call(replace(hold, _is_ending=lambda: work.is_stopping))
+                    await work.call(replace(hold, _work=work))
+
+    async def _report_overrun(self, lease: Lease, until_returned: trio.CancelScope) -> None:
+        """Runs outside the term's block, which a loss cancels."""
+        with until_returned:
+            await lease._wait_lost()
+            lost_at = trio.current_time()
+            for seconds in chain(REPORT_SECONDS, repeat(REPORT_SECONDS[-1])):
+                await trio.sleep(seconds)
+                log.error(
+                    "%s lost its leadership %.0f s ago, but its function is still running, "
+                    "perhaps beside the new leader.  Let it check `is_lost`, or pause with "
+                    "`wait_lost`.  The cause: %s",
+                    *(self._work.name, trio.current_time() - lost_at, lease.loss()),
+                )

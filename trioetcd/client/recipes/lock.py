@@ -15,6 +15,7 @@ from contextlib import (
     ExitStack,
     asynccontextmanager,
     contextmanager,
+    nullcontext,
 )
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -25,6 +26,8 @@ from typing import TYPE_CHECKING, Self
 import trio
 
 from trioetcd.client import txn
+from trioetcd.client.background.work import Work
+from trioetcd.client.durations import duration_seconds
 from trioetcd.client.errors import LeaseLost, log, shown
 from trioetcd.client.kv import KV
 from trioetcd.client.lease import Lease, Leases
@@ -69,7 +72,7 @@ class Hold:
     token: int  # The fencing token, which is the revision at which `key` was created.
     lease: Lease  # The lock's lease.  Keys that you attach to it are deleted with the lock.
     _kv: KV = field(repr=False)
-    _is_ending: Callable[[], bool] = field(default=bool, repr=False, compare=False)
+    _work: Work | None = field(default=None, repr=False, compare=False)  # of `run_as_leader`
 
     @property
     def is_lost(self) -> bool:
@@ -77,7 +80,18 @@ class Hold:
 
         For the function of `run_as_leader`, it is also true once the job has been asked to stop.
         """
-        return self.lease.is_lost or self._is_ending()
+        return self.lease.is_lost or (self._work is not None and self._work.is_stopping)
+
+    async def wait_lost(self, timeout: float | timedelta = inf) -> bool:  # noqa: ASYNC109
+        """Wait until `is_lost` is true, for at most `timeout` seconds, and return `is_lost`.
+
+        Use it in place of a sleep between two rounds of work, to stop at once.
+        """
+        seconds = inf if timeout == inf else duration_seconds("timeout", timeout, 0)
+        until_stopped = nullcontext() if self._work is None else self._work.until_stopped()
+        with trio.move_on_after(seconds), until_stopped:
+            await self.lease._wait_lost()
+        return self.is_lost
 
     async def proclaim(self, value: Value) -> None:
         """Change the value that `Client.leader` and `Client.observe` report to other programs.
