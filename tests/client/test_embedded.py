@@ -45,10 +45,15 @@ async def test_an_endpoint_may_be_a_host_and_a_port():
                 assert (await client.maintenance.status(endpoint)).is_leader
 
 
-async def test_urls_in_a_list_are_refused_with_the_way_to_give_them():
-    with pytest.raises(TypeError, match=r"open_client\(\*urls\)"):
-        async with open_client(["http://127.0.0.1:1", "http://127.0.0.1:2"]):
-            pass
+@pytest.mark.parametrize("kind", [list, tuple])
+async def test_urls_may_be_given_as_a_list(kind):
+    async with open_node(listen=["http://127.0.0.1:0"] * 2) as node:
+        async with open_client(kind(node.client_urls)) as client:
+            for url in node.client_urls:
+                assert (await client.maintenance.status(url)).is_leader
+        with pytest.raises(ValueError, match="at least one URL"):
+            async with open_client(kind()):
+                pass
 
 
 @pytest.mark.slow

@@ -40,7 +40,9 @@ RENAMED: dict[str, str] = {
 }
 # Setups that depend on chance or on a corrected fault, as replacements of text.  They must
 # leave the assertions as they are.
-STEADIED: dict[str, str] = {}
+STEADIED: dict[str, str] = {
+    'open_client(["http://a:secret@h:2379"])': 'open_client({"http://a:secret@h:2379"})',
+}
 # Tests of internals, by the beginning of their IDs.
 INTERNAL = {
     "tests/blocking/test_docstrings.py::test_no_blocking": "checks the wording of docstrings",
@@ -52,6 +54,9 @@ INTERNAL = {
 }
 # Wrong results, and the tests that expect them.  The changelog announces each correction.
 CORRECTED: dict[str, list[str]] = {
+    "a list of URLs was refused": [
+        "tests/client/test_embedded.py::test_urls_in_a_list_are_refused_with_the_way_to_give_them"
+    ],
     "a started presence took a site down during an outage": [
         "tests/client/recipes/test_start.py::test_a_start_that_fails_or_is_cancelled_leaves_nothing"
     ],

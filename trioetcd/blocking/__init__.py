@@ -64,13 +64,17 @@ if TYPE_CHECKING:
     from trioetcd.blocking.lock import Lock
     from trioetcd.blocking.node import Node, open_node
     from trioetcd.blocking.startable import Startable
+    from trioetcd.client.background.work import BackgroundJob
+    from trioetcd.client.recipes.cache import Change
 
 __all__ = [
     "STM",
     "Auth",
+    "BackgroundJob",
     "Barrier",
     "Cache",
     "CallbackWatch",
+    "Change",
     "Client",
     "Cluster",
     "DoubleBarrier",

@@ -17,7 +17,8 @@ from __future__ import annotations
 
 import inspect
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from copy import copy
 from datetime import timedelta
 from functools import partial, wraps
 from math import inf
@@ -282,7 +283,7 @@ for _name, _function in inspect.getmembers(Opened, inspect.isfunction):
         _function.__qualname__ = f"Client.{_name}"  # for Python's errors about wrong arguments
 
 
-def open_client(*urls: str, allow_plain: bool = False, **options: Any) -> Any:
+def open_client(*urls: str | Sequence[str], allow_plain: bool = False, **options: Any) -> Any:
     """Return a blocking client of the cluster at these URLs.
 
     The arguments are the same as for `trioetcd.open_client`.  Any thread may use the client, with
@@ -294,6 +295,7 @@ def open_client(*urls: str, allow_plain: bool = False, **options: Any) -> Any:
             is also raised if all URLs need a proxy and `HTTPS_PROXY` is unusable.
     """
     refuse_foreign_arguments(urls, options)
+    urls = tuple(map(copy, urls))  # the client opens later, and again in a forked child
     user = User(options.get("user", ""), options.get("password", ""))
     has_tls = options.get("tls") is not None
     addresses, _ = addresses_and_user(urls, user, has_tls=has_tls, allow_plain=allow_plain)
@@ -317,5 +319,6 @@ open_client.__signature__ = blocking_signature(opening.open_client).replace(  # 
 
 
 def proxy_named(name: str) -> Any:
-    """The blocking class for a class in `trioetcd.client`."""
-    return proxy_of(getattr(trioetcd.client, name))
+    """The blocking class for a class in `trioetcd.client`: its proxy, if it needs one."""
+    kind = getattr(trioetcd.client, name)
+    return proxy_of(kind) or kind

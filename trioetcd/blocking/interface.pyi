@@ -168,6 +168,7 @@ class Cache:
         self,
         function: Callable[[Change], object] | Callable[[], object],
         *,
+        with_current: bool = False,
         grace: float | timedelta = 0,
     ) -> BackgroundJob:
         """Call a function in the background with each `Change` from now on.
@@ -180,7 +181,9 @@ class Cache:
 
         The calls come one at a time, in the order of the changes.  If the function is slow, it may
         get only the latest of several changes to a key.  The cache itself does not wait for the
-        function, and may be ahead of it.  Everything else is as for `Settings.on_change`.
+        function, and may be ahead of it.  With `with_current`, the function first gets each key
+        that the cache has, as a `Change` whose `before` is None.  Everything else is as for
+        `Settings.on_change`.
         """
     @property
     def staleness(self) -> float:
@@ -1613,7 +1616,7 @@ class WatchResponses:
         """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
 
 def open_client(
-    *urls: str,
+    *urls: str | Sequence[str],
     user: str = "",
     password: str | Callable[[], str] = "",
     token: str = "",

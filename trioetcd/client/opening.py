@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import platform
 import random
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
 from functools import partial
@@ -57,7 +57,7 @@ def with_process(options: ChannelOptions) -> ChannelOptions:
 @explained(OPEN_CLIENT)
 @asynccontextmanager
 async def open_client(
-    *urls: str,
+    *urls: str | Sequence[str],
     user: str = "",
     password: str | Callable[[], str] = "",
     token: str = "",
@@ -70,8 +70,9 @@ async def open_client(
 ) -> AsyncIterator[Client]:
     """Open a client of the cluster at these URLs for the duration of the `async with` block.
 
-    The URLs may use `http`, `https`, `unix` or `unixs`.  The client connects at its first call, and
-    honours `HTTPS_PROXY` and `NO_PROXY` as etcdctl does.
+    Give the URLs as separate arguments, or as a list.  They may use `http`, `https`, `unix` or
+    `unixs`.  The client connects at its first call, and honours `HTTPS_PROXY` and `NO_PROXY` as
+    etcdctl does.
 
     `tls` sets the trusted CA and the client certificate for `https` URLs.  A bare `HOST:PORT` means
     `https` if `tls` is given, and `http` otherwise.  With `tls`, `http` URLs are rejected unless

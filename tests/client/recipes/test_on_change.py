@@ -15,7 +15,7 @@ import trio
 from tests.client.conftest import cut_off
 from tests.client.faces import KINDS, SECONDS, open_face
 from tests.client.lifecycle.process import output_of
-from trioetcd import LeaseLost, aio, open_node
+from trioetcd import LeaseLost, aio, blocking, open_node
 from trioetcd.client.background.caller import JobCaller
 
 
@@ -211,3 +211,28 @@ print(job.is_running, *seen.get())
 def test_a_callback_stays_with_the_parent_and_a_child_can_have_its_own(etcd):
     output = output_of("-Wignore::DeprecationWarning", "-c", FORKS, etcd.url)
     assert output.splitlines() == ["False child 1", "True parent 1"]
+
+
+async def test_a_cache_gives_its_current_keys_first_if_asked(autojump_clock, local):
+    seen = []
+    for key in ("app/b", "app/a"):
+        await local.put(key, 1)
+    async with local.cache("app/") as cache:
+        cache.on_change(slow_recorder(seen), with_current=True)
+        await trio.sleep(1)
+        await local.delete("app/b")
+        await trio.sleep(60)
+    assert [(one.key, one.before is None, one.text) for one in seen] == [
+        (b"app/b", True, "1"),
+        (b"app/a", True, "1"),
+        (b"app/b", False, ""),
+    ]
+
+
+@pytest.mark.slow
+def test_the_blocking_client_exports_the_types_of_on_change(etcd):
+    etcd.client.put("app/a", 1)
+    seen = SimpleQueue()
+    with blocking.open_client([etcd.url]) as client, client.cache("app/") as cache:
+        assert isinstance(cache.on_change(seen.put, with_current=True), blocking.BackgroundJob)
+        assert isinstance(seen.get(timeout=SECONDS), blocking.Change)

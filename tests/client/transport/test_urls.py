@@ -79,7 +79,7 @@ def test_what_cannot_be_used_is_refused_without_the_password(urls, named):
 
 async def test_neither_do_calls_with_wrong_urls_show_it():
     with pytest.raises(TypeError) as refused:
-        async with open_client(["http://a:secret@h:2379"]):  # type: ignore[arg-type]
+        async with open_client({"http://a:secret@h:2379"}):  # type: ignore[arg-type]
             pass
     assert "secret" not in str(refused.value)
     async with open_client("http://h:2379") as client:

@@ -250,6 +250,7 @@ class Cache(Stoppable):
         self,
         function: Callable[[Change], object] | Callable[[], object],
         *,
+        with_current: bool = False,
         grace: float | timedelta = 0,
     ) -> BackgroundJob:
         """Call a function in the background with each `Change` from now on.
@@ -262,9 +263,14 @@ class Cache(Stoppable):
 
         The calls come one at a time, in the order of the changes.  If the function is slow, it may
         get only the latest of several changes to a key.  The cache itself does not wait for the
-        function, and may be ahead of it.  Everything else is as for `Settings.on_change`.
+        function, and may be ahead of it.  With `with_current`, the function first gets each key
+        that the cache has, as a `Change` whose `before` is None.  Everything else is as for
+        `Settings.on_change`.
         """
         reader = _OrderedReader(self._lifetime)
+        if with_current:
+            for kv in sorted(self._contents.values(), key=attrgetter("mod_revision")):
+                reader.notify(Change(kv.key, None, kv))
         self._readers.add(reader)
         return self._start_job(reader, function, grace)
 

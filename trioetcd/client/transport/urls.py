@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, cast
 from urllib.parse import unquote
 
 from trioetcd.wire.errors import BadURL
@@ -65,18 +65,16 @@ def _parts(url: str) -> tuple[str, str, str]:
 
 
 def addresses_and_user(
-    urls: Sequence[str], given: User, *, has_tls: bool, allow_plain: bool
+    urls: Sequence[str | Sequence[str]], given: User, *, has_tls: bool, allow_plain: bool
 ) -> tuple[list[Address], User]:
     """The addresses and the user of a client; `given` is a user named apart from the URLs.
 
     Raises:
         BadURL: a URL is malformed, or `http` in spite of TLS, or the URLs name several users.
     """
-    if not urls:
+    split = [split_user(url) for argument in urls for url in _urls_in(argument)]
+    if not split:
         raise ValueError("a client needs at least one URL")
-    for url in urls:
-        _refuse_lists(url)
-    split = [split_user(url) for url in urls]
     addresses = [address_of(bare, secure=has_tls) for bare, _ in split]
     for (bare, _), address in zip(split, addresses, strict=True):
         if has_tls and not (allow_plain or address.secure or address.path):
@@ -91,13 +89,17 @@ def is_list(url: str) -> bool:
     return "," in split_user(url)[0] or _OF_A_LIST.search(url) is not None
 
 
-def _refuse_lists(url: str) -> None:
-    if not isinstance(url, str):
-        given = type(url).__name__  # its values may have passwords
-        raise TypeError(f"each URL is an argument of its own: open_client(*urls), not a {given}")
-    if is_list(url):
-        shown = "urls" if "@" in url else repr(url)
-        raise BadURL(f"each URL is an argument of its own: open_client(*{shown}.split(','))")
+def _urls_in(argument: str | Sequence[str]) -> Sequence[str]:
+    """The URLs of one argument of `open_client`.  Raises TypeError or BadURL."""
+    urls = argument if isinstance(argument, list | tuple) else [cast("str", argument)]
+    for url in urls:
+        if not isinstance(url, str):
+            given = type(url).__name__  # its values may have passwords
+            raise TypeError(f"open_client takes URLs as text, or a list of them, not a {given}")
+        if is_list(url):
+            shown = "urls" if "@" in url else repr(url)
+            raise BadURL(f"each URL is an argument of its own: open_client(*{shown}.split(','))")
+    return urls
 
 
 def _the_user(named: set[User], given: User) -> User:
