@@ -66,6 +66,7 @@ def permissions(store: AuthStore | None = None) -> Permissions:
     return Permissions(
         checks,
         simple_tokens(),
+        lambda index: False,
         never,
         trio.lowlevel.checkpoint,
         trusts_certificates=False,

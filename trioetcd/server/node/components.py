@@ -339,6 +339,7 @@ class Components:
         self.permissions = Permissions(
             self.applier.checks,
             self.tokens,
+            self.reads.has_applied,
             self.mvcc.wait_applied,
             self.reads.current,
             trusts_certificates=settings.client_cert_auth,

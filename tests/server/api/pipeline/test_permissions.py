@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
@@ -24,10 +25,12 @@ class Member:
 
     def __init__(self, *, trusts_certificates: bool = False) -> None:
         self.store, self.applied, self.is_stopped = enabled(), 0, False
+        self.committed: int | None = None  # for linearizable reads; None: they fail
         checks = AccessChecks(self.store, LeaseTable(Rows(), min_ttl=1))
         self.permissions = Permissions(
             checks,
             self,
+            lambda index: index <= self.applied,
             self._wait_applied,
             self._wait_current,
             trusts_certificates=trusts_certificates,
@@ -52,6 +55,9 @@ class Member:
         self.applied = index
 
     async def _wait_current(self) -> None:
+        if self.committed is None:
+            raise errors.RequestTimeout
+        await self._wait_applied(self.committed)
         self.store.add_role(f"added at {self.store.revision}")
 
 
@@ -100,6 +106,7 @@ async def test_a_token_counts_only_once_the_member_has_caught_up_with_it(
     token, error, autojump_clock
 ):
     member = Member()
+    member.committed = 0 if token[2:] else None
     call, permissions = member.token(*token), member.permissions
     assert permissions.name_of(call) == ""
     with pytest.raises(InvalidAuthToken):
@@ -109,6 +116,21 @@ async def test_a_token_counts_only_once_the_member_has_caught_up_with_it(
             await permissions.who(call)
     else:
         assert await permissions.who(call) == now(member.store, "alice")
+
+
+@pytest.mark.parametrize(
+    ("index", "committed", "seconds", "is_valid"),
+    [(3, 0, 0, False), (3, 2, 2, False), (3, 3, 3, True), (3, 5, 3, True), (3, None, 3, True)],
+)
+async def test_a_token_is_refused_once_a_linearizable_read_has_not_brought_its_entry(
+    index, committed, seconds, is_valid, autojump_clock
+):
+    """The member applies one entry in each second."""
+    member, began = Member(), trio.current_time()
+    member.committed = committed
+    with nullcontext() if is_valid else pytest.raises(InvalidAuthToken):
+        await member.permissions.who(member.token("alice", index))
+    assert trio.current_time() - began == seconds
 
 
 async def test_the_wait_for_an_entry_fails_at_its_timeout_or_when_the_member_stops(autojump_clock):

@@ -8,6 +8,7 @@ Source: etcd server/etcdserver/api/v3rpc/auth.go, maintenance.go, key.go; v3_ser
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from enum import Enum
 from typing import Protocol
 
@@ -18,6 +19,7 @@ from trioetcd.actors.auth.tokens import ANONYMOUS, Principal
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.wire.errors import AuthOldRevision, EtcdError, InvalidAuthToken, Stopped, UserEmpty
 from trioetcd.wire.grpc.server.service import Context, ServerStream, UnaryCall
+from trioetcd.wire.support.tasks import background_tasks
 
 TOKEN, AUTHORIZATION = "token", "authorization"  # metadata, read in this order
 BEARER = "Bearer "
@@ -101,6 +103,7 @@ class Permissions:
         self,
         checks: AccessChecks,
         tokens: TokenLookup,
+        has_applied: Callable[[int], bool],
         wait_applied: Callable[[int], Awaitable[None]],
         wait_current: Callable[[], Awaitable[None]],
         *,
@@ -115,6 +118,7 @@ class Permissions:
         self.checks = checks
         self.auth = checks.auth
         self._tokens = tokens
+        self._has_applied = has_applied
         self._wait_applied = wait_applied
         self._trusts_certificates = trusts_certificates
         self._timeout = timeout
@@ -182,7 +186,8 @@ class Permissions:
         """Wait until the log is applied up to an index that a token names.
 
         Raises:
-            InvalidAuthToken: the index was not reached in time.
+            InvalidAuthToken: the cluster's log has no such index, as after a restore, or this
+                member has not reached it in time.
             AuthOldRevision: the cluster's auth store never reached this revision, as when an
                 older backup was restored.
         """
@@ -193,10 +198,29 @@ class Permissions:
                     if index > self.auth.revision:
                         raise AuthOldRevision
                 else:
-                    await self._wait_applied(index)
+                    await self._applied_if_committed(index)
         except ActorStopped:
             raise Stopped from None
         if waiting.cancelled_caught:
+            raise InvalidAuthToken
+
+    async def _applied_if_committed(self, index: int) -> None:
+        """Wait for an entry.  Raises InvalidAuthToken once a linearizable read has not brought it.
+
+        A token is issued after its entry is committed, so such a read covers every real token.  A
+        read that fails proves nothing, and the entry may still arrive.
+        """
+        waiting = trio.CancelScope()
+
+        async def stop_waiting_when_current() -> None:
+            with suppress(EtcdError):
+                await self._wait_current()
+                waiting.cancel()
+
+        async with background_tasks(stop_waiting_when_current):
+            with waiting:
+                await self._wait_applied(index)
+        if not self._has_applied(index):
             raise InvalidAuthToken
 
     # -- Permissions of the user.  Without authentication, everything is allowed
