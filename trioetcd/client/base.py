@@ -53,8 +53,9 @@ class BaseClient(KV, Leases, Calls):
         is entered.  It resumes after a lost connection without missing or repeating an event.
 
         If events that the watch has not delivered yet are compacted, it raises `WatchCompacted`.
-        With `relist=True`, it delivers a listing of the current keys instead, and continues from
-        there.  A watch with `relist=True` also begins with such a listing, unless you give
+        It does the same if the store's revision has gone back behind the watch.  With
+        `relist=True`, it delivers a listing of the current keys instead, and continues from there.
+        A watch with `relist=True` also begins with such a listing, unless you give
         `start_revision`.
 
         With `previous=True`, each event includes the key's previous value.  With `progress=True`,

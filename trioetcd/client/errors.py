@@ -90,7 +90,7 @@ class SizeMismatch(Refused):
 
 
 class WatchCompacted(Compacted):
-    """Events that the watch had not delivered yet have been compacted."""
+    """Events that the watch had not delivered yet are compacted, or the revision has gone back."""
 
     def __init__(self, compact_revision: int) -> None:
         super().__init__()

@@ -89,7 +89,7 @@ class WatchRange(NamedTuple):
     relist: bool = False
     puts: bool = True
     deletes: bool = True
-    fails_on_restore: bool = False  # of `WatchResponses`: raise if the revision has gone back
+    starts_in_past: bool = False  # of `Watch`: the caller has seen the store at `start_revision`
 
     def request(self, start_revision: int) -> bytes:
         create = etcdserverpb.WatchCreateRequest(
@@ -128,12 +128,20 @@ BUSY_SECONDS = 60.0  # the same for a server that sends messages: it may have th
 ASK_AGAIN_SECONDS = 0.25  # between progress requests without an answer; doubled each time
 MAX_ASK_AGAIN_SECONDS = 5.0  # limit of that time
 NEEDS_TOKEN = (*STALE, PermissionDenied)  # etcd 3.4 and early 3.5 deny a watch with a bad token
-RESTORED = "the store's revision has gone back, as after a restore: read the keys and watch again"
 T = TypeVar("T")
 _WATCH, _RANGE = "/etcdserverpb.Watch/Watch", "/etcdserverpb.KV/Range"
 ALL_WATCHES = -1  # the watch id in answers to progress requests
 _EVENTS = 11 << 3 | 2  # the tag of WatchResponse.events
 _SLICING = SliceFormat(_EVENTS, more=b"\x38\x01")  # fragment=True
+
+
+class RevisionWentBack(WatchCompacted):
+    """The store is behind a watch, and would use revisions again that the watch has passed.
+
+    A program recovers from this as from a compaction.  `compact_revision` is the store's revision.
+    """
+
+    text = "the store's revision has gone back, as after a restore: read the keys and watch again"
 
 
 class Watching(Streaming, Generic[T]):
@@ -153,6 +161,7 @@ class Watching(Streaming, Generic[T]):
         self._is_confirmed = False  # the server has confirmed the watch of `_stream`
         self._metadata: Headers = ()  # the token of `_stream`
         self._store_revision = 0  # at the confirmation
+        self._seen_revision = 0  # the highest in any header
         self._ready: deque[T] = deque()  # items of the last message, which bounds their size
         self._closed = False
         self._connect_error: EtcdError | None = None  # the latest; it explains a timeout
@@ -239,6 +248,7 @@ class Watching(Streaming, Generic[T]):
             if not self._may_be_for_token(_refusal(answer.cancel_reason)):
                 await self._canceled(answer)
         else:
+            self._seen_revision = max(self._seen_revision, answer.header.revision)
             self._handle(answer)
 
     def _may_be_for_token(self, error: EtcdError) -> bool:
@@ -361,21 +371,27 @@ class Watching(Streaming, Generic[T]):
             return
         self.next_revision = self.next_revision or created.header.revision + 1
         self._store_revision = created.header.revision
+        self._seen_revision = max(self._seen_revision, self._store_revision)
         self._is_confirmed = self._is_patient = True
         if self._asked:  # requested on an earlier stream, or before the first
             self._asked = 1
             self._send_for_progress(stream)
 
-    async def _is_store_before(self, revision: int) -> bool:
-        """Whether the store has not reached `revision`; for a watch that was just confirmed.
+    async def _check_position(self) -> None:
+        """Raise RevisionWentBack if the store is behind the watch, which was just confirmed.
 
-        The confirming member may only be behind the others, so a linearizable read decides.
+        That happens after a restore without a jump, or `--force-new-cluster` on a member that was
+        behind, and the watch would be silent until its position.  The confirming member may only
+        be behind the others, so a linearizable read decides.  Another history that has already
+        passed the position cannot be told from the old one; see `CacheWatch`.
         """
+        revision = min(self.next_revision - 1, self._seen_revision)  # it may start in the future
         if self._store_revision >= revision:
-            return False
+            return
         try:
             read = partial(KV(self._endpoints).range, self._wanted.key or ALL, b"", keys_only=True)
-            return (await retry_forever(self._endpoints, read)).revision < revision
+            if (current := (await retry_forever(self._endpoints, read)).revision) < revision:
+                raise RevisionWentBack(current)
         except BaseException:
             self._drop()  # so that the next call checks again
             raise
@@ -393,7 +409,6 @@ class Watch(Watching[Batch]):
     ) -> None:
         # Events of a revision that continues in the next slice.
         self._begun: list[mvccpb.Event] = []
-        self._has_watched = False
         super().__init__(endpoints, wanted, is_patient=is_patient)
 
     async def _created(self) -> ClientStreamingCall:
@@ -432,19 +447,15 @@ class Watch(Watching[Batch]):
             if self._wanted.relist and not self.next_revision:
                 await self._list()
             await super()._connect()
-            if not self._has_watched or not await self._was_restored():
-                self._has_watched = True
-                return
-            self._drop()
-            self.next_revision = 0
-
-    async def _was_restored(self) -> bool:
-        """Whether the store was restored from a backup, so that `next_revision` is in its future.
-
-        A watch would be silent until that revision.  Another history that has passed that revision
-        cannot be told from the old one; see `CacheWatch`.
-        """
-        return self._wanted.relist and await self._is_store_before(self.next_revision - 1)
+            try:
+                await self._check_position()
+                break
+            except RevisionWentBack:
+                if not self._wanted.relist:
+                    raise
+                self.next_revision = 0
+        if self._wanted.starts_in_past:  # even if the confirming member has not reached it
+            self._seen_revision = max(self._seen_revision, self.next_revision - 1)
 
     def _items_of(self, answer: etcdserverpb.WatchResponse) -> Iterable[Batch]:
         return by_revision(answer.events) if answer.events else (Batch(answer.header.revision),)
@@ -459,7 +470,7 @@ class Watch(Watching[Batch]):
             return await KV(self._endpoints).range(self._wanted.key, self._wanted.range_end)
 
         listing = await (retry_forever(self._endpoints, read) if self._is_patient else read())
-        self.next_revision = listing.revision + 1
+        self.next_revision, self._seen_revision = listing.revision + 1, listing.revision
         self._ready.append(Batch(listing.revision, listing=listing))
 
 
@@ -469,17 +480,12 @@ class WatchResponses(Watching["etcdserverpb.WatchResponse"]):
     def __init__(self, endpoints: Endpoints, wanted: WatchRange) -> None:
         super().__init__(endpoints, wanted)
         self.farewell: etcdserverpb.WatchResponse | None = None  # the server's cancel response
-        self._seen_revision = 0  # the highest in any header; `next_revision` may be in the future
 
     async def _connect(self) -> None:
         await super()._connect()
-        if self._wanted.fails_on_restore and await self._is_store_before(self._seen_revision):
-            self._drop()
-            raise Refused(Status.UNAVAILABLE, RESTORED)
-        self._seen_revision = max(self._seen_revision, self._store_revision)
+        await self._check_position()
 
     def _handle(self, answer: etcdserverpb.WatchResponse) -> None:
-        self._seen_revision = max(self._seen_revision, answer.header.revision)
         is_periodic = answer.watch_id != ALL_WATCHES and not answer.events
         if is_periodic and self._wanted.progress and answer.header.revision < self.next_revision:
             self._ready.append(answer)  # an idle store repeats its revision, as a sign of life

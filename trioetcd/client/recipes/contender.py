@@ -174,7 +174,7 @@ class Contender:
         """
         keys = set(wakeup.keys)
         start, end = (wakeup.keys[0], b"") if len(keys) == 1 else prefix_range(self._prefix)
-        wanted = WatchRange(start, end, start_revision=seen, puts=wakeup.on_mark, relist=True)
+        wanted = WatchRange(start, end, seen, puts=wakeup.on_mark, relist=True, starts_in_past=True)
         async with Watch(self._endpoints, wanted, is_patient=True) as watch:
             async for batch in watch:
                 if batch.listing is not None:

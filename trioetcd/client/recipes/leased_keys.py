@@ -61,7 +61,7 @@ async def until_deleted(endpoints: Endpoints, key: bytes, created: int, seen: in
     revision if the history was compacted up to exactly that revision.
     """
     while True:
-        wanted = WatchRange(key, start_revision=seen, puts=False, relist=True)
+        wanted = WatchRange(key, start_revision=seen, puts=False, relist=True, starts_in_past=True)
         batch = await Watch(endpoints, wanted).once()
         if batch.listing is None or all(kv.create_revision != created for kv in batch.listing):
             return

@@ -15,7 +15,7 @@ from weakref import WeakSet
 from trioetcd.client.errors import CallTimeout, WatchCompacted
 from trioetcd.client.recipes.causes import log_failure
 from trioetcd.client.values import Data
-from trioetcd.client.watch import WatchRange
+from trioetcd.client.watch import RevisionWentBack, WatchRange
 from trioetcd.compat.etcd3.endpoints import Connections, was_unreachable
 from trioetcd.compat.etcd3.events import WatchResponse as WatchResponse
 from trioetcd.compat.etcd3.events import new_event
@@ -176,7 +176,6 @@ class Watcher:
             progress=bool(progress_notify),
             puts=pb.WatchCreateRequest.NOPUT not in excluded,
             deletes=pb.WatchCreateRequest.NODELETE not in excluded,
-            fails_on_restore=True,  # programs expect an error, and would otherwise miss events
         )
         stream = self._start(wanted)
         watch_id = next(self._ids)
@@ -229,6 +228,8 @@ class Watcher:
                 try:
                     for message in stream:
                         yield WatchResponse(message.header, list(map(new_event, message.events)))
+                except RevisionWentBack as error:
+                    ending = rpc_error(Status.UNAVAILABLE, error.text)
                 except WatchCompacted as error:
                     ending = RevisionCompactedError(error.compact_revision)
                 except RuntimeError:  # the client is closed

@@ -35,7 +35,7 @@ async def watch_queue(client: BaseClient, keys: QueueKeys, line: Line, wait: Wat
 
 async def until_changed(client: BaseClient, wanted: WatchRange, revision: int) -> None:
     """The watch starts one revision early, for the reason given at `until_deleted`."""
-    wanted = wanted._replace(start_revision=revision, relist=True)
+    wanted = wanted._replace(start_revision=revision, relist=True, starts_in_past=True)
     async with Watch(client._endpoints, wanted, is_patient=True) as batches:
         async for batch in batches:
             if batch.revision > revision or batch.listing is not None:
