@@ -263,3 +263,7 @@ async def test_a_restored_member_verifies_before_and_after_its_first_run(run, da
     done = run("verify", restored)
     assert (done.status, done.err) == (0, "")
     assert "2 rows since revision" in done.out
+    async with open_node(NodeSettings(data_dir=restored)) as node, node.client() as client:
+        await client.compact((await client.put("a/1", "last")).revision - 1)
+    done = run("verify", restored)
+    assert (done.status, done.err) == (0, "")

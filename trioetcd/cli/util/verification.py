@@ -268,7 +268,10 @@ class Replay:
             report.notes.append("not replayed: quotas have changed since the snapshot")
             return
         now = _newest(self._engine)
-        guess = max(FIRST_REVISION, now - len(entries))
+        compacted = revision_of(self._engine.get(META, SCHEDULED_COMPACTION))
+        # A compaction that is not in the log is older, and may be the jump of a restore.
+        earliest = FIRST_REVISION if "compaction" in requests else max(FIRST_REVISION, compacted)
+        guess = max(earliest, now - len(entries))
         has_base = False
         for _ in range(GUESSES):
             self._progress("rebuilding the state at the snapshot", 0, 0)
@@ -280,7 +283,6 @@ class Replay:
             guess += now - reached
             if not FIRST_REVISION <= guess <= now:
                 break
-        compacted = revision_of(self._engine.get(META, SCHEDULED_COMPACTION))
         if has_base:
             lacks_base = compacted > guess
         else:  # a compaction may have removed the rows with which a guess would succeed
