@@ -3,7 +3,7 @@
 # Ctrl-C stops it; the data are kept for the next start.
 #
 #   ./scripts/local-cluster.sh           data are kept in .local-cluster/
-#   ./scripts/local-cluster.sh --fresh   delete the data of earlier runs first
+#   ./scripts/local-cluster.sh --fresh   delete the data of earlier runs first, and move their backup aside
 #   ./scripts/local-cluster.sh --tls     mutual TLS, with a generated CA
 #   ./scripts/local-cluster.sh --replicas 2   and two read replicas
 #   PYTHON=pypy3 ./scripts/local-cluster.sh   on PyPy, which scripts/pypy.sh installs if needed

@@ -15,6 +15,7 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -23,6 +24,9 @@ from typing import NamedTuple
 import trio
 
 import trioetcd
+from trioetcd.actors.backup.destination import BackupError
+from trioetcd.actors.backup.layout import is_any_history
+from trioetcd.actors.backup.location import parse_location
 
 HOST = "127.0.0.1"
 HOME = Path(".local-cluster")
@@ -252,10 +256,28 @@ def make_certificates(directory: Path) -> None:
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 
 
+def move_archive_aside() -> None:
+    """Empty the backup's destination if it is inside HOME, since no cluster begins beside one."""
+    try:
+        bucket, path = parse_location(os.environ.get("ETCD_BACKUP_TO", ""))
+    except BackupError:  # there is none, or the members will say what is wrong with it
+        return
+    if bucket or not Path(path).resolve().is_relative_to(HOME.resolve()):
+        return
+    if timelines := [folder for folder in Path(path).glob("*") if is_any_history(folder.name)]:
+        aside = HOME / time.strftime("backup-before-%F-%H%M%S")
+        aside.mkdir(exist_ok=True)
+        for folder in timelines:
+            folder.rename(aside / folder.name)
+        say(f"moved the earlier backup to {aside}")
+
+
 def main(members: Sequence[Member] = MEMBERS, replicas: Sequence[Member] = REPLICAS) -> int:
     parser = argparse.ArgumentParser("local-cluster.sh", description=__doc__.splitlines()[0])
     parser.add_argument(
-        "--fresh", action="store_true", help="delete the data of earlier runs first"
+        "--fresh",
+        action="store_true",
+        help="delete the data of earlier runs first, and move their backup aside",
     )
     parser.add_argument("--tls", action="store_true", help="mutual TLS, with a generated CA")
     counts = range(len(replicas) + 1)
@@ -274,8 +296,10 @@ def main(members: Sequence[Member] = MEMBERS, replicas: Sequence[Member] = REPLI
         if busy := busy_ports(members):
             ports = ", ".join(map(str, busy))
             sys.exit(f"ports in use: {ports}; stop the etcd or trioetcd that listens there")
-        if options.fresh and cluster.data.exists():
-            shutil.rmtree(cluster.data)
+        if options.fresh:
+            move_archive_aside()
+            if cluster.data.exists():
+                shutil.rmtree(cluster.data)
         cluster.data.mkdir(exist_ok=True)
         if cluster.certificates is not None:
             make_certificates(cluster.certificates)

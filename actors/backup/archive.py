@@ -37,6 +37,7 @@ from trioetcd.actors.backup.layout import (
     CoverageFile,
     File,
     History,
+    is_any_history,
     is_newer_layout,
     parse_history,
 )
@@ -85,6 +86,13 @@ class Archive:
         self.key = key
 
     # -- Histories
+
+    def has_history(self) -> bool:
+        """Whether any cluster has begun to back up here.  A missing directory has no history."""
+        try:
+            return any(map(is_any_history, self.destination.folders()))
+        except FileMissing:
+            return False
 
     def chains(self, *, skip_newer: bool = False) -> list[Chain]:
         """List all histories that have files, the oldest first.  Raises if there is none.

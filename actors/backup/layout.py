@@ -170,6 +170,11 @@ def restored_from(names: Iterable[str]) -> int | None:
     return int(found[1], 16) if found else None
 
 
+def is_any_history(name: str) -> bool:
+    """Whether a folder is a history, of this layout or a later one."""
+    return parse_history(name) is not None or is_newer_layout(name)
+
+
 def is_newer_layout(name: str) -> bool:
     """Whether a folder is a history that a later release has written."""
     found = _ANY_HISTORY.fullmatch(name)

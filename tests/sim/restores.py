@@ -6,12 +6,17 @@ import shutil
 from contextlib import nullcontext
 from functools import partial
 
+import trio
+
 from tests.sim.cluster import Cluster
 from tests.sim.member import FaultyMember
 from trioetcd.actors.cluster.initial_cluster import format_initial_cluster
 from trioetcd.server.offline.restore import RestoreTask, restore
+from trioetcd.server.offline.revision_jump import CLOCK_START
 from trioetcd.testing.machine import Mount
 from trioetcd.wire.support.log import NullLog
+
+DAY_SECONDS = 86_400
 
 
 async def snapshot_of(cluster: Cluster, member: FaultyMember | None = None) -> bytes:
@@ -22,8 +27,13 @@ async def snapshot_of(cluster: Cluster, member: FaultyMember | None = None) -> b
         return b"".join(response.blob for response in await stream.rest())
 
 
-async def restore_member(member: FaultyMember, snapshot: bytes, bump_revision: int = 0) -> None:
-    """Stop the member, and restore the snapshot onto an empty disk with the member's settings."""
+async def restore_member(
+    member: FaultyMember, snapshot: bytes, bump_revision: int | None = 0
+) -> None:
+    """Stop the member, and restore the snapshot onto an empty disk with the member's settings.
+
+    With `bump_revision=None`, the revision jumps as it does by default.
+    """
     if member.is_up:
         member.kill()
         await member.ended()
@@ -42,6 +52,7 @@ async def restore_member(member: FaultyMember, snapshot: bytes, bump_revision: i
         settings.cluster_token,
         settings.peer_urls,
         bump_revision=bump_revision,
+        unix_seconds=CLOCK_START + DAY_SECONDS + trio.current_time(),
     )
     open_engine = partial(member.open_engine, Mount(disk, disk.crash))
     restore(task, disk, open_engine, shutil.rmtree, NullLog(), nullcontext)

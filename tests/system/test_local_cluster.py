@@ -6,6 +6,9 @@ import signal
 import socket
 from itertools import takewhile
 
+import pytest
+
+from scripts.local_cluster import move_archive_aside
 from tests.free_port import free_port
 from tests.system.local_cluster import started
 
@@ -23,6 +26,25 @@ def test_a_second_cluster_is_refused_and_ctrl_c_is_quiet(tmp_path):
         first.send_signal(signal.SIGINT)
         assert first.communicate()[0] == "stopped; data are kept in .local-cluster/http\n"
         assert first.returncode == 0
+
+
+@pytest.mark.parametrize("archive", [".local-cluster/backup", ".local-cluster/http/b", "elsewhere"])
+def test_only_an_archive_inside_its_own_folder_is_moved_aside(tmp_path, monkeypatch, archive):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("ETCD_BACKUP_TO", archive)
+    timeline = tmp_path / archive / "v1-1-00000000-plain"
+    timeline.mkdir(parents=True)
+    move_archive_aside()
+    moved = list(tmp_path.glob(f".local-cluster/backup-before-*/{timeline.name}"))
+    assert (timeline.exists(), len(moved)) == ((True, 0) if archive == "elsewhere" else (False, 1))
+
+
+def test_a_fresh_cluster_starts_in_spite_of_an_earlier_backup(tmp_path, monkeypatch):
+    monkeypatch.setenv("ETCD_BACKUP_TO", ".local-cluster/backup")
+    (tmp_path / ".local-cluster/backup/v1-1-00000000-plain").mkdir(parents=True)
+    with started(tmp_path, [free_port() for _ in range(6)], "--fresh") as process:
+        assert "moved the earlier backup to" in process.stdout.readline()
+        assert any("Ready." in line for line in process.stdout)
 
 
 def test_a_busy_port_is_named(tmp_path):

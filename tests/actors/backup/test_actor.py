@@ -356,7 +356,7 @@ def test_a_second_cluster_with_the_same_ids_and_requests_gets_its_own_history(wo
         world.executor.state = "up"
         await trio.sleep(20)
 
-    world.executor.state = "down"  # until its log has the indexes of the first
+    world.executor.state = "unmounted"  # until its log has the indexes of the first
     world.run(11, play, members=1, backup_retention=2.0)
     histories = [chain.history for chain in world.archive.chains()]
     assert [history.cluster_id for history in histories] == [first.history.cluster_id] * 2
@@ -374,7 +374,7 @@ def test_a_second_cluster_whose_log_has_moved_on_neither_removes_nor_hides_the_f
         world.executor.state = "up"
         await world.write(10, pause=2)
 
-    world.executor.state = "down"
+    world.executor.state = "unmounted"
     world.run(11, play, members=1, retention=SHORT_LOG, backup_retention=2.0)
     assert {path: path.read_bytes() for path in contents} == contents
     with pytest.raises(CommandFailed, match="choose a history with --history"):

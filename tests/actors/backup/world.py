@@ -44,7 +44,7 @@ class UnreliableExecutor:
     """Calls take time, and fail or hang on demand.  One that was abandoned happens later."""
 
     def __init__(self, rng: random.Random) -> None:
-        self.state = "up"  # or "down", or "hanging"
+        self.state = "up"  # or "down", "hanging", or "unmounted", which is down but looks empty
         self.calls: list[str] = []
         self.late: list[Callable[[], object]] = []
         self._rng = rng
@@ -57,7 +57,9 @@ class UnreliableExecutor:
         except trio.Cancelled:
             self.late.append(lambda: function(*args))
             raise
-        if self.state == "down":
+        if self.state == "unmounted" and function.__name__ == "has_history":
+            return False
+        if self.state in ("down", "unmounted"):
             raise DestinationError("the destination is down")
         self.calls.append(function.__name__)
         return function(*args)

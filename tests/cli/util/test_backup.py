@@ -466,10 +466,11 @@ async def test_a_restored_member_has_the_quotas_but_not_the_alarms(run, tmp_path
 
 @pytest.mark.slow
 async def test_a_cluster_that_has_started_without_data_does_not_hide_the_backup(
-    run, world, restore
+    run, world, restore, tmp_path
 ):
     first = world.chain.history.id
-    await archived(NodeSettings(backup_to=str(world.directory)))
+    await archived(NodeSettings(data_dir=tmp_path / "data"))
+    await archived(NodeSettings(data_dir=tmp_path / "data", backup_to=world.directory))
     for flags in (
         (),
         ("--revision=9",),

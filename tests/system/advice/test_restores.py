@@ -174,6 +174,26 @@ async def until_archived(operator: Operator, archive: Path) -> int:
     return revision
 
 
+@pytest.mark.parametrize("choice", ["restore", "another destination"])
+async def test_a_rebuilt_member_waits_beside_its_backup(tmp_path, choice):
+    archive = tmp_path / "archive"
+    async with operating(tmp_path, 1, f"--backup-to={archive}") as operator:
+        [member], revision = operator.members, await lose_cluster(operator, archive)
+        operator.start(member)
+        await until(lambda: f"{archive} holds the backup of a cluster" in member.log)
+        assert "stop this one, move its data directory away, and restore the cluster" in member.log
+        assert "give --backup-to another destination" in member.log
+        await operator.stop(member)
+        if choice == "restore":
+            operator.give_up_writes_after(revision)
+            operator.move_away(data_of(member))
+            await util("backup", "restore", archive, *flags_for(member, [member]))
+        else:
+            operator.acknowledged.clear()
+            member.flags = [f"--backup-to={tmp_path}/other"]
+        await operator.serve(member)
+
+
 async def test_one_member_is_restored_to_a_relative_time_and_the_others_join(tmp_path):
     archive = tmp_path / "archive"
     async with operating(tmp_path, 2, f"--backup-to={archive}") as operator:

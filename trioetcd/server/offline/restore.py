@@ -50,6 +50,7 @@ from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.log_messages import member_fields
+from trioetcd.server.offline.revision_jump import snapshot_jump
 from trioetcd.server.storage.leftovers import RESTORING
 from trioetcd.wire.net.dns import resolve_blocking
 from trioetcd.wire.pb import etcdserverpb
@@ -72,7 +73,8 @@ class RestoreTask:
     cluster_token: str
     peer_urls: tuple[str, ...]
     skip_hash_check: bool = False
-    bump_revision: int = 0
+    bump_revision: int | None = 0  # None: by `snapshot_jump`
+    unix_seconds: float = 0.0  # the time of the restore, for that function
 
 
 Check = Callable[[], None]
@@ -133,8 +135,11 @@ def write_member(
     log: Log,
     run_concurrently: Callable[[Check], AbstractContextManager[Check]],
     before_rename: Callable[[str], None] = lambda _: None,
-) -> None:
-    """Like `restore`, inside `reserved`.  `before_rename` gets the directory of the new log."""
+) -> tuple[int, int]:
+    """Like `restore`, inside `reserved`.  Returns the snapshot's revision, and the jump from it.
+
+    `before_rename` gets the directory of the new log.
+    """
     members, unfinished = _members(task), f"{task.data_dir}/{RESTORING}"
     snap = f"{task.data_dir}/member/snap"
     fields = {
@@ -149,7 +154,9 @@ def write_member(
         closing(disk.open(task.snapshot)) as source,
         closing(open_engine(Path(unfinished, "snap"))) as engine,
     ):
-        _fill(engine, source, members, task.bump_revision, log, check)
+        revision, bump = _fill(engine, source, members, task, check)
+    if bump:
+        _log_jump(revision, bump, log)
     with _owning_log(task, disk, remove_tree, log):
         before_rename(_write_log(task, members, disk, f"{unfinished}/snap"))
         disk.rename(unfinished, f"{task.data_dir}/member")
@@ -158,6 +165,7 @@ def write_member(
     for member in members:
         log.info("added member", **member_fields("added", member, cluster))
     log.info("restored snapshot", **fields)
+    return revision, bump
 
 
 @contextmanager
@@ -233,9 +241,12 @@ def _exists(path: str, disk: Disk) -> bool:
 
 
 def _fill(
-    engine: Engine, source: ByteSource, members: list[Member], bump: int, log: Log, check: Check
-) -> None:
-    """Write the file's rows, and then those of a cluster that begins with them."""
+    engine: Engine, source: ByteSource, members: list[Member], task: RestoreTask, check: Check
+) -> tuple[int, int]:
+    """Write the file's rows, and then those of a cluster that begins with them.
+
+    Returns the file's revision, and the jump from it.
+    """
     newest = row_key(FIRST_REVISION, 0)
 
     def with_newest(rows: Iterable[tuple[str, list[Row]]]) -> Iterator[tuple[str, list[Row]]]:
@@ -254,13 +265,16 @@ def _fill(
     check()
     compacted = engine.get(META, SCHEDULED_COMPACTION) or newest
     revision = max(parse_row_key(row)[0] for row in (newest, compacted))
-    compaction = _bumped(revision, bump, log)
+    if (bump := task.bump_revision) is None:
+        bump = snapshot_jump(revision, len(members), task.unix_seconds)
+    compaction = _bumped(revision, bump)
     auth_revision = int.from_bytes(engine.get(AUTH, AUTH_REVISION) or b"", "big")
     new_rows = _new_cluster_rows(members, compaction, auth_revision + AUTH_BUMP)
     store_rows(engine, new_rows, append_only=False)
+    return revision, bump
 
 
-def _bumped(revision: int, amount: int, log: Log) -> list[Row]:
+def _bumped(revision: int, amount: int) -> list[Row]:
     """The rows that make the store start at a later revision, with everything before it compacted.
 
     etcdutl also writes an empty change at that revision.  We do not, because members that were
@@ -271,6 +285,11 @@ def _bumped(revision: int, amount: int, log: Log) -> list[Row]:
     bumped = revision + amount
     if bumped > MAX_REVISION:
         raise SnapshotRefused(f"revision {revision} cannot be bumped by {amount}")
+    return [(name, row_key(bumped, 0)) for name in (SCHEDULED_COMPACTION, BUMPED_REVISION)]
+
+
+def _log_jump(revision: int, amount: int, log: Log) -> None:
+    bumped = revision + amount
     log.info(
         "bumping latest revision",
         latest_revision=revision,
@@ -278,7 +297,6 @@ def _bumped(revision: int, amount: int, log: Log) -> list[Row]:
         new_latest_revision=bumped,
     )
     log.info("marking revision compacted", revision=bumped)
-    return [(name, row_key(bumped, 0)) for name in (SCHEDULED_COMPACTION, BUMPED_REVISION)]
 
 
 def _new_cluster_rows(

@@ -31,8 +31,8 @@ class PeersWithDataRecord:
         settings = self._settings = situation.settings
         self._disk, self._path = situation.directory.disk, situation.directory.paths.identity
         is_empty = situation.state.condition is Condition.EMPTY
-        self._could_bootstrap = is_empty and not (settings.join or settings.joins)
-        stored = read_identity(self._disk, self._path) if self._could_bootstrap else None
+        self.could_bootstrap = is_empty and not (settings.join or settings.joins)
+        stored = read_identity(self._disk, self._path) if self.could_bootstrap else None
         self._identity = stored or Identity(0, 0)  # its log and its database may be put back
         self._saved = self._identity.evidence.peers_with_data
 
@@ -47,7 +47,7 @@ class PeersWithDataRecord:
 
         A member that recovers writes the file itself, so the returned plan carries the record.
         """
-        if not self._could_bootstrap:
+        if not self.could_bootstrap:
             return plan
         is_blocked = plan.rule == "missing-members"
         urls = {*survey.peers_with_data, *(survey.unreachable_callers if is_blocked else ())}

@@ -34,6 +34,7 @@ from trioetcd.server.node.ports import ServeLobby, lobby_answers
 from trioetcd.server.peer.direct_calls import NoResponse
 from trioetcd.server.peer.protocol import Introduction
 from trioetcd.server.startup.actions import Situation
+from trioetcd.server.startup.archive_survey import ArchiveSurveyor
 from trioetcd.server.startup.decision.initial_member import depends_on_leader
 from trioetcd.server.startup.decision.replica import checks_replica
 from trioetcd.server.startup.decision.rules import decide, urls_to_ask
@@ -71,6 +72,8 @@ class Planner:
         self._report = report
         self._is_embedded = is_embedded
         self._record = PeersWithDataRecord(situation)
+        may_bootstrap = self._record.could_bootstrap
+        self._archive = ArchiveSurveyor(*seams.backup) if seams.backup and may_bootstrap else None
         self._logged_rule = ""
         self._warn_at = trio.current_time() + WARN_SECONDS
         self.join_request: JoinRequest | None = None  # if this member has had itself added
@@ -84,6 +87,8 @@ class Planner:
             return plan
         settings = self._settings
         async with background_tasks() as nursery:
+            if self._archive is not None:
+                nursery.start_soon(self._archive.run)
             urls = urls_to_ask(settings, self._state)
             surveyor = Surveyor(urls, settings.initial_peer_urls, self._ask, nursery, with_data)
             lobby = Lobby(settings, surveyor, self._state)
@@ -98,6 +103,8 @@ class Planner:
 
     def _decide(self, survey: Survey) -> Plan:
         """Decide once.  The log gets a line when another rule applies, or a wait lasts long."""
+        if self._archive is not None:
+            survey = replace(survey, archive=self._archive.contents)
         plan = decide(self._settings, self._state, survey, is_embedded=self._is_embedded)
         plan = self._record.update(survey, plan)
         if plan.action is Action.REFUSE:

@@ -19,6 +19,7 @@ from trioetcd.server.peer.dialing.link_settings import LISTEN_SECONDS
 from trioetcd.server.peer.direct_calls import CallerCheck
 from trioetcd.server.peer.links import MAX_CALLERS
 from trioetcd.server.peer.timeouts import PeerTimeouts
+from trioetcd.server.startup.archive_survey import ArchiveContents
 from trioetcd.server.startup.url_aliases import Aliases
 
 MIN_PAUSE, LONGEST_PAUSE = 0.02, 1.0  # seconds between two requests to one URL
@@ -42,7 +43,7 @@ class Response:
 
 @dataclass(frozen=True)
 class Survey:
-    """What a starting member knows of its peers at one moment."""
+    """What a starting member knows of its peers and its backup at one moment."""
 
     responses: Mapping[str, Response] = field(default_factory=dict)  # by URL
     callers: tuple[str, ...] = ()  # the peer URLs of members that have connected to this one
@@ -51,6 +52,7 @@ class Survey:
     # The URLs of the members that have data, even from before this member's restart.  After a
     # restart, they include the `unreachable_callers` of before, which only may have data.
     peers_with_data: tuple[str, ...] = ()
+    archive: ArchiveContents | None = None  # None without a backup, or if it cannot matter
 
     @cached_property
     def views(self) -> dict[str, ClusterView]:

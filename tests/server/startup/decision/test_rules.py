@@ -30,6 +30,7 @@ from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.server.healing.identity import Identity
 from trioetcd.server.healing.standing import Standing
 from trioetcd.server.peer.direct_calls import CallerCheck
+from trioetcd.server.startup.archive_survey import ArchiveContents
 from trioetcd.server.startup.decision.rules import decide
 from trioetcd.server.startup.disk_state import Condition, DiskState
 from trioetcd.server.startup.plan import Action, Plan
@@ -38,6 +39,12 @@ from trioetcd.server.startup.survey import JOIN_URLS, Response, Survey
 pytestmark = pytest.mark.quick(0)  # enumerating the cases takes several seconds
 
 FLAGS = [{}, {"force_new_cluster": True}, {"auto_repair": False}]
+ARCHIVES = [
+    ArchiveContents("/archive", has_timeline=False),
+    ArchiveContents("/archive", has_timeline=True),
+    ArchiveContents("/archive", error="permission denied"),
+    ArchiveContents("/archive"),
+]
 
 
 def disks():
@@ -116,6 +123,28 @@ def cases(action: Action | None = None) -> list[Case]:
             if survey == Survey() and plan.action is not Action.WAIT:
                 break  # no survey takes place
     return found
+
+
+@cache
+def cases_with_backup() -> list[tuple[Case, Plan]]:
+    """The cases of members without data again, each with its plan if there is no backup."""
+    found = []
+    for (settings, disk, survey, usual), archive in product(cases(), ARCHIVES):
+        if disk.condition is Condition.EMPTY and settings.auto_repair:
+            listed = replace(survey, archive=archive)
+            plan = decide(settings, disk, listed, is_embedded=True)
+            found.append((Case(settings, disk, listed, plan), usual))
+    return found
+
+
+def test_a_backup_holds_up_only_a_new_cluster_until_its_destination_is_known_to_be_empty():
+    for (_, _, survey, plan), usual in cases_with_backup():
+        if usual.rule == "new" and survey.archive.has_timeline is not False:
+            assert plan.action is Action.WAIT
+            assert re.search("/archive.*restore the cluster.*another destination", plan.reason)
+            assert survey.archive.error in plan.reason
+        else:
+            assert plan == usual
 
 
 def test_nothing_bootstraps_over_data_or_next_to_a_history_that_does_not_expect_it():
@@ -208,9 +237,8 @@ def test_the_page_lists_exactly_the_rules_with_their_directories_and_plans():
     def condition(disk: DiskState) -> str:
         return "blank" if disk.is_blank else disk.condition.value
 
-    decided = {
-        (plan.rule, condition(disk), plan.action.name.lower()) for _, disk, _, plan in cases()
-    }
+    every = [*cases(), *(case for case, _ in cases_with_backup())]
+    decided = {(plan.rule, condition(disk), plan.action.name.lower()) for _, disk, _, plan in every}
     assert decided == table_rows()
 
 

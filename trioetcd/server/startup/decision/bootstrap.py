@@ -5,6 +5,11 @@ member takes that risk after a moment, as etcd does.  With `--founders`, it wait
 A majority of the founders would not do: those that have lost their disks, or have left the cluster,
 could form one while the others are out of reach.
 
+A backup is evidence that outlasts all machines.  Rebuilt members with the old settings would get
+the old cluster's id, and serve an empty store without its users.  So a member bootstraps only once
+it has seen that the destination of its backup is empty.  An initial member that starts after the
+others have begun a timeline does not come here, or not for long: they report their history.
+
 Pure.  Source: etcd server/etcdserver/bootstrap.go (bootstrapNewClusterNoWAL).
 """
 
@@ -40,8 +45,30 @@ def decide_on_bootstrap(settings: NodeSettings, disk: DiskState, survey: Survey)
         return Plan(Action.WAIT, "missing-members", reason)
     initial = InitialCluster(settings)
     if initial.others and not settings.founders:
-        return _after_short_wait(settings, initial, survey)
-    return _after_all_consent(settings, initial, disk, survey)
+        plan = _after_short_wait(settings, initial, survey)
+    else:
+        plan = _after_all_consent(settings, initial, disk, survey)
+    return _unless_backup_exists(survey) if plan is _BOOTSTRAP else plan
+
+
+def _unless_backup_exists(survey: Survey) -> Plan:
+    archive = survey.archive
+    if archive is None or archive.has_timeline is False:
+        return _BOOTSTRAP
+    ways_on = (
+        "start a member that has the data, or stop this one, move its data directory away, and "
+        "restore the cluster (see trioetcd manual backup 'Restore a cluster'); to begin an empty "
+        "cluster instead, give --backup-to another destination"
+    )
+    if archive.has_timeline:
+        reason = f"it has no data, and {archive.url} holds the backup of a cluster: {ways_on}"
+        return Plan(Action.WAIT, "backup-exists", reason, is_warning=True)
+    reason = (
+        f"it has no data, and cannot tell whether {archive.url} holds the backup of a cluster "
+        f"({archive.error or 'no response yet'}): make that destination readable; if it has a "
+        f"backup, {ways_on}"
+    )
+    return Plan(Action.WAIT, "backup-unknown", reason, is_warning=bool(archive.error))
 
 
 def _after_short_wait(settings: NodeSettings, initial: InitialCluster, survey: Survey) -> Plan:

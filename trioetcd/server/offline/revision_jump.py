@@ -1,0 +1,29 @@
+"""How far a restore makes the revision jump, so that no revision is used twice.  Pure.
+
+Clients remember revisions, as the positions of watches and as fencing tokens.  A restored cluster
+therefore begins above all revisions of the old cluster, and above those of any earlier restore,
+which may have served clients without leaving a trace.  Only the time can order such restores.
+"""
+
+from __future__ import annotations
+
+BUMP = 1_000_000_000  # revisions: more than a cluster makes after the point that is restored
+CLOCK_START, REVISIONS_PER_SECOND = 1_767_225_600, 100_000  # 2026; below 10**14 for 30 years
+
+
+def revision_by_clock(unix_seconds: float) -> int:
+    """A revision that grows with the time, faster than a cluster writes."""
+    return int((unix_seconds - CLOCK_START) * REVISIONS_PER_SECOND)
+
+
+def snapshot_jump(revision: int, members: int, unix_seconds: float) -> int:
+    """The default jump from a snapshot at `revision`, which is at least BUMP.
+
+    Several members restore separately and must agree, so their jump cannot depend on the time.  A
+    single member begins at the clock's revision, plus whole BUMPs if that is too close.  A fixed
+    minimum would give each restore of such a snapshot the same revisions.
+    """
+    if members > 1:
+        return BUMP
+    by_clock = revision_by_clock(unix_seconds) - revision
+    return max(by_clock, BUMP + by_clock % BUMP)
