@@ -180,7 +180,7 @@ def _seconds(work: Callable[[], object]) -> float:
 def restore(server: Server, file: Path, folder: Path, *flags: str) -> None:
     """With the server's own tool."""
     if server.command[-1] == "serve":
-        tool = [*server.command[:-1], "util"]
+        tool, flags = [*server.command[:-1], "util"], (*flags, "--bump-revision=0")
     elif (etcdutl := Path(server.command[0]).with_name("etcdutl")).exists():
         tool = [str(etcdutl)]
     else:

@@ -122,6 +122,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/util/archive_versions.py": "this machine's clock checks an archive's",
         "trioetcd/cli/util/archive_points.py": "`10m-ago` counts from now",
         "trioetcd/cli/util/commands/backup.py": "a restore's revision grows with the time",
+        "trioetcd/cli/util/commands/snapshot.py": "a restore's revision grows with the time",
         "trioetcd/cli/util/step_progress.py": "paces the progress",
         "trioetcd/cli/util/certificates.py": "the type of a time handed in",
         "trioetcd/cli/tools/doctor/diagnosis.py": "the type of a time handed in",

@@ -92,10 +92,15 @@ def run(*words: str, check: bool = True) -> subprocess.CompletedProcess[str]:
 
 
 def restore(kind: str, snapshot: Path, data_dir: Path, *flags: str) -> None:
-    """With the tool that belongs to the kind of server.  Raises CalledProcessError."""
+    """With the tool that belongs to the kind of server.  Raises CalledProcessError.
+
+    As with etcd's tools, the revision jumps only if the flags say so.
+    """
     tool = UTIL
     if kind in GO:
         tool = [program(GO[kind], "etcdctl" if GO[kind] == "3.4" else "etcdutl")]
+    else:
+        flags = ("--bump-revision=0", *flags)
     words = (f"--data-dir={data_dir}", *RESTORE_FLAGS, *flags)
     run(*tool, "snapshot", "restore", str(snapshot), *words)
 

@@ -95,7 +95,7 @@ class _SimulatedMachine(Machine):
     async def restore(self, snapshot: bytes, flags: Flags) -> None:
         shared = dict(flags)  # with `serve`
         shared.pop("mark_compacted", None)  # which a bump implies
-        bump_revision = int(shared.pop("bump_revision", 0))
+        bump_revision = int(shared.pop("bump_revision")) if "bump_revision" in shared else None
         self.member.settings = self._load(shared).node
         await restore_member(self.member, snapshot, bump_revision)
 

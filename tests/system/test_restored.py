@@ -33,6 +33,7 @@ async def restore_members(cluster: Cluster, snapshot: Path) -> None:
             *UTIL,
             *("snapshot", "restore", str(snapshot), f"--name={member.name}"),
             f"--data-dir={member.home / 'data'}",
+            "--bump-revision=0",  # for the hash of the original
             f"--initial-advertise-peer-urls={member.peer_url}",
             "--initial-cluster=" + ",".join(f"{one.name}={one.peer_url}" for one in members),
         )

@@ -336,7 +336,7 @@ class BadDays:
         with (
             patch("time.time", true_time),
             patch("trioetcd.cli.util.archive_points.PATIENCE", 0),
-            patch("trioetcd.cli.util.commands.backup.CLOCK_START", 1_600_000_000),
+            patch("trioetcd.server.offline.revision_jump.CLOCK_START", 1_600_000_000),
         ):
             yield
 

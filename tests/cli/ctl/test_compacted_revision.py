@@ -165,9 +165,7 @@ async def test_all_changes_of_a_large_revision_are_examined(monkeypatch, autojum
 
 
 def restored(data: Path, bump: int, new: Path) -> Path:
-    flags = ["--skip-hash-check", f"--data-dir={new}"]
-    if bump:
-        flags += [f"--bump-revision={bump}", "--mark-compacted"]
+    flags = ["--skip-hash-check", f"--data-dir={new}", f"--bump-revision={bump}"]
     assert util(["snapshot", "restore", str(data / "member/snap/db"), *flags]) == 0
     return new
 

@@ -73,10 +73,12 @@ def snapshot(tmp_path_factory) -> Path:
 @pytest.mark.parametrize("kind", ["trioetcd", "etcd-3.5.1", *(f"etcd-{one}" for one in EXTRA)])
 def test_commands_and_views_stay_within_their_budgets(kind, snapshot, tmp_path):
     data, release = tmp_path / "data", kind.removeprefix("etcd-")
-    util = [*TRIOETCD, "util"]
+    util, flags = [*TRIOETCD, "util"], [f"--data-dir={data}"]
     if kind in GO:
         util = [program(release if release in EXTRA else GO[kind], "etcdutl")]
-    subprocess.run([*util, "snapshot", "restore", snapshot, f"--data-dir={data}"], check=True)
+    else:
+        flags.append("--bump-revision=0")  # the commands read the history
+    subprocess.run([*util, "snapshot", "restore", snapshot, *flags], check=True)
     _write_export(tmp_path / "users.jsonl", b"users/")
     _write_export(tmp_path / "app.jsonl", b"app/imported/")
     with (

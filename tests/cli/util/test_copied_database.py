@@ -22,7 +22,8 @@ def member(tmp_path):
 def test_the_copy_is_restored_with_keys_leases_and_users(member, run, tmp_path):
     copy, revision, hashed = member
     before = copy.read_bytes()
-    done = run("snapshot", "restore", copy, "--skip-hash-check", "--data-dir", tmp_path / "new")
+    flags = "--skip-hash-check", "--bump-revision=0"
+    done = run("snapshot", "restore", copy, *flags, "--data-dir", tmp_path / "new")
     assert done.status == 0, done.err
     assert copy.read_bytes() == before
     assert {path.name for path in tmp_path.iterdir()} == {"copy", "member", "new"}

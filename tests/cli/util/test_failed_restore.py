@@ -29,7 +29,7 @@ def test_files_that_appear_during_a_restore_are_not_removed(data, run, tmp_path,
     def fill(*arguments):
         shutil.copytree(data / "member/wal", wal)  # another member has the same --wal-dir
         (new / "notes").write_text("mine")
-        real(*arguments)
+        return real(*arguments)
 
     new, wal, real = tmp_path / "new", tmp_path / "wal", restore._fill
     monkeypatch.setattr(restore, "_fill", fill)

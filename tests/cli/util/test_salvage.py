@@ -62,7 +62,8 @@ def original(tmp_path_factory) -> Path:
     trio.run(live, home / "whole")
     trio.run(write, home / "whole", "old", 100)
     assert not util(["migrate", f"--data-dir={home}/whole", f"--output={home}/whole.db"])
-    assert not util(["snapshot", "restore", f"{home}/whole.db", f"--data-dir={home}/restored"])
+    flags = f"--data-dir={home}/restored", "--bump-revision=0"
+    assert not util(["snapshot", "restore", f"{home}/whole.db", *flags])
     trio.run(write, home / "restored", "new", 30)
     assert not util(["migrate", f"--data-dir={home}/restored", f"--output={home}/restored.db"])
     shutil.copy(home / "whole.db", home / "restored/beginning.db")
@@ -139,7 +140,9 @@ def stale_database(data_dir: Path) -> None:
     """Put back the database of the restore, so that all later writes are only in the log."""
     scratch = data_dir / "scratch"
     snapshot = data_dir / "beginning.db"
-    assert not util(["snapshot", "restore", str(snapshot), f"--data-dir={scratch}"])
+    assert not util(
+        ["snapshot", "restore", str(snapshot), f"--data-dir={scratch}", "--bump-revision=0"]
+    )
     (scratch / DATABASE).replace(data_dir / DATABASE)
 
 
@@ -259,9 +262,8 @@ async def test_a_result_with_doubts_is_restored_as_advised(original, run, tmp_pa
     flip(damaged := shutil.copytree(original / "restored", tmp_path / "damaged"))
     saved, new = tmp_path / "saved.db", tmp_path / "new"
     done = run("salvage", damaged, "--output", saved)
-    assert "could not be fully verified; restore it with --bump-revision and --mark-c" in done.err
-    flags = "--bump-revision=1000", "--mark-compacted", f"--data-dir={new}"
-    assert run("snapshot", "restore", saved, *flags).status == 0
+    assert "could not be fully verified; restore it with `snapshot restore`" in done.err
+    assert run("snapshot", "restore", saved, f"--data-dir={new}").status == 0
     async with open_node(NodeSettings(data_dir=new)) as node, node.client() as client:
         for prefix, count in (("old", 100), ("new", 30)):
             for number in range(count):

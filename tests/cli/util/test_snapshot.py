@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from hashlib import sha256
 from io import StringIO
 from pathlib import Path
 
 import pytest
+import trio
 
 from tests.seams import open_node
 from tests.server.node.caller import Caller
@@ -22,6 +24,8 @@ from trioetcd.cli.util import read_progress
 from trioetcd.cli.util.commands.snapshot import show_size
 from trioetcd.server.api.services.snapshot import PATH
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.offline.revision_jump import revision_by_clock
+from trioetcd.wire.errors import Compacted
 from trioetcd.wire.pb import etcdserverpb
 
 PEER_URL = "http://localhost:2380"  # of etcdutl's default initial cluster
@@ -42,17 +46,44 @@ async def snapshot(tmp_path: Path) -> Path:
 
 
 @pytest.mark.slow
-async def test_a_member_starts_from_a_restored_directory(
-    snapshot: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+@pytest.mark.parametrize("flag", ["--bump-revision=0", "--mark-compacted=false"])
+async def test_a_member_starts_from_the_exact_state(
+    snapshot: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], flag: str
 ):
     data = tmp_path / "data"
-    assert main(["util", "snapshot", "restore", str(snapshot), f"--data-dir={data}"]) == 0
+    assert main(["util", "snapshot", "restore", str(snapshot), f"--data-dir={data}", flag]) == 0
     assert "added member" in capsys.readouterr().err  # scripts wait for it
 
     async with open_node(NodeSettings(data_dir=data)) as node:
         assert [member.peer_urls for member in node.parts.membership.all] == [(PEER_URL,)]
         found = await Caller(node).get(b"key", b"kez")
         assert (found.count, found.header.revision) == (10, 11)
+        assert (await Caller(node).get(b"key", b"kez", revision=3)).count == 2
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["util", "ctl"])
+async def test_the_revision_jumps_by_the_clock_and_says_so(snapshot, tmp_path, capsys, command):
+    saved, words = snapshot.read_bytes(), [command, "snapshot", "restore", str(snapshot)]
+    earliest = revision_by_clock(time.time())
+    assert await trio.to_thread.run_sync(main, [*words, f"--data-dir={tmp_path}/data"]) == 0
+    [begins] = map(int, re.findall(r"the revision jumps from 11 to (\d+)", capsys.readouterr().err))
+    assert earliest <= begins <= revision_by_clock(time.time())
+    assert snapshot.read_bytes() == saved
+    async with open_node(NodeSettings(data_dir=tmp_path / "data")) as node:
+        found = await Caller(node).get(b"key", b"kez")
+        assert (found.count, found.header.revision) == (10, begins)
+        assert await Caller(node).get(b"key0", revision=begins - 1) == Compacted.text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["a", "b"])
+async def test_each_of_several_members_jumps_by_exactly_a_billion(snapshot, run, tmp_path, name):
+    urls = {"a": "http://127.0.0.1:1", "b": "http://127.0.0.1:2"}
+    flags = [f"--name={name}", f"--initial-advertise-peer-urls={urls[name]}"]
+    flags += ["--initial-cluster=" + ",".join(map("=".join, urls.items()))]
+    done = run("snapshot", "restore", snapshot, f"--data-dir={tmp_path}/data", *flags)
+    assert "the revision jumps from 11 to 1000000011 " in done.err
 
 
 @pytest.mark.slow
@@ -184,14 +215,14 @@ async def test_the_status_is_shown_in_etcdutls_formats(
         ("snapshot restore", 128, "snapshot restore requires exactly one argument"),
         ("snapshot restore /none", 1, "open /none: no such file or directory"),
         (
-            "snapshot restore FILE --bump-revision=1",
+            "snapshot restore FILE --bump-revision=1 --mark-compacted=false",
             128,
-            "--mark-compacted required if --revision-bump > 0",
+            "--mark-compacted required if --bump-revision > 0, and disallowed otherwise",
         ),
         (
-            "snapshot restore FILE --mark-compacted",
+            "snapshot restore FILE --bump-revision=0 --mark-compacted",
             128,
-            "--mark-compacted required if --revision-bump > 0",
+            "--mark-compacted required if --bump-revision > 0, and disallowed otherwise",
         ),
         (
             f"snapshot restore FILE --mark-compacted --bump-revision={(1 << 63) - 1}",

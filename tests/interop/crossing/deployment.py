@@ -115,16 +115,16 @@ class Deployment:
         first, snapshot = self._voters[0], self.home / "snapshot.db"
         with blocking.open_client(first.client_url) as client:
             client.maintenance.save_snapshot(snapshot)
-        tool = [*serve_command(first.kind)[:-1], "util"]
+        tool, exact = [*serve_command(first.kind)[:-1], "util"], ["--bump-revision=0"]
         if first.kind in GO:
-            version = self.setup.version
+            version, exact = self.setup.version, []
             tool = [program(version, "etcdctl" if version == "3.4" else "etcdutl")]
         for voter in self._voters:
             voter.kill()
             shutil.rmtree(voter.data_dir)
             flags = [f"--name={voter.home.name}", f"--data-dir={voter.data_dir}"]
             flags += [f"--initial-advertise-peer-urls={voter.peer_url}", self._initial_cluster]
-            command = [*tool, "snapshot", "restore", snapshot, *flags]
+            command = [*tool, "snapshot", "restore", snapshot, *flags, *exact]
             subprocess.run(
                 command, check=True, capture_output=True, cwd=self.home, env=clean_environment()
             )

@@ -37,4 +37,4 @@ def shell(command: str, directory: Path) -> None:
 
 def restore(snapshot: Path, data_dir: Path) -> None:
     words = "snapshot", "restore", str(snapshot), f"--data-dir={data_dir}", "--skip-hash-check"
-    assert util(list(words)) == 0
+    assert util([*words, "--bump-revision=0"]) == 0

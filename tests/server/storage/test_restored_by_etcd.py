@@ -160,7 +160,8 @@ async def test_an_unfinished_restore_is_refused(data_dir, snap, snapshot):
     shutil.rmtree(data_dir / "member" / "wal")
     await check_refused(data_dir, "is a database of etcd itself.*restore` and a new directory")
     new = data_dir.with_name("new")
-    assert util(["snapshot", "restore", str(snap / "db"), f"--data-dir={new}"]) == 0
+    flags = f"--data-dir={new}", "--bump-revision=0"
+    assert util(["snapshot", "restore", str(snap / "db"), *flags]) == 0
     await check_serves(new)
 
 

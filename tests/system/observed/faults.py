@@ -131,7 +131,7 @@ async def restore(site: Site, restored: Sequence[str], listed: Sequence[str]) ->
         flags = [f"--name={one.name}", f"--initial-advertise-peer-urls={one.peer_url}"]
         flags += [f"--initial-cluster={initial}", f"--data-dir={one.home / 'restored'}"]
         tool = [sys.executable, "-m", "trioetcd", "util", "snapshot", "restore", str(snapshot)]
-        await trio.run_process([*tool, *flags], capture_stdout=True)
+        await trio.run_process([*tool, *flags, "--bump-revision=0"], capture_stdout=True)
         one.flags = [*one.flags, *flags]
     for name in restored:
         members[name].start()

@@ -51,8 +51,6 @@ spec:
             - snapshot
             - restore
             - {{ print "/backup/" $restore.snapshot | quote }}
-            - --bump-revision=1000000000
-            - --mark-compacted
             {{- else }}
             - backup
             - restore

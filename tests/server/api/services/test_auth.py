@@ -137,28 +137,12 @@ async def test_a_malformed_token_is_rejected(node: RunningNode, token: str):
     assert await caller.put(b"a") == InvalidAuthToken.text
 
 
-@pytest.mark.slow
-async def test_the_wait_for_a_token_that_is_not_applied_yet_times_out(
-    node: RunningNode, autojump_clock
-):
+async def test_a_token_whose_index_does_not_exist_is_refused_at_once(node: RunningNode):
     alice = with_token(node, "abcdefghijklmnop.1000000")
-    started = trio.current_time()
-    answers: list[object] = []
-    async with trio.open_nursery() as nursery:
-        for ask in (alice.put, alice.get):
-
-            async def run(ask=ask) -> None:
-                answers.append(await ask(b"a"))
-
-            nursery.start_soon(run)
-        nursery.start_soon(trio.sleep, 1)
-        # Others are served meanwhile.
-        root = await log_in(node, "root")
-        assert not isinstance(await root.put(b"a"), str)
-        assert not answers
-    assert answers == [InvalidAuthToken.text] * 2
-    assert 6 < trio.current_time() - started < 9
-    assert await auth(alice, "AuthStatus") == InvalidAuthToken.text
+    with trio.fail_after(node.parts.settings.request_timeout / 2):
+        assert await alice.put(b"a") == InvalidAuthToken.text
+        assert await alice.get(b"a") == InvalidAuthToken.text
+        assert await auth(alice, "AuthStatus") == InvalidAuthToken.text
 
 
 async def test_a_certificate_is_its_common_names_user(node: RunningNode):

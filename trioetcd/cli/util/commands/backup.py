@@ -47,12 +47,9 @@ from trioetcd.cli.util.interrupts import unwinding_on_signals
 from trioetcd.cli.util.step_progress import StepProgress
 from trioetcd.server.offline.archive_replay import open_replay
 from trioetcd.server.offline.restore import check_task
+from trioetcd.server.offline.revision_jump import BUMP, revision_by_clock
 from trioetcd.server.offline.scratch import scratch_directory
 from trioetcd.wire.go import BadValue, parse_days, show_size
-
-BUMP = 1_000_000_000  # revisions: more than a cluster makes after the point that is restored
-# A restored member begins at a revision that grows with the time, faster than a cluster writes.
-CLOCK_START, REVISIONS_PER_SECOND = 1_767_225_600, 100_000  # 2026; below 10**14 for 30 years
 
 HISTORY = {"history": Flag("", "Id of the timeline to use, from `backup list`", may_be_empty=False)}
 KEY_FILE = {"backup-key-file": Flag("", "The file with the key of an encrypted archive")}
@@ -73,7 +70,6 @@ POINT = {
         "How much to increase the revision; 0 keeps the revision and the history (default: "
         "enough to exceed any revision that clients have seen)",
     ),
-    "mark-compacted": Flag(True, "Mark the increased revision as compacted"),
 }
 
 
@@ -244,8 +240,7 @@ def run_restore(invocation: Invocation) -> None:
     if "output" in parsed.given:
         _restore_to_file(invocation, request)
         return
-    given_bump = _given_bump(parsed)
-    task = checked_task(invocation, 0)
+    task = checked_task(invocation)
     members = [member.id for member in check_task(task, invocation.disk)]
     if len(members) > 1 and isinstance(request.moment, Ago):
         raise Misused(
@@ -264,7 +259,7 @@ def run_restore(invocation: Invocation) -> None:
             closing(StepProgress()) as progress,
             restored(request, progress.note, progress) as found,
         ):
-            bump, history = _bump(found, members, given_bump), found.chain.history.id
+            bump, history = _bump(found, members, task.bump_revision), found.chain.history.id
             revision = _write_snapshot(found, RealDisk(fsync=False), file, progress)
         record = partial(_record_ancestor, invocation.disk, found.chain.ancestor, progress)
         restore_file(invocation, replace(task, snapshot=file, bump_revision=bump), record)
@@ -300,7 +295,7 @@ def _bump(found: Restored, members: list[int], given: int | None) -> int:
                     "could be reused: set the clock, or give a --bump-revision large enough to "
                     "exceed every revision that clients have seen"
                 )
-        by_clock = int((time.time() - CLOCK_START) * REVISIONS_PER_SECOND)
+        by_clock = revision_by_clock(time.time())
         # No margin: a cluster that began by the clock stays behind it.
         return (by_clock if by_clock > max(newest, BUMP) else newest + BUMP) - revision
     histories = [chain.history for chain in found.chains]
@@ -350,16 +345,6 @@ def _moment(parsed: Parsed) -> Moment:
             f"{format_time(int(text))}"
         )
     return parse_time(text) if "at" in parsed.given else None
-
-
-def _given_bump(parsed: Parsed) -> int | None:
-    """Either flag turns both off, unless the other one contradicts it."""
-    bump, is_marked = parsed.number("bump-revision"), parsed.is_on("mark-compacted")
-    if {"bump-revision", "mark-compacted"} <= parsed.given and bool(bump) != is_marked:
-        raise Misused("--mark-compacted required if --bump-revision > 0, and disallowed otherwise")
-    if not is_marked:
-        return 0
-    return bump if "bump-revision" in parsed.given else None
 
 
 def _write_snapshot(found: Restored, disk: Disk, path: str, progress: StepProgress) -> int:

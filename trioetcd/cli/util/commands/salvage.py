@@ -124,8 +124,7 @@ def _report(invocation: Invocation, found: Salvaged, output: str) -> None:
     if doubts:
         raise CommandFailed(
             f"{output} was written, but its data could not be fully verified; restore it with "
-            "--bump-revision and --mark-compacted, and check the items that are reported as in "
-            "doubt",
+            "`snapshot restore`, and check the items that are reported as in doubt",
             Exit.INVALID_INPUT,
         )
 

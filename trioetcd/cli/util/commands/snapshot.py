@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import shutil
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
@@ -18,10 +19,10 @@ from trioetcd.actors.bolt.reader import BoltCorrupt, ByteSource
 from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, Status, status_of, truncation
 from trioetcd.actors.cluster.initial_cluster import BadInitialCluster
 from trioetcd.actors.cluster.urls import DEFAULT_PEER_URL
-from trioetcd.cli.errors import CommandFailed, Exit
+from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import Table
 from trioetcd.cli.log_output import LineLog
-from trioetcd.cli.pflag import Flag
+from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.data_dir import as_snapshot
 from trioetcd.cli.util.read_progress import with_read_progress
@@ -49,12 +50,13 @@ RESTORE = {
         False, "Ignore snapshot integrity hash value (required if copied from data directory)"
     ),
     "initial-memory-map-size": Flag(0, "Ignored; accepted for compatibility with etcdutl"),
-    "bump-revision": Flag(0, "How much to increase the latest revision after restore", kind="uint"),
-    "mark-compacted": Flag(
-        False,
-        "Mark the latest revision after restore as the point of scheduled compaction "
-        "(required if --bump-revision > 0, disallowed otherwise)",
+    "bump-revision": Flag(
+        0,
+        "How much to increase the revision; 0 keeps the revision and the history (default: by the "
+        "clock and at least a billion for one member, exactly a billion for several)",
+        kind="uint",
     ),
+    "mark-compacted": Flag(True, "Mark the increased revision as compacted"),
 }
 
 
@@ -102,15 +104,18 @@ def restore_snapshot(invocation: Invocation) -> None:
     """Restore a snapshot file; messages are etcdctl's, whose command does the same."""
     path = invocation.only_argument("snapshot restore requires exactly one argument")
     parsed = invocation.parsed
-    bump = parsed.number("bump-revision")
-    if bool(bump) != parsed.is_on("mark-compacted"):
-        raise CommandFailed("--mark-compacted required if --revision-bump > 0", Exit.BAD_ARGUMENTS)
-    task = replace(checked_task(invocation, bump), skip_hash_check=parsed.is_on("skip-hash-check"))
+    task = replace(checked_task(invocation), skip_hash_check=parsed.is_on("skip-hash-check"))
     with reserving(invocation, task), _restore_errors(path), as_snapshot(path) as file:
-        restore_file(invocation, replace(task, snapshot=file))
+        revision, bump = restore_file(invocation, replace(task, snapshot=file))
+    if task.bump_revision is None:
+        _log().info(
+            f"the revision jumps from {revision} to {revision + bump} so that none is used twice, "
+            "and earlier revisions are marked as compacted; the snapshot file keeps its history, "
+            "and --bump-revision=0 restores the exact state"
+        )
 
 
-def checked_task(invocation: Invocation, bump: int) -> RestoreTask:
+def checked_task(invocation: Invocation) -> RestoreTask:
     """The settings in the flags, without a snapshot file.  Raises CommandFailed."""
     parsed = invocation.parsed
     name = parsed.text("name")
@@ -123,11 +128,22 @@ def checked_task(invocation: Invocation, bump: int) -> RestoreTask:
         initial_cluster=parsed.text("initial-cluster"),
         cluster_token=parsed.text("initial-cluster-token"),
         peer_urls=tuple(parsed.text("initial-advertise-peer-urls").split(",")),
-        bump_revision=bump,
+        bump_revision=_given_bump(parsed),
+        unix_seconds=time.time(),
     )
     with _restore_errors(data_dir):
         check_task(task, invocation.disk)
     return task
+
+
+def _given_bump(parsed: Parsed) -> int | None:
+    """None for the default.  Either flag turns both off, unless the other one contradicts it."""
+    bump, is_marked = parsed.number("bump-revision"), parsed.is_on("mark-compacted")
+    if {"bump-revision", "mark-compacted"} <= parsed.given and bool(bump) != is_marked:
+        raise Misused("--mark-compacted required if --bump-revision > 0, and disallowed otherwise")
+    if not is_marked:
+        return 0
+    return bump if "bump-revision" in parsed.given else None
 
 
 @contextmanager
@@ -141,11 +157,15 @@ def reserving(invocation: Invocation, task: RestoreTask) -> Iterator[None]:
 
 def restore_file(
     invocation: Invocation, task: RestoreTask, before_rename: Callable[[str], None] = lambda _: None
-) -> None:
+) -> tuple[int, int]:
     """Call `write_member`, inside `reserving`.  Raises CommandFailed."""
-    disk, log = with_read_progress(invocation.disk), LineLog([sys.stderr], as_json=False)
+    disk, log = with_read_progress(invocation.disk), _log()
     with _restore_errors(task.snapshot):
-        write_member(task, disk, NewDatabase, shutil.rmtree, log, begun, before_rename)
+        return write_member(task, disk, NewDatabase, shutil.rmtree, log, begun, before_rename)
+
+
+def _log() -> LineLog:
+    return LineLog([sys.stderr], as_json=False)
 
 
 @contextmanager
