@@ -8,9 +8,18 @@ from __future__ import annotations
 import re
 from contextlib import suppress
 
+from trioetcd.wire.support.hints import hinted
+
 
 class BadValue(ValueError):
     """The text is no value of the flag's type; the message is Go's."""
+
+
+class BadSyntax(BadValue):
+    """The text does not have the form of the flag's type.  Go's package `flag` says no more."""
+
+    def __init__(self, message: str = "parse error") -> None:
+        super().__init__(message)
 
 
 _TRUE = frozenset({"1", "t", "T", "true", "TRUE", "True"})
@@ -28,6 +37,7 @@ _UNITS = {
 _SIZES = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
 _PART = re.compile(r"(\d+\.?\d*|\.\d+)([^\d.]*)", re.ASCII)
 _INT = re.compile(r"[+-]?(?:0[xX][0-9a-fA-F_]+|0[oO]?[0-7_]+|0[bB][01_]+|[0-9][0-9_]*)")
+_DURATION_HINT = "give a duration in ms, s, m or h, such as 300ms, 10s or 1h30m"
 _MAX_DURATION = (1 << 63) / 1e9  # seconds; Go counts nanoseconds in an int64
 
 
@@ -36,16 +46,16 @@ def parse_bool(text: str) -> bool:
         return True
     if text in _FALSE:
         return False
-    raise BadValue("parse error")
+    raise BadSyntax
 
 
 def _integer(text: str) -> int:
     if not _INT.fullmatch(text):
-        raise BadValue("parse error")
+        raise BadSyntax
     try:
         return int(text, 8 if re.fullmatch(r"[+-]?0[0-7_]+", text) else 0)
     except ValueError:  # underscores where there must be none, or 08
-        raise BadValue("parse error") from None
+        raise BadSyntax from None
 
 
 def parse_int(text: str) -> int:
@@ -69,13 +79,13 @@ def parse_uint32(text: str) -> int:
     try:
         return _unsigned(text, 32)
     except BadValue as error:
-        why = "invalid syntax" if str(error) == "parse error" else error
+        why = "invalid syntax" if isinstance(error, BadSyntax) else error
         raise BadValue(f'strconv.ParseUint: parsing "{text}": {why}') from error
 
 
 def _unsigned(text: str, bits: int) -> int:
     if text[:1] in ("+", "-"):
-        raise BadValue("parse error")
+        raise BadSyntax
     value = _integer(text)
     if value >> bits:
         raise BadValue("value out of range")
@@ -87,7 +97,7 @@ def parse_duration(text: str) -> float:
     try:
         return read_duration(text)
     except BadValue:
-        raise BadValue("parse error") from None
+        raise BadSyntax from None
 
 
 def parse_days(text: str) -> float:
@@ -106,16 +116,19 @@ def read_duration(text: str) -> float:
     unsigned = text[1:] if text.startswith(("+", "-")) else text
     parts = _PART.findall(unsigned)
     if not parts or "".join(map("".join, parts)) != unsigned:
-        raise BadValue(f'time: invalid duration "{text}"')
+        raise hinted(BadValue(f'time: invalid duration "{text}"'), _DURATION_HINT)
     seconds = 0.0
     for number, unit in parts:
         if not unit:
-            raise BadValue(f'time: missing unit in duration "{text}"')
+            hint = f"add a unit, as in {text}s" if text == number else _DURATION_HINT
+            raise hinted(BadValue(f'time: missing unit in duration "{text}"'), hint)
         if unit not in _UNITS:
-            raise BadValue(f'time: unknown unit "{unit}" in duration "{text}"')
+            raise hinted(
+                BadValue(f'time: unknown unit "{unit}" in duration "{text}"'), _DURATION_HINT
+            )
         seconds += float(number) * _UNITS[unit]
     if seconds >= _MAX_DURATION:
-        raise BadValue(f'time: invalid duration "{text}"')
+        raise hinted(BadValue(f'time: invalid duration "{text}"'), _DURATION_HINT)
     return -seconds if text.startswith("-") else seconds
 
 

@@ -11,6 +11,8 @@ from trioetcd.actors.cluster.member import Member, member_id
 from trioetcd.actors.cluster.origin import FIRST_TERM
 from trioetcd.actors.cluster.urls import canonical_url, check_urls
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType, Entry, EntryType
+from trioetcd.wire.errors import BadURL
+from trioetcd.wire.support.hints import hinted
 
 InitialCluster = Mapping[str, tuple[str, ...]]
 """Peer URLs by member name."""
@@ -30,7 +32,12 @@ def parse_initial_cluster(text: str) -> dict[str, tuple[str, ...]]:
     for pair in filter(None, text.split(",")):
         name, _, url = pair.partition("=")
         urls.setdefault(name, []).append(url)
-    return {name: check_urls(given) for name, given in urls.items()}
+    try:
+        return {name: check_urls(given) for name, given in urls.items()}
+    except BadURL as error:
+        if any("" in given for given in urls.values()):
+            hinted(error, "write each member as NAME=URL")
+        raise
 
 
 def format_initial_cluster(cluster: InitialCluster) -> str:

@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable, Iterable
 
 from trioetcd.wire.errors import BadURL
+from trioetcd.wire.support.hints import hinted, url_hint
 
 DEFAULT_PEER_URL = "http://localhost:2380"  # etcd's
 
@@ -86,13 +87,15 @@ def _check(url: str) -> str:
     found = _SCHEME.fullmatch(url)
     scheme, rest = (found[1].lower(), found[2]) if found else ("", url)
     if not scheme and url.startswith(":"):
-        raise _unparsable(url, "missing protocol scheme")
+        raise hinted(_unparsable(url, "missing protocol scheme"), url_hint(url))
     if not scheme and ":" in url.split("/", 1)[0]:
-        raise _unparsable(url, "first path segment in URL cannot contain colon")
+        hint = url_hint(url)
+        raise hinted(_unparsable(url, "first path segment in URL cannot contain colon"), hint)
     if scheme in ("http", "https"):
         _check_authority(url, rest)
     elif scheme not in ("unix", "unixs"):
-        raise BadURL(f"URL scheme must be http, https, unix, or unixs: {url}")
+        hint = url_hint(url)
+        raise hinted(BadURL(f"URL scheme must be http, https, unix, or unixs: {url}"), hint)
     return f"{scheme}:{rest}"
 
 
@@ -109,9 +112,10 @@ def _check_authority(url: str, rest: str) -> None:
     if colon and not re.fullmatch("[0-9]*", port):
         raise _unparsable(url, f'invalid port ":{port}" after host')
     if _HOST_PORT.fullmatch(host) is None:
-        raise BadURL(f'URL address does not have the form "host:port": {url}')
+        hint = url_hint(url)
+        raise hinted(BadURL(f'URL address does not have the form "host:port": {url}'), hint)
     if path:
-        raise BadURL(f"URL must not contain a path: {url}")
+        raise hinted(BadURL(f"URL must not contain a path: {url}"), url_hint(url))
 
 
 def _unparsable(url: str, why: str) -> BadURL:

@@ -10,7 +10,7 @@ from typing import Generic, TypeVar
 from trioetcd.cli import ETCD_NAMES, hints
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import HELP, BadFlags, Flag, Flags, Parsed, detached_value, parse_flags
-from trioetcd.cli.value_hints import with_hint
+from trioetcd.wire.support.hints import hinted
 from trioetcd.wire.version import RELEASE
 
 Run = TypeVar("Run")  # the type of the functions that a program's commands call
@@ -174,7 +174,7 @@ class Catalog(Generic[Run]):
         if words:
             unknown = f'unknown command "{words[0]}" for "{caller}"'
             if detached := detached_value(flags, found.arguments):
-                raise CommandFailed(with_hint(unknown, detached))
+                raise hinted(CommandFailed(unknown), detached)
             raise CommandFailed(f"{unknown}{hints.command(words[0], program, group)}\n{hint}")
         try:
             asked = parse_flags(flags, found.arguments).is_on("help")

@@ -10,6 +10,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
 
+from trioetcd.cli.errors import CommandFailed, Exit
+from trioetcd.wire.support.hints import hinted
+
 FORMATS = ("fields", "json", "protobuf", "simple", "table")
 SHOWN_VALUE = 120  # characters
 LONG = 30  # columns of a cell on one line
@@ -19,6 +22,19 @@ _UNSAFE = r"\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2
 _IN_TEXT, _IN_LINE = re.compile(f"[{_UNSAFE}]"), re.compile(rf"[{_UNSAFE}\t\n]")
 _ASCII_BORDERS = ("+++", "+++", "+++", "-", "|")  # top, middle, bottom, horizontal, vertical
 _BOX_BORDERS = ("┌┬┐", "├┼┤", "└┴┘", "─", "│")
+
+
+def check_format(name: str) -> None:
+    """Raise CommandFailed unless this is a value of --write-out."""
+    if name not in FORMATS:
+        error = CommandFailed("unsupported output format", Exit.BAD_FEATURE)
+        raise hinted(error, f"-w takes one of {', '.join(FORMATS)}")
+
+
+def unsupported_format(name: str) -> CommandFailed:
+    """The error of a command that lacks this value of --write-out."""
+    hint = "leave out -w" if name == "json" else "leave out -w; most commands also have -w json"
+    return hinted(CommandFailed(f"{name} not supported as output format", Exit.BAD_FEATURE), hint)
 
 
 def printable(text: str | bytes) -> str:

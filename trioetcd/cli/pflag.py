@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from trioetcd.cli import hints, value_hints
 from trioetcd.wire.go import (
+    BadSyntax,
     BadValue,
     parse_bool,
     parse_decimal,
@@ -20,6 +21,7 @@ from trioetcd.wire.go import (
     read_duration,
     show_duration,
 )
+from trioetcd.wire.support.hints import hint_of, hinted
 
 
 class BadFlags(Exception):
@@ -27,7 +29,7 @@ class BadFlags(Exception):
 
     def with_help(self, text: str) -> str:
         """The message and the help, unless the help would push a hint off the screen."""
-        message = value_hints.with_hint(str(self))
+        message = value_hints.with_hint(str(self), hint_of(self))
         has_hint = hints.QUESTION in message or message != str(self)
         return f"{message}\n" + ("--help lists all flags.\n" if has_hint else text)
 
@@ -38,6 +40,11 @@ class HelpAsked(Exception):
 
 Value = str | bool | int | float | tuple[str, ...]
 _NUMBERS = {"": parse_decimal, "int": parse_int, "uint": parse_uint}
+_SYNTAX_HINTS = {  # by a flag's type
+    "": "give true or false",
+    "int": "give a whole number, without a unit",
+    "uint": "give a whole number, without a sign or unit",
+}
 
 
 @dataclass(frozen=True)
@@ -52,6 +59,7 @@ class Flag:
     short: str = ""
     kind: str = ""  # Go's type of a whole number, "uint" or "int"; empty: unsigned, never octal
     may_be_empty: bool = True  # False where an unset variable would silently change the result
+    is_ttl: bool = False  # a whole number of seconds
 
     @property
     def type(self) -> str:
@@ -98,11 +106,15 @@ class Flag:
 
     def refusal(self, text: str, error: BadValue) -> str:
         """The message of Go's parsers for a text that is no value of this flag."""
-        why = "invalid syntax" if str(error) == "parse error" else str(error)
+        why = "invalid syntax" if isinstance(error, BadSyntax) else str(error)
         parsers = {"": "ParseBool", "uint": "ParseUint", "int": "ParseInt"}
         if self.type in parsers:
             return f'strconv.{parsers[self.type]}: parsing "{text}": {why}'
         return str(error)
+
+    def syntax_hint(self, text: str) -> str:
+        """What to type instead of a text that is no switch's value or no number."""
+        return value_hints.whole_seconds(text) if self.is_ttl else _SYNTAX_HINTS.get(self.type, "")
 
 
 Flags = Mapping[str, Flag]
@@ -183,7 +195,10 @@ def _value(name: str, flag: Flag, text: str) -> Value:
         return flag.parse(text)
     except BadValue as error:
         shown, why = label(name, flag).strip(), flag.refusal(text, error)
-        raise BadFlags(f'invalid argument "{text}" for "{shown}" flag: {why}') from error
+        refused = BadFlags(f'invalid argument "{text}" for "{shown}" flag: {why}')
+        raise hinted(
+            refused, flag.syntax_hint(text) if isinstance(error, BadSyntax) else ""
+        ) from error
 
 
 Named = Iterator[tuple[str, str]]  # names of flags with the texts of their values

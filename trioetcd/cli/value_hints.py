@@ -13,13 +13,13 @@ from itertools import pairwise
 
 from trioetcd.cli.formatting import FORMATS
 from trioetcd.wire.go import BadValue, read_duration
+from trioetcd.wire.support.hints import url_hint
 
 PREFIX = "Hint: "
 _BOOLEANS = {
     **dict.fromkeys(("true", "yes", "on"), "true"),
     **dict.fromkeys(("false", "no", "off"), "false"),
 }
-_URL = re.compile(r"(?:(\w+):/+)?(\[[^]]*\]|[^:/@\s]*)(?::(\d+))?(?:/.*)?")
 
 
 def with_hint(message: str, hint: str = "") -> str:
@@ -46,7 +46,8 @@ def detached_value(arguments: Sequence[str], switches: Sequence[str]) -> str:
     return ""
 
 
-def _seconds(text: str) -> str:
+def whole_seconds(text: str) -> str:
+    """The hint for a TTL that is not a whole number."""
     try:
         seconds = read_duration(text)
     except BadValue:
@@ -55,19 +56,10 @@ def _seconds(text: str) -> str:
     return f"give the TTL in whole seconds, without a unit, such as {example}"
 
 
-def _url(text: str) -> str:
-    """The hint for a URL that lacks its scheme, host or port, or that has a path."""
-    found = _URL.fullmatch(f":{text}" if text.isdecimal() else text)
-    scheme, host, port = found.groups() if found else (None, None, None)
-    scheme = scheme if scheme == "https" else "http"
-    example = f"{scheme}://{host or 'HOST'}:{port or 'PORT'}"
-    return f"write each URL with a scheme, a host and a port, and nothing else, such as {example}"
-
-
 _DURATION = "give a duration in ms, s, m or h, such as 300ms, 10s or 1h30m"
 # The first pattern that matches counts.  A function gets the text of the pattern's group.
 _HINTS: dict[str, str | Callable[[str], str]] = {
-    r'(?:bad TTL \(|--ttl" flag: )strconv\.\w+: parsing "(.*)": invalid syntax': _seconds,
+    r'(?:bad TTL \(|--ttl" flag: )strconv\.\w+: parsing "(.*)": invalid syntax': whole_seconds,
     r"^bad lease ID": "give the ID as `lease grant` and `lease list` print it, without 0x",
     r"^bad member ID arg": "give a name or an ID that `member list` prints",
     r"flag: strconv\.ParseBool": "give true or false",
@@ -75,11 +67,11 @@ _HINTS: dict[str, str | Callable[[str], str]] = {
     r"flag: strconv\.ParseUint: .*: invalid syntax": "give a whole number, without a sign or unit",
     r'time: missing unit in duration "([\d.]+)"': lambda number: f"add a unit, as in {number}s",
     r"time: (?:missing unit|unknown unit|invalid duration)": _DURATION,
-    r'parse "(.*)": (?:first path segment in URL|missing protocol scheme)': _url,
+    r'parse "(.*)": (?:first path segment in URL|missing protocol scheme)': url_hint,
     r"(?:initial cluster|--founders): URL scheme must be .*: $": "write each member as NAME=URL",
-    r"URL scheme must be http, https, unix, or unixs: (\S*)": _url,
-    r'URL address does not have the form "host:port": (\S*)': _url,
-    r"URL must not contain a path: (\S*)": _url,
+    r"URL scheme must be http, https, unix, or unixs: (\S*)": url_hint,
+    r'URL address does not have the form "host:port": (\S*)': url_hint,
+    r"URL must not contain a path: (\S*)": url_hint,
     r"^expected IP in URL for binding": "listen on an IP address, or on 0.0.0.0 for all of them, "
     "and give the host's name in --advertise-client-urls or --initial-advertise-peer-urls",
     r"^--advertise-client-urls is required": "add --advertise-client-urls with the URL at which "

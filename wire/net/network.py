@@ -25,6 +25,7 @@ import trio
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.net import resolver
 from trioetcd.wire.net.lookups import shared_in_run
+from trioetcd.wire.support.hints import hinted, url_hint
 from trioetcd.wire.support.portability import os_sockets
 from trioetcd.wire.support.sandbox import sandbox_hint
 
@@ -108,11 +109,13 @@ def parse_url(url: str) -> Address:
     except ValueError as error:
         raise BadURL(f"{_slip(url.strip()) or error}: {url}") from error
     if parts.scheme not in ("http", "https"):
-        raise BadURL(f"URL scheme must be http, https, unix, or unixs: {url}")
+        hint = url_hint(url)
+        raise hinted(BadURL(f"URL scheme must be http, https, unix, or unixs: {url}"), hint)
     if port is None:
-        raise BadURL(f'URL address does not have the form "host:port": {url}')
+        hint = url_hint(url)
+        raise hinted(BadURL(f'URL address does not have the form "host:port": {url}'), hint)
     if parts.path:
-        raise BadURL(f"URL must not contain a path: {url}")
+        raise hinted(BadURL(f"URL must not contain a path: {url}"), url_hint(url))
     return Address(parts.hostname or "", port, secure=parts.scheme == "https")
 
 

@@ -12,6 +12,10 @@ from typing import TYPE_CHECKING
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.hints import hinted
+
+LEASE_ID_HINT = "give the ID as `lease grant` and `lease list` print it, without 0x"
+
 
 if TYPE_CHECKING:
     from trioetcd.cli.ctl.session import Session
@@ -58,7 +62,8 @@ def lease_id(text: str) -> int:
     try:
         return parse_hex(text)
     except BadNumber as error:
-        raise Misused(f"bad lease ID arg ({error}), expecting ID in Hex") from error
+        hint = LEASE_ID_HINT
+        raise hinted(Misused(f"bad lease ID arg ({error}), expecting ID in Hex"), hint) from error
 
 
 BY_NAME = "The member is given by its ID or its name.  If both match, the ID is used."

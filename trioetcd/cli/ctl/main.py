@@ -21,6 +21,7 @@ from trioetcd.client.transport.urls import without_password
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.go import go_quote
 from trioetcd.wire.net.network import Network
+from trioetcd.wire.support.hints import hint_of
 
 INTERRUPTED = 130  # exit status that shells give to a program that SIGINT has killed
 
@@ -85,10 +86,10 @@ def _complain(failure: CommandFailed | EtcdError | UnicodeEncodeError, console: 
     match failure:
         case CommandFailed():
             if failure.text:
-                console.complain(f"Error: {with_hint(failure.text)}")
+                console.complain(f"Error: {with_hint(failure.text, hint_of(failure))}")
             return failure.status
         case EtcdError():
-            console.complain(f"Error: {with_hint(error_text(failure))}")
+            console.complain(f"Error: {error_text(failure)}")
         case UnicodeEncodeError():  # from protobuf: only keys and values may be invalid UTF-8
             console.complain(f"Error: {go_quote(failure.object)} is not valid UTF-8")
     return Exit.ERROR

@@ -26,7 +26,7 @@ from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.flags import LAYOUTS
 from trioetcd.cli.ctl.output.answer import Answer, Style
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
-from trioetcd.cli.formatting import FORMATS
+from trioetcd.cli.formatting import check_format
 from trioetcd.cli.pflag import Parsed
 from trioetcd.client import Client, Retry, open_client
 from trioetcd.client.errors import MaybeApplied, NotApplied
@@ -335,8 +335,7 @@ class Session:
 
 def check_style(parsed: Parsed) -> None:
     """Raises CommandFailed."""
-    if parsed.text("write-out") not in FORMATS:
-        raise CommandFailed("unsupported output format", Exit.BAD_FEATURE)
+    check_format(parsed.text("write-out"))
     if parsed.text("layout") not in LAYOUTS:
         raise CommandFailed(f"--layout must be one of {', '.join(LAYOUTS)}", Exit.BAD_FEATURE)
 

@@ -15,8 +15,8 @@ from trioetcd.actors.mvcc.usage import (
     Usage,
     freed_by_compaction,
 )
-from trioetcd.cli.errors import CommandFailed, Exit, Misused
-from trioetcd.cli.formatting import Table, binary_size, one_line
+from trioetcd.cli.errors import Misused
+from trioetcd.cli.formatting import Table, binary_size, one_line, unsupported_format
 from trioetcd.cli.pflag import Flag, Parsed
 
 FLAGS = {
@@ -46,7 +46,7 @@ def tally_for(prefix: str, parsed: Parsed) -> Tally:
     """Raises CommandFailed if a flag is wrong, before any work is done."""
     style = parsed.text("write-out")
     if style not in ("simple", "table", "json"):
-        raise CommandFailed(f"{style} not supported as output format", Exit.BAD_FEATURE)
+        raise unsupported_format(style)
     separator = os.fsencode(parsed.text("separator"))
     if not separator:
         raise Misused("--separator must not be empty")

@@ -30,6 +30,7 @@ from trioetcd.wire.net.network import (
     lookup_addresses,
     parse_url,
 )
+from trioetcd.wire.support.hints import hint_of
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.errors import handshake_words
 from trioetcd.wire.tls.factory import ClientTLS, TLSError, TLSSettings
@@ -54,7 +55,7 @@ def run_start(
         sys.stderr.write(f"Error: {error.with_help(text)}")
         return Exit.ERROR
     except (CommandFailed, BadURL, NetworkError, TLSError) as error:
-        sys.stderr.write(f"Error: {with_hint(str(error))}\n")
+        sys.stderr.write(f"Error: {with_hint(str(error), hint_of(error))}\n")
         return Exit.ERROR
     return Exit.OK
 

@@ -10,15 +10,13 @@ from trioetcd.cli import hints, value_hints
 from trioetcd.cli.formatting import printable
 from trioetcd.cli.log_output import LineLog
 from trioetcd.server.config.flags import BY_NAME
-from trioetcd.server.config.sources import UsageError
+from trioetcd.server.config.sources import StrayWord, UnknownFlag, UsageError
+from trioetcd.wire.support.hints import hint_of
 
 
 def report_usage(error: UsageError, arguments: Sequence[str], program: str) -> None:
     """Report a command line that cannot be parsed."""
-    _, is_unknown, name = str(error).partition("flag provided but not defined: -")
-    meant = hints.flag(name, {one.name for one in BY_NAME.values()}) if is_unknown else ""
-    if port := re.search(rf"-{re.escape(name)}[= ]([0-9]+)( |$)", " ".join(arguments)):
-        meant = re.sub(r"(?<=127\.0\.0\.1:)[0-9]+", port[1], meant)
+    meant = _meant_flag(error.name, arguments) if isinstance(error, UnknownFlag) else ""
     text = f"{error}{meant}\nUsage:\n  {program} [flags]\n\n--help lists all flags.\n"
     hint = _value_hint(error)
     sys.stderr.write(printable(f"{text}\n{value_hints.PREFIX}{hint}\n" if hint else text))
@@ -26,7 +24,11 @@ def report_usage(error: UsageError, arguments: Sequence[str], program: str) -> N
 
 def report_settings(error: Exception, arguments: Sequence[str], program: str) -> None:
     """Report a wrong setting: in etcd's line of JSON, or as text where the log would be text."""
-    hint = _stray_word_hint(error, arguments, program) or _value_hint(error)
+    hint = (
+        _stray_word_hint(error.word, arguments, program)
+        if isinstance(error, StrayWord)
+        else _value_hint(error)
+    )
     if sys.stderr.isatty() and program != "etcd":
         text = value_hints.with_hint(f"Error: failed to verify flags: {error}", hint)
         sys.stderr.write(f"{printable(text)}\n")
@@ -35,18 +37,22 @@ def report_settings(error: Exception, arguments: Sequence[str], program: str) ->
         LineLog([sys.stderr]).warning("failed to verify flags", error=str(error), **fields)
 
 
+def _meant_flag(name: str, arguments: Sequence[str]) -> str:
+    """The question whether a similar flag was meant, with the port that was typed."""
+    meant = hints.flag(name, {one.name for one in BY_NAME.values()})
+    if port := re.search(rf"-{re.escape(name)}[= ]([0-9]+)( |$)", " ".join(arguments)):
+        meant = re.sub(r"(?<=127\.0\.0\.1:)[0-9]+", port[1], meant)
+    return meant
+
+
 def _value_hint(error: BaseException) -> str:
     """The note that the flag's parser has added, or else the hint for the message."""
     notes = [note for one in (error, error.__cause__) for note in getattr(one, "__notes__", ())]
-    return notes[0] if notes else value_hints.for_message(str(error))
+    return notes[0] if notes else hint_of(error) or value_hints.for_message(str(error))
 
 
-def _stray_word_hint(error: Exception, arguments: Sequence[str], program: str) -> str:
+def _stray_word_hint(word: str, arguments: Sequence[str], program: str) -> str:
     """The hint for a word that is neither a flag nor a flag's value."""
-    found = re.fullmatch(r"'(.*)' is not a valid flag", str(error))
-    if found is None:
-        return ""
-    word = found[1]
     switches = [name for name, flag in BY_NAME.items() if flag.is_bool]
     if hint := value_hints.detached_value(arguments, switches):
         return hint

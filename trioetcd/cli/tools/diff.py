@@ -11,7 +11,7 @@ from trioetcd.cli.ctl.output.answer import safe_json_line
 from trioetcd.cli.ctl.output.go_json import kv_json
 from trioetcd.cli.ctl.revisions import differing, revision_at
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
-from trioetcd.cli.formatting import one_line, printable, shortened
+from trioetcd.cli.formatting import one_line, printable, shortened, unsupported_format
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.progress import Progress
 from trioetcd.cli.tools.values.kubernetes import Undecodable, is_kubernetes, to_yaml
@@ -27,9 +27,7 @@ async def diff(invocation: Invocation) -> None:
     span = prefix_range(encoded(invocation.arguments[0]))
     is_json = invocation.session.style.format == "json"
     if invocation.session.style.format not in ("simple", "json"):
-        raise CommandFailed(
-            f"{invocation.session.style.format} not supported as output format", Exit.BAD_FEATURE
-        )
+        raise unsupported_format(invocation.session.style.format)
     before, after = [
         await revision_at(invocation.session, word) for word in invocation.arguments[1:]
     ]

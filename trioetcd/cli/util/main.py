@@ -12,12 +12,13 @@ from collections.abc import Sequence
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli import help_pages
 from trioetcd.cli.errors import CommandFailed, Exit
-from trioetcd.cli.formatting import FORMATS, printable
+from trioetcd.cli.formatting import check_format, printable
 from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, detached_value, parse_flags
 from trioetcd.cli.standard_streams import say
 from trioetcd.cli.util.command import CATALOG, Command, Invocation, require_right_checksums
 from trioetcd.cli.value_hints import with_hint
 from trioetcd.wire.net.network import reason
+from trioetcd.wire.support.hints import hint_of
 
 GLOBAL = {
     "write-out": Flag(
@@ -37,7 +38,7 @@ def util(arguments: Sequence[str], program: str = PROGRAM) -> int:
     try:
         CATALOG.check_help(found, GLOBAL, program)
     except CommandFailed as error:
-        return _fail(error.text, error.status)
+        return _fail(with_hint(error.text, hint_of(error)), error.status)
     say(help_pages.page(("util", *found.path), program))
     return Exit.OK
 
@@ -53,8 +54,7 @@ def _run(command: Command, arguments: Sequence[str], program: str) -> int:
     assert command.run is not None
     try:
         parsed = parse_flags({**GLOBAL, **command.flags}, arguments)
-        if parsed.text("write-out") not in FORMATS:
-            raise CommandFailed("unsupported output format", Exit.BAD_FEATURE)
+        check_format(parsed.text("write-out"))
         if command.path[0] not in WITHOUT_CHECKSUMS:
             require_right_checksums()
         command.run(Invocation(parsed, program, RealDisk()))
@@ -66,7 +66,7 @@ def _run(command: Command, arguments: Sequence[str], program: str) -> int:
     except CommandFailed as error:
         is_misused = error.status == Exit.BAD_ARGUMENTS
         hint = detached_value(command.flags, arguments) if is_misused else ""
-        return _fail(with_hint(error.text, hint), error.status)
+        return _fail(with_hint(error.text, hint or hint_of(error)), error.status)
     except OSError as error:  # the disk is full or broken
         return _fail(f"{error.filename}: {reason(error)}" if error.filename else reason(error))
     return Exit.OK

@@ -17,6 +17,7 @@ from trioetcd.server.config.sources import ConfigError, Given, Remark, UsageErro
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.go import BadValue, read_duration
 from trioetcd.wire.net.network import Address, parse_url
+from trioetcd.wire.support.hints import hinted
 from trioetcd.wire.tls.settings import openssl_suites
 
 MAX_ELECTION_MS = 1000 * MAX_ELECTION_SECONDS
@@ -138,8 +139,15 @@ def _check_advertised_with_listen(given: Given) -> None:
     """Listening at new URLs without advertising them is an error, except in a file, as in etcd."""
     listens, advertises = given.is_set("listen-client-urls"), given.is_set("advertise-client-urls")
     if listens and not advertises and not given.from_file:
-        raise ConfigError(
-            "--advertise-client-urls is required when --listen-client-urls is set explicitly"
+        hint = (
+            "add --advertise-client-urls with the URL at which clients reach this member, which is "
+            "the listen URL unless that has 0.0.0.0"
+        )
+        raise hinted(
+            ConfigError(
+                "--advertise-client-urls is required when --listen-client-urls is set explicitly"
+            ),
+            hint,
         )
 
 
@@ -150,10 +158,9 @@ def retention(given: Given) -> float:
         ConfigError: the mode is unknown, or the retention does not fit it.
     """
     mode, text = given.get("auto-compaction-mode"), given.get("auto-compaction-retention") or "0"
-    if not mode:
-        raise ConfigError("undefined auto-compaction-mode")
     if mode not in ("periodic", "revision"):
-        raise ConfigError(f'unknown auto-compaction-mode "{mode}"')
+        why = f'unknown auto-compaction-mode "{mode}"' if mode else "undefined auto-compaction-mode"
+        raise hinted(ConfigError(why), "--auto-compaction-mode takes periodic or revision")
     if text.isascii() and text.removeprefix("+").isdecimal() and len(text) < 20:
         count = int(text)
         return float(count) if mode == "revision" else count * HOUR
@@ -266,7 +273,11 @@ def _check_bindable(url: str) -> None:
     try:
         ipaddress.ip_address(address.host.partition("%")[0])
     except ValueError:
-        raise ConfigError(f"expected IP in URL for binding ({url})") from None
+        hint = (
+            "listen on an IP address, or on 0.0.0.0 for all of them, and give the host's name in "
+            "--advertise-client-urls or --initial-advertise-peer-urls"
+        )
+        raise hinted(ConfigError(f"expected IP in URL for binding ({url})"), hint) from None
 
 
 def _check_advertised(given: Given, flag: str, form: str) -> None:

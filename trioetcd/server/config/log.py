@@ -9,6 +9,7 @@ import json
 from dataclasses import dataclass
 
 from trioetcd.server.config.sources import ConfigError, Given
+from trioetcd.wire.support.hints import hinted
 
 LEVELS = ("debug", "info", "warn", "warning", "error", "dpanic", "panic", "fatal")
 FORMATS = ("json", "console")
@@ -45,7 +46,8 @@ def log_settings(given: Given) -> LogSettings:
     if given.get("logger") != "zap":
         raise ConfigError(f'unknown logger option "{given.get("logger")}"')
     if level not in LEVELS:
-        raise ConfigError(f'unrecognized level: "{given.get("log-level")}"')
+        hint = "--log-level takes debug, info, warn, error, panic or fatal"
+        raise hinted(ConfigError(f'unrecognized level: "{given.get("log-level")}"'), hint)
     if given.get("log-format") not in FORMATS:
         raise ConfigError(
             f'unknown log format: "{given.get("log-format")}", supported values json, console'

@@ -15,6 +15,7 @@ from typing import Any
 from trioetcd.server.config.flag import FORMS, Flag, flags_of, parse_urls, variable
 from trioetcd.server.config.flags import BY_NAME
 from trioetcd.wire.go import BadValue, parse_bool
+from trioetcd.wire.support.hints import hinted
 
 ROOT_PASSWORD = "ETCD_ROOT_PASSWORD"
 NOT_FLAGS = frozenset({"ETCD_UNSUPPORTED_ARCH", "ETCD_VERSION", "ETCD_CONFIG_FILE", ROOT_PASSWORD})
@@ -24,8 +25,24 @@ class UsageError(Exception):
     """The command line cannot be parsed: shown with a short usage, exit status 2."""
 
 
+class UnknownFlag(UsageError):
+    """The command line has a flag that `serve` lacks."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(f"flag provided but not defined: -{name}")
+        self.name = name
+
+
 class ConfigError(Exception):
     """A setting is wrong, or two contradict each other: shown in one line, exit status 1."""
+
+
+class StrayWord(ConfigError):
+    """The command line has a word that is neither a flag nor a flag's value."""
+
+    def __init__(self, word: str) -> None:
+        super().__init__(f"'{word}' is not a valid flag")
+        self.word = word
 
 
 class HelpAsked(Exception):
@@ -104,7 +121,7 @@ def read_command_line(arguments: Sequence[str]) -> Given:
     if rest[:1] == ["--"]:
         del rest[0]
     if rest:
-        raise ConfigError(f"'{rest[0]}' is not a valid flag")
+        raise StrayWord(rest[0])
     return Given(values, names=names)
 
 
@@ -119,7 +136,7 @@ def _next_flag(rest: list[str]) -> tuple[str, str]:
     if flag is None and name in ("h", "help"):
         raise HelpAsked
     if flag is None:
-        raise UsageError(f"flag provided but not defined: -{name}")
+        raise UnknownFlag(name)
     if not has_value and not flag.is_bool:
         if not rest:
             raise UsageError(f"flag needs an argument: -{name}")
@@ -140,10 +157,8 @@ def _parse(name: str, text: str) -> Any:
 
 
 def _with_form(error: Exception, flag: Flag) -> Exception:
-    """Add a note about the values that the flag takes; the message stays etcd's."""
-    if flag.parse in FORMS:
-        error.add_note(f"--{flag.name} takes {FORMS[flag.parse]}")
-    return error
+    """Add a hint about the values that the flag takes; the message stays etcd's."""
+    return hinted(error, f"--{flag.name} takes {FORMS[flag.parse]}" if flag.parse in FORMS else "")
 
 
 def read_environment(environment: Mapping[str, str], command_line: Given) -> Given:

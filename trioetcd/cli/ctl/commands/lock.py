@@ -185,7 +185,11 @@ COMMANDS = [
         lock,
         "<lockname> [exec-command arg1 arg2 ...]",
         "",
-        {"ttl": Flag(10, "seconds after which the lock of a dead holder expires", kind="int")},
+        {
+            "ttl": Flag(
+                10, "seconds after which the lock of a dead holder expires", kind="int", is_ttl=True
+            )
+        },
     ),
     Command(
         ("elect",),

@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from trioetcd.cli.ctl.output.fields import Rows, header, lines
 from trioetcd.cli.ctl.output.go_json import go_json
-from trioetcd.cli.errors import CommandFailed, Exit
-from trioetcd.cli.formatting import Table, printable_json
+from trioetcd.cli.formatting import Table, printable_json, unsupported_format
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -55,7 +54,7 @@ class Answer:
                 return self.message.SerializeToString() if self.message is not None else b""
             case "table" if self.table is not None:
                 return self.table.draw(boxed=style.layout == "3.7")
-        raise CommandFailed(f"{style.format} not supported as output format", Exit.BAD_FEATURE)
+        raise unsupported_format(style.format)
 
 
 _ESCAPED = {character: f"\\u{ord(character):04x}" for character in "<>&\u2028\u2029"}

@@ -12,7 +12,7 @@ from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.output.answer import safe_json_line
 from trioetcd.cli.ctl.prometheus import Samples
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
-from trioetcd.cli.formatting import Table, binary_size, one_line
+from trioetcd.cli.formatting import Table, binary_size, one_line, unsupported_format
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts
 from trioetcd.cli.tools.monitor.gathering import gather_facts
@@ -34,9 +34,7 @@ async def top(invocation: Invocation) -> None:
     invocation.no_arguments("top takes no arguments")
     session, console = invocation.session, invocation.session.console
     if session.style.format not in ("simple", "json"):
-        raise CommandFailed(
-            f"{session.style.format} not supported as output format", Exit.BAD_FEATURE
-        )
+        raise unsupported_format(session.style.format)
     interval = invocation.parsed.seconds("interval")
     if interval <= 0:
         raise Misused("--interval must be more than 0")

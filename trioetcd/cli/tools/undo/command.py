@@ -20,8 +20,8 @@ from trioetcd.cli.ctl.revisions import (
     revision_at,
 )
 from trioetcd.cli.ctl.session import Session
-from trioetcd.cli.errors import CommandFailed, Exit, Misused
-from trioetcd.cli.formatting import one_line
+from trioetcd.cli.errors import CommandFailed, Misused
+from trioetcd.cli.formatting import one_line, unsupported_format
 from trioetcd.cli.moments import Ago
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.tools.diff import difference_text
@@ -57,8 +57,7 @@ async def undo(invocation: Invocation) -> None:
     if not parsed.text("to"):
         raise Misused("undo needs --to with a revision, a time, or a duration such as 10m-ago")
     if session.style.format not in ("simple", "json"):
-        text = f"{session.style.format} not supported as output format"
-        raise CommandFailed(text, Exit.BAD_FEATURE)
+        raise unsupported_format(session.style.format)
     is_dry = parsed.is_on("dry-run")
     asks = not (is_dry or parsed.is_on("yes"))
 

@@ -9,7 +9,7 @@ import shlex
 from pathlib import Path
 
 from trioetcd.cli.errors import CommandFailed, Exit
-from trioetcd.cli.formatting import Table
+from trioetcd.cli.formatting import Table, unsupported_format
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.certificate_files import Inspection
 from trioetcd.cli.util.certificates import (
@@ -129,7 +129,7 @@ def show(invocation: Invocation) -> None:
             table = Table(columns, [_row(name, shown, now) for name, shown in rows])
             invocation.print(table.draw())
         case style:
-            raise CommandFailed(f"{style} not supported as output format", Exit.BAD_FEATURE)
+            raise unsupported_format(style)
 
 
 def check(invocation: Invocation) -> None:

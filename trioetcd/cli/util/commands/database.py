@@ -18,8 +18,8 @@ from trioetcd.actors.bolt.snapshot_file import open_database
 from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.actors.mvcc.hash import KVHash
 from trioetcd.actors.mvcc.store import Store
-from trioetcd.cli.errors import CommandFailed, Exit
-from trioetcd.cli.formatting import Table, binary_size
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.formatting import Table, binary_size, unsupported_format
 from trioetcd.cli.log_output import LineLog
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
@@ -117,7 +117,7 @@ def _show(invocation: Invocation, found: KVHash) -> None:
         case "simple":
             text = ", ".join(map(str, values)) + "\n"
         case style:
-            raise CommandFailed(f"{style} not supported as output format", Exit.BAD_FEATURE)
+            raise unsupported_format(style)
     invocation.print(text)
 
 

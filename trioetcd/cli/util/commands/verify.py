@@ -6,7 +6,8 @@ import json
 from contextlib import closing
 
 from trioetcd.actors.backend.errors import DatabaseDamaged
-from trioetcd.cli.errors import CommandFailed, Exit
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.formatting import unsupported_format
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.data_dir import opened
@@ -23,7 +24,7 @@ TIMING = {  # the shortest TTL of a lease depends on them
 def run_verify(invocation: Invocation) -> None:
     path = invocation.only_argument("verify requires exactly one argument, a data directory")
     if invocation.format not in ("simple", "json"):
-        raise CommandFailed(f"{invocation.format} not supported as output format", Exit.BAD_FEATURE)
+        raise unsupported_format(invocation.format)
     try:
         report = _check(invocation, path)
     except CommandFailed as error:

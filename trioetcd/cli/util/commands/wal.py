@@ -25,7 +25,8 @@ from trioetcd.actors.raft.types import (
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import Kind, parse_entry, parse_snapshot, parse_state
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken, SegmentScan, segments
-from trioetcd.cli.errors import CommandFailed, Exit
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.formatting import unsupported_format
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.data_dir import listed, places
@@ -48,7 +49,7 @@ DUMP = {
 def dump(invocation: Invocation) -> None:
     given = invocation.only_argument("wal dump requires a data directory or a WAL directory")
     if invocation.format not in ("simple", "json"):
-        raise CommandFailed(f"{invocation.format} not supported as output format", Exit.BAD_FEATURE)
+        raise unsupported_format(invocation.format)
     directory = _log_of(invocation, given)
     counts, others = Counter[str](), Counter[str]()
     last = 0
