@@ -84,6 +84,7 @@ __all__ = [  # noqa: F405, RUF022
     "LogIncomplete",
     "MaybeApplied",
     "MemberDamaged",
+    "MemberDiffers",
     "MemberDiskFull",
     "MemberExists",
     "MemberNotFound",

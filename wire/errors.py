@@ -271,6 +271,12 @@ class OtherHistory(MemberDamaged):
     text = "etcdserver: the data of this member have another history than those of its peers"
 
 
+class MemberDiffers(MemberDamaged):
+    """A majority of the voters has other keys than this member, so it serves no calls for keys."""
+
+    text = "etcdserver: the keys of this member differ from those of the majority"
+
+
 def damaged_midway() -> EtcdError:
     """Return the error for a call that has met damage after it may have proposed a write."""
     return Unanswered(Status.UNAVAILABLE, f"{MemberDamaged.text}; a write may have been applied")

@@ -50,6 +50,7 @@ class BackupActor:
         self._changed = trio.Event()  # a leadership has begun, or the actor is to stop
         self._is_stopping = False
         self._term = 0  # of the latest leadership
+        self._shipment = Shipment(0)  # likewise
 
     async def lead(self, term: int) -> None:
         """A leader's duty.  The actor does the work, which outlasts the leadership a little."""
@@ -60,6 +61,12 @@ class BackupActor:
             await trio.sleep_forever()
         finally:
             resigned.set()
+
+    def renew_snapshot(self) -> None:
+        """Have this leader archive its own database, if the last snapshot is another leader's."""
+        shipment = self._shipment
+        if shipment.snapshot is not None and shipment.snapshot.term < shipment.term:
+            shipment.request_snapshot()
 
     def stop(self) -> None:
         """Ship what has been applied, for FAREWELL seconds at most, and stop."""
@@ -81,7 +88,8 @@ class BackupActor:
                 following.cancel_scope.cancel()
 
     async def _run_as_leader(self, resigned: trio.Event) -> None:
-        status, shared = self.status, (self.access, self.unshipped, Shipment(self._term))
+        self._shipment = Shipment(self._term)
+        status, shared = self.status, (self.access, self.unshipped, self._shipment)
         writer = ArchiveWriter(*shared, self.retention, resigned, lambda: self._is_stopping)
         cleaner = ArchiveCleaner(*shared, self.retention, writer.store_coverage)
         status.errors.clear()

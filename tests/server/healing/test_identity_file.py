@@ -39,7 +39,8 @@ def test_a_healing_is_recorded_durably_on_a_full_disk(seed):
 def test_all_kinds_of_evidence_are_read_back():
     urls = ("http://a:2380", "http://b:2380")
     real, peers = RealCluster("outgrown", 2, urls, {1: urls, 2: ()}), PeersWithData(9, urls)
-    stored = Identity(1, 2, evidence=Evidence(True, (7,), (6,), {2: frozenset({1})}, real, peers))
+    evidence = Evidence(True, (7,), (6,), {2: frozenset({1})}, real, peers, is_outvoted=True)
+    stored = Identity(1, 2, evidence=evidence)
     assert stored.evidence.to_json().keys() == vars(Evidence()).keys()
     assert read_identity(full_disk(stored), PATH) == stored
 

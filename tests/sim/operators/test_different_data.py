@@ -69,6 +69,7 @@ def test_the_writes_of_a_clones_quorum_are_noticed_and_recovered(writes: int, mo
             await until(lambda: is_reported(site), 60)
             await trio.sleep(3)
         assert is_reported(site)
+        assert [one for one in site.machines if one.member.node.parts.gate.is_outvoted] == [odd]
         steps = "stop the writers,? and save a snapshot of every member before you replace any"
         assert re.search(steps, "\n".join(trace))
         assert re.search(steps, (ROOT / ALERTS).read_text(encoding="utf-8"))
@@ -77,8 +78,8 @@ def test_the_writes_of_a_clones_quorum_are_noticed_and_recovered(writes: int, mo
 
         # The manual's further steps: compare, replace, and add what is missing.
         kept = next(one for one in site.machines if one is not odd)
-        missing = await keys_of(site, odd) - await keys_of(site, kept)
-        assert missing & site.acknowledged
+        missing = site.acknowledged - await keys_of(site, kept)
+        assert missing
         assert all(key in snapshots[odd] for key in missing)
         await wipe(odd)
         odd.configure(join=kept.member.settings.client_urls, replace=True)

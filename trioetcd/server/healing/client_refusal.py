@@ -1,6 +1,6 @@
 """The one place that decides whether the state of a member's data makes it refuse clients.
 
-Inbox     none: the arbiter, the healer and the repair report what they have found.
+Inbox     none: the arbiter, the healer, the repair and the comparison report what they have found.
 Waits on  nothing.
 Restarts  yes: its state outlives the task, which only lets rivals expire.
 """
@@ -52,6 +52,7 @@ class ClientRefusal:
 
     def note_evidence(self) -> None:
         """Follow a change of the member's lasting `Evidence`."""
+        self._gate.update_outvoted(self._own().evidence.is_outvoted)
         self._update_gate()
 
     def note_database(self, damage: str, is_suspect: bool) -> None:

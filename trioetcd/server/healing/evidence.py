@@ -46,6 +46,8 @@ class Evidence:
     diverged: Mapping[NodeID, frozenset[NodeID]] = field(default_factory=dict)
     real_cluster: RealCluster | None = None
     peers_with_data: PeersWithData | None = None
+    # A majority of the voters has other keys; `node/duties/majority.py` says when this changes.
+    is_outvoted: bool = False
 
     def to_json(self) -> dict[str, object]:
         """Only the fields that are set, so that the file usually fits into one sector."""
@@ -72,4 +74,5 @@ class Evidence:
             {peer: frozenset(voters) for peer, voters in fields.get("diverged", ())},
             real,
             peers,
+            fields.get("is_outvoted", False),
         )

@@ -16,6 +16,7 @@ from trioetcd.server.node.listening import Bound, bound
 from trioetcd.server.node.services import Services
 from trioetcd.server.peer.dialing.tunnels import TunnelListeners
 from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES
+from trioetcd.wire.errors import MemberDiffers
 from trioetcd.wire.grpc.server.connection import serve_connection
 from trioetcd.wire.grpc.server.idle_connection import PrefaceCache
 from trioetcd.wire.grpc.server.service import Registry
@@ -316,6 +317,8 @@ class _EtcdHandlers:
         return await self._made.handle(request)
 
     async def upload(self, request: HTTPRequest, body: AsyncIterator[bytes]) -> HTTPResponse:
+        if self._services.comparison.mark.keeps_database():
+            return HTTPResponse(503, MemberDiffers.text.encode())
         return await self._made.upload(request, body)
 
     @cached_property

@@ -308,7 +308,8 @@ class RunningNode:
         if not raft.status.is_leader or not reached:
             return
         aside = {peer for peer, one in self.parts.core.status().peers.items() if not one.has_room}
-        successor = min(reached, key=lambda member: (member in aside, reached[member], member))
+        unfit = aside | self.services.comparison.outvoted  # they would not stay in office
+        successor = min(reached, key=lambda member: (member in unfit, reached[member], member))
         try:
             with trio.move_on_after(self.parts.settings.election_timeout) as waiting:
                 await transfer_leadership(raft, successor, self.log)

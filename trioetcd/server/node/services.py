@@ -43,6 +43,7 @@ from trioetcd.server.peer.protocol import (
     DISK_SPACE,
     FINGERPRINT,
     HEAL,
+    OUTVOTED,
     STANDING,
     VOTER_FORMATS,
 )
@@ -77,7 +78,8 @@ class Services:
         self._serve_clients(parts)
         self._observe_calls(parts)
         self._serve_members(parts)
-        self.duties = [*parts.duties, *self._duties(parts)]
+        others = [*parts.duties, *self._duties(parts)]
+        self.duties: list[Duty] = [self.comparison.run, partial(self.comparison.mark.lead, others)]
         # HashKV at a compacted revision is etcd's only where someone is expected to compare it.
         parts.store.hashes_compactions = lambda: bool(
             parts.settings.compact_hash_check_interval or parts.links.etcd_members
@@ -134,7 +136,7 @@ class Services:
             parts.membership,
             parts.links,
             parts.arbiter,
-            BackendTarget(parts.rows, parts.disk_space),
+            BackendTarget(parts.rows, parts.disk_space, self.comparison.mark.keeps_database),
             parts.backend_executor,
             parts.log,
             parts.links.traffic,
@@ -161,6 +163,7 @@ class Services:
             DATABASE_SIZE: parts.reclaimer.report,
             DEFRAGMENT: parts.reclaimer.defragment,
             FINGERPRINT: self.comparison.fingerprints.respond,
+            OUTVOTED: self.comparison.accept_result,
         }
         service.register(self.peer_registry, {**questions.answers, **others})
         questions.register_open(self.peer_registry)
@@ -172,7 +175,6 @@ class Services:
         yield partial(
             promote_learners, membership, parts.core.status, links, parts.formats, self.promotions
         )
-        yield self.comparison.run
         yield self.corruption.end_alarms
         if settings.auto_reclaim:
             yield parts.reclaimer.run
@@ -261,6 +263,7 @@ def _make_maintenance(parts: Components) -> MaintenanceService:
         parts.reads,
         parts.headers,
         parts.quota,
+        parts.gate,
         parts.permissions,
         parts.log,
         timeout=parts.settings.request_timeout,

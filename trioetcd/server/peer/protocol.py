@@ -39,6 +39,7 @@ LEASE_QUERIES = f"{_SERVICE}/LeaseQueries"  # a batch of both; trioetcd 0.1 lack
 HASH_KV = f"{_SERVICE}/HashKV"
 VERIFIED_HASH_KV = f"{_SERVICE}/VerifiedHashKV"  # after a check of all checksums; since 0.4
 FINGERPRINT = f"{_SERVICE}/Fingerprint"  # for the comparison of data; 0.8.0 lacks it
+OUTVOTED = f"{_SERVICE}/Outvoted"  # the result of that comparison; 0.11.0 lacks it
 PROMOTE = f"{_SERVICE}/Promote"
 VERSION = f"{_SERVICE}/Version"
 SEND_DATABASE = f"{_SERVICE}/SendDatabase"  # asks for a Snapshot call; since trioetcd 0.3

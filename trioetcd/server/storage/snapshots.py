@@ -6,7 +6,7 @@ A received database is written next to the one in use; see `actors/snapshot/tran
 from __future__ import annotations
 
 import errno
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Protocol
 
 import trio
@@ -17,7 +17,7 @@ from trioetcd.actors.backend.engine import Engine, Row, Snapshot
 from trioetcd.actors.raft.types import SnapshotMetadata
 from trioetcd.actors.snapshot.files import SnapshotBroken
 from trioetcd.actors.snapshot.transfer import RowWriter, chunks, metadata_of
-from trioetcd.wire.errors import Refused, Status
+from trioetcd.wire.errors import MemberDiffers, Refused, Status
 from trioetcd.wire.support.timing import Histogram
 
 
@@ -32,10 +32,15 @@ class SnapshotRoom(Protocol):
 class BackendSource:
     """A `SnapshotSource` of this member's applied state."""
 
-    def __init__(self, backend: BackendActor) -> None:
+    def __init__(
+        self, backend: BackendActor, is_outvoted: Callable[[], bool] = lambda: False
+    ) -> None:
         self._backend = backend
+        self._is_outvoted = is_outvoted
 
     async def open(self) -> BackendSnapshot:
+        if self._is_outvoted():  # no repair, healing or leadership may spread its keys
+            raise MemberDiffers
         # The receiver waits for the first rows, so the database is not read into memory before.
         snapshot = await self._backend.open_snapshot(read_ahead=False)
         try:
@@ -68,11 +73,17 @@ class BackendSnapshot:
 class BackendTarget:
     """A `SnapshotTarget` that writes next to the database in use."""
 
-    def __init__(self, rows: Backend, room: SnapshotRoom) -> None:
+    def __init__(
+        self, rows: Backend, room: SnapshotRoom, is_kept: Callable[[], bool] = lambda: False
+    ) -> None:
+        """`is_kept` tells whether the database is an outvoted one, which must not be replaced."""
         self._rows = rows
         self._room = room
+        self._is_kept = is_kept
 
     def begin(self, metadata: SnapshotMetadata, size: int) -> IncomingBackend:
+        if self._is_kept():
+            raise MemberDiffers
         if lack := self._room.admit_snapshot(metadata.index, size):
             raise Refused(Status.RESOURCE_EXHAUSTED, lack)
         return IncomingBackend(self._rows, metadata, self._room)

@@ -50,7 +50,7 @@ groups:
         expr: max(max_over_time(trioetcd_different_data{job="etcd"}[2m])) > 0
         labels: {severity: critical}
         annotations:
-          summary: "members hold different data, and keep serving clients"
+          summary: "members hold different data; one that differs from a majority refuses clients"
           remedy: "stop the writers, and save a snapshot of every member before you replace any; trioetcd ctl doctor shows the next steps"
           manual: "trioetcd manual recovery 'Members with different data'"
 

@@ -54,7 +54,13 @@ def test_a_peer_must_have_a_state_that_the_leader_has_passed(peer, part, expecte
 
 def test_a_short_fingerprint_is_refused():
     with pytest.raises(Refused):
-        Fingerprint.decode(BEFORE.encode()[:-1])
+        Fingerprint.decode(BEFORE.encode()[:-2])
+
+
+def test_the_fingerprints_of_0_11_0_end_before_the_mark():
+    marked = BEFORE._replace(is_outvoted=True)
+    assert Fingerprint.decode(marked.encode()) == marked
+    assert Fingerprint.decode(marked.encode()[:-1]) == BEFORE
 
 
 def test_a_difference_counts_from_its_repetition_until_agreement_or_removal():
@@ -96,7 +102,7 @@ CAUSES = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("cause", CAUSES)
-async def test_a_difference_from_before_a_restart_is_only_reported(cause, autojump_clock):
+async def test_a_difference_from_before_a_restart_is_reported(cause, autojump_clock):
     part, change = CAUSES[cause]
     async with three_members(**SETTINGS) as cluster:
         leader, follower = await roles(cluster)
@@ -105,6 +111,8 @@ async def test_a_difference_from_before_a_restart_is_only_reported(cause, autoju
         await follower.start()
         expected = {(follower.node.member_id, part)}
         await until(lambda: reported(leader) == expected, 20, interval=1)
+        await trio.sleep(1)
+        assert follower.node.parts.gate.is_outvoted == (part == "keys")
         await follower.kill()
         await trio.sleep(12)
         assert reported(leader) == expected

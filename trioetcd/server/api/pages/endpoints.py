@@ -20,7 +20,7 @@ from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pages.peer_check import PeerCheck
 from trioetcd.server.api.pipeline.admission import Gate
 from trioetcd.server.api.pipeline.reads import Reads
-from trioetcd.wire.errors import EtcdError, MemberDiskFull
+from trioetcd.wire.errors import EtcdError, MemberDiffers, MemberDiskFull
 from trioetcd.wire.http import HTTPRequest, HTTPResponse, not_found
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.pool import word_of
@@ -137,7 +137,9 @@ class ClientPages(Pages):
                 self._log.warning("serving /health false due to an alarm", alarm=text)
                 return f"ALARM {kind}"
         if serializable:
-            return ""
+            return ""  # a liveness probe, and a restart would not help the members below
+        if self._gate.is_outvoted:
+            return MemberDiffers.text
         if self._gate.is_aside:
             return MemberDiskFull.text
         if not self._status.leader:
@@ -264,7 +266,9 @@ class Probes:
 
     async def _corruption(self) -> str:
         await trio.lowlevel.checkpoint()
-        return "alarm activated: CORRUPT" if self._alarms.corrupt else self._gate.damage
+        if self._alarms.corrupt:
+            return "alarm activated: CORRUPT"
+        return self._gate.damage or (MemberDiffers.text if self._gate.is_outvoted else "")
 
     async def _local_read(self) -> str:
         """Always passes: the event loop has run it."""
@@ -274,6 +278,8 @@ class Probes:
     async def _linearizable_read(self) -> str:
         if self._gate.damage:
             return self._gate.refusal.text
+        if self._gate.is_outvoted:
+            return MemberDiffers.text
         if self._gate.is_aside:
             return MemberDiskFull.text
         if not self._status.leader:

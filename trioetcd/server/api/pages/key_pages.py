@@ -35,7 +35,7 @@ from trioetcd.server.api.pipeline.admission import Gate
 from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.sliced_work import in_turns, run_slice
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, MemberDiffers
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 
 CATCH_UP_SECONDS = 1.0  # after which a member without a quorum responds from its own state
@@ -205,3 +205,5 @@ class KeyPages:
     def _require_whole(self) -> None:
         if self.gate.damage or self.gate.awaits_auth:
             raise _Refused(HTTPStatus.SERVICE_UNAVAILABLE, self.gate.damage or AWAITS_AUTH)
+        if self.gate.is_outvoted:
+            raise _Refused(HTTPStatus.SERVICE_UNAVAILABLE, MemberDiffers.text)

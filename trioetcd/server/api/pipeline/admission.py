@@ -1,9 +1,9 @@
 """Admission: rejects calls that a member must not serve, before they are proposed.
 
-`Gate` rejects calls that require a leader while there is none, most calls on a learner, and
-on a member that is short of disk space, and all calls on a member that was removed or has a damaged
-database.  `StorageQuota` rejects writes that would exceed the backend's quota, for which it raises
-the NOSPACE alarm, or fill the disks of a majority.
+`Gate` rejects calls that require a leader while there is none, most calls on a member that is a
+learner, is outvoted or is short of disk space, and all calls on a member that was removed or has a
+damaged database.  `StorageQuota` rejects writes that would exceed the backend's quota, for which it
+raises the NOSPACE alarm, or fill the disks of a majority.
 Source: etcd server/etcdserver/api/v3rpc/{interceptor,util,quota}.go, server/storage/quota.go.
 """
 
@@ -27,6 +27,7 @@ from trioetcd.server.api.pipeline.response_sizes import returns
 from trioetcd.wire.errors import (
     EtcdError,
     MemberDamaged,
+    MemberDiffers,
     MemberDiskFull,
     NoLeader,
     NoSpace,
@@ -55,6 +56,16 @@ _RANGE = "/etcdserverpb.KV/Range"
 _MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"
 _DEFRAGMENT = "/etcdserverpb.Maintenance/Defragment"
 _HEALTH = "/grpc.health.v1.Health/"
+# What an operator needs to examine, save and replace a member; the paths begin like this.
+_SERVED_WHEN_OUTVOTED = (
+    "/etcdserverpb.Maintenance/",
+    "/etcdserverpb.Cluster/",
+    "/etcdserverpb.Auth/Authenticate",
+    "/etcdserverpb.Auth/AuthStatus",
+    "/learnerpb.",
+    "/monitorpb.",
+    "/grpc.reflection.",
+)
 
 Abort = Callable[[EtcdError], None]
 """Ends a stream with an error."""
@@ -74,8 +85,9 @@ class Gate:
         self.refusal = MemberDamaged  # the error for that
         self.is_removed = False  # also if only another member has said so
         self.is_aside = False  # it applies no entries, for lack of disk space
+        self.is_outvoted = False  # a majority of the voters has other keys
         self.awaits_auth = False  # its cluster may be new, and has yet to enable authentication
-        self.damage_changed = trio.Event()  # set and replaced when `damage` or `is_aside` changes
+        self.damage_changed = trio.Event()  # set and replaced when a reason to refuse changes
         self._suspect_damage = suspect_damage
         self._status = status
         self._membership = membership
@@ -93,8 +105,8 @@ class Gate:
 
     @property
     def is_refusing(self) -> bool:
-        """Whether clients have to go to other members, because of damage or a full disk."""
-        return bool(self.damage) or self.is_aside
+        """Whether clients have to go to other members, because of its data or a full disk."""
+        return bool(self.damage) or self.is_aside or self.is_outvoted
 
     def set_damage(self, damage: str, error: type[MemberDamaged] = MemberDamaged) -> None:
         """Refuse all calls with `error` for this reason; an empty one ends that.
@@ -110,6 +122,13 @@ class Gate:
         self._announce_change()
         if is_aside:
             self.close_streams(MemberDiskFull)
+
+    def update_outvoted(self, is_outvoted: bool) -> None:
+        if is_outvoted != self.is_outvoted:
+            self.is_outvoted = is_outvoted
+            self._announce_change()
+            if is_outvoted:
+                self.close_streams(MemberDiffers)
 
     def _announce_change(self) -> None:
         self.damage_changed.set()
@@ -129,13 +148,15 @@ class Gate:
         self._suspect_damage()
         return MemberDamaged()
 
-    def _is_learner(self) -> bool:
-        """Raises EtcdError if this member serves no calls at all.
+    def _is_learner(self, path: str) -> bool:
+        """Raises EtcdError if this member does not serve the method in any role.
 
         A removed member would otherwise leave its clients waiting for a response.
         """
         if self.damage:
             raise self.refusal
+        if self.is_outvoted and not path.startswith(_SERVED_WHEN_OUTVOTED):
+            raise MemberDiffers
         if self.awaits_auth:
             raise MemberDiskFull if self.is_aside else NoLeader
         me = self._membership.members.get(self._status.node_id)
@@ -145,7 +166,7 @@ class Gate:
 
     def check(self, call: UnaryCall) -> None:
         """Raises EtcdError."""
-        if self._is_learner() and not _is_served_by_learners(call):
+        if self._is_learner(call.context.path) and not _is_served_by_learners(call):
             raise NotSupportedForLearner
         if self.is_aside and not _is_served_aside(call):
             raise MemberDiskFull
@@ -169,7 +190,7 @@ class Gate:
         self, handler: Callable[[ServerStream], Awaitable[None]]
     ) -> Callable[[ServerStream], Awaitable[None]]:
         async def checked(stream: ServerStream) -> None:
-            if self._is_learner() and stream.context.path != _SNAPSHOT:
+            if self._is_learner(stream.context.path) and stream.context.path != _SNAPSHOT:
                 raise NotSupportedForLearner
             if self.is_aside and stream.context.path != _SNAPSHOT:
                 raise MemberDiskFull

@@ -30,7 +30,7 @@ from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.actors.mvcc.store import Hash, Store
 from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.actors.raft.types import NodeID
-from trioetcd.server.api.pipeline.admission import StorageQuota
+from trioetcd.server.api.pipeline.admission import Gate, StorageQuota
 from trioetcd.server.api.pipeline.clients import READ_SECONDS, Client, FairLimiter
 from trioetcd.server.api.pipeline.dispatcher import Batch, ProposalsDispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
@@ -47,6 +47,7 @@ from trioetcd.wire.errors import (
     EtcdError,
     InvalidDowngradeTarget,
     MemberDamaged,
+    MemberDiffers,
     NoInflightDowngrade,
     NoLeader,
     NotLeader,
@@ -80,6 +81,7 @@ class MaintenanceService:
         reads: Reads,
         headers: HeaderWriter,
         quota: StorageQuota,
+        gate: Gate,
         permissions: Permissions,
         log: Log,
         *,
@@ -96,6 +98,7 @@ class MaintenanceService:
         self._reads = reads
         self._headers = headers
         self._quota = quota
+        self._gate = gate
         self._permissions = permissions
         self._log = log
         self._timeout = timeout
@@ -136,6 +139,8 @@ class MaintenanceService:
     def _status_response(self) -> bytes:
         raft, engine = self._raft.status, self._backend.backend.engine
         errors = [] if raft.leader else [NoLeader.text]
+        if self._gate.is_outvoted:
+            errors.append(MemberDiffers.text)
         for row in self._alarms.get():
             alarm = etcdserverpb.AlarmMember.FromString(row)
             kind = word_of(etcdserverpb.AlarmType.DESCRIPTOR, alarm.alarm)

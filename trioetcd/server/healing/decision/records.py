@@ -72,8 +72,11 @@ def after_acceptance(own: Own, peer: Peer) -> Evidence:
 
 
 def after_healing(evidence: Evidence) -> Evidence:
-    """The log and the database have been replaced, so only the facts about processes remain."""
-    return Evidence(is_twin=evidence.is_twin, twins=evidence.twins)
+    """The log and the database have been replaced, so only the facts about processes remain.
+
+    An outvoted member stays outvoted until its new keys have been compared.
+    """
+    return Evidence(evidence.is_twin, evidence.twins, is_outvoted=evidence.is_outvoted)
 
 
 def why_not_to_serve(own: Own) -> str:

@@ -1,8 +1,8 @@
-"""A leader's duty: notice members whose data differ from its own, and report them.
+"""A leader's duty: find members with different data, report them, and stop the outvoted ones.
 
-It always runs, because it compares checksums that the members keep anyway (`fingerprints.py`).  It
-only reports.  The checks in `corruption.py`, which read all keys and raise an alarm, are optional.
-Members that run etcd or a release up to 0.8.0 have no fingerprints, and are not compared.
+It always runs, because it compares checksums that the members keep anyway (`fingerprints.py`).  The
+checks in `corruption.py`, which read all keys and raise an alarm, are optional.  Members that run
+etcd have no fingerprints, and are not compared.  Members of 0.11.0 are compared, but keep serving.
 """
 
 from __future__ import annotations
@@ -15,8 +15,10 @@ import trio
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.server.node.duties.differences import KEYS, PARTS, Differences, Fingerprint, compare
 from trioetcd.server.node.duties.fingerprints import APPLY_SECONDS, CHECKSUM_SECONDS, Fingerprints
-from trioetcd.server.peer.protocol import FINGERPRINT
-from trioetcd.wire.errors import EtcdError
+from trioetcd.server.node.duties.majority import Poll, Tally
+from trioetcd.server.node.duties.outvoted import REMEDY, OutvotedMark
+from trioetcd.server.peer.protocol import FINGERPRINT, OUTVOTED
+from trioetcd.wire.errors import EtcdError, Refused, Status, Stopped
 from trioetcd.wire.support.fan_out import ask_all
 
 if TYPE_CHECKING:
@@ -26,71 +28,72 @@ PAUSE_SECONDS = 10.0  # between comparisons
 SHORT_PAUSE_SECONDS = 2.0  # after an election, and after a comparison that has left a doubt
 ALONE_SECONDS = 30.0  # for a sole member, which rests
 REMINDER_SECONDS = 300.0  # between log lines about the same differences
-REMEDY = (
-    "each member may have acknowledged writes that the others lack, so stop the writers and save a "
-    "snapshot of every member before you replace any; then run `trioetcd ctl doctor`, and see "
-    "`trioetcd manual recovery 'Members with different data'`"
-)
 
 
 class Comparison:
     def __init__(self, parts: Components) -> None:
         self.fingerprints = Fingerprints(parts)
         self.differences = Differences()  # empty unless this member leads
+        self.outvoted: set[int] = set()  # as of this leader's last comparison
+        self.mark = OutvotedMark(parts)
         self.completed = 0  # comparisons of this member's keys with a peer's
         self._parts = parts
         self._remind_at = 0.0
 
     async def run(self, term: int) -> None:
-        pause = SHORT_PAUSE_SECONDS
+        pause, tally = SHORT_PAUSE_SECONDS, Tally()
         try:
             while True:
                 await trio.sleep(pause)
                 known, peers = set(self.differences.confirmed), self._peers()
                 pause = PAUSE_SECONDS if peers else ALONE_SECONDS
+                is_needed = peers or self._parts.gate.is_outvoted  # a sole voter is a majority
                 with suppress(EtcdError, ActorStopped):  # this member is damaged, busy or stopping
-                    if peers and not await self._compare_with(peers):
+                    if is_needed and not await self._compare_with(peers, tally):
                         pause = SHORT_PAUSE_SECONDS
                 self.differences.keep_only(self._parts.membership.members)
                 self._report(known)
         finally:
-            self.differences = Differences()  # the next leader finds them again
+            self.differences, self.outvoted = Differences(), set()  # the next leader finds them
 
     def _peers(self) -> list[int]:
         parts = self._parts
         others = parts.membership.members.keys() - {parts.member_id, *parts.links.etcd_members}
         return sorted(others)
 
-    async def _compare_with(self, peers: list[int]) -> bool:
-        """Return whether the result is clear for all peers that have responded."""
+    async def _compare_with(self, peers: list[int], tally: Tally) -> bool:
+        """Return whether the result is clear for all members that have responded."""
+        parts = self._parts
         before, answers = await self._collect(peers)
         if ahead := [peer for peer, one in answers.items() if one.applied > before.applied]:
             try:  # a peer may apply an entry before the leader does
-                await self._parts.reads.current()
-                await self._parts.reads.leader_applied()
+                await parts.reads.current()
+                await parts.reads.leader_applied()
             except EtcdError:  # those peers may have a newer leader
                 answers = {peer: one for peer, one in answers.items() if peer not in ahead}
-        after, is_clear = await self.fingerprints.take(), True
+        after, is_clear, same_keys = await self.fingerprints.take(), True, {}
         for peer, answer in answers.items():
-            same = compare(before, answer, after, self._parts.core.log.term(answer.applied) or 0)
+            same = compare(before, answer, after, parts.core.log.term(answer.applied) or 0)
             self.differences.note(peer, same)
-            self.completed += KEYS in same
+            if KEYS in same:
+                same_keys[peer] = same[KEYS]
             is_clear &= all(
                 same.get(part) or (peer, part) in self.differences.confirmed for part in PARTS
             )
-        return is_clear
+        self.completed += len(same_keys)
+        voters = {voter.id for voter in parts.membership.voters}
+        poll = Poll(voters, parts.member_id, before.keys, answers, same_keys)
+        await self._judge(poll, before, tally)
+        return is_clear and not tally.has_doubt
 
     async def _collect(self, peers: list[int]) -> tuple[Fingerprint, dict[int, Fingerprint]]:
         """Return this member's fingerprint, and those of the peers that respond."""
         own, answers = await self.fingerprints.take(), dict[int, Fingerprint]()
-        seconds = APPLY_SECONDS + CHECKSUM_SECONDS + self._parts.proposals.timeout
-
-        async def ask(peer: int) -> Fingerprint:
-            call = self._parts.links.call_connected
-            return Fingerprint.decode(await call(peer, FINGERPRINT, own.encode(), seconds))
+        if not peers:
+            return own, answers
 
         async def ask_peers() -> None:
-            answers.update(await ask_all(peers, ask, ignoring=(EtcdError,)))
+            answers.update(await self._ask(peers, own))
 
         keys = None
         async with trio.open_nursery() as nursery:
@@ -98,6 +101,49 @@ class Comparison:
             with self.fingerprints.limiting_compaction(own), suppress(EtcdError, ActorStopped):
                 keys = await self.fingerprints.checksum_of_keys(own)
         return own._replace(keys=keys), answers
+
+    async def _ask(self, peers: list[int], state: Fingerprint) -> dict[int, Fingerprint]:
+        """Return the fingerprints of the peers that respond, with their keys at this state."""
+        seconds = APPLY_SECONDS + CHECKSUM_SECONDS + self._parts.proposals.timeout
+
+        async def ask(peer: int) -> Fingerprint:
+            call = self._parts.links.call_connected
+            return Fingerprint.decode(await call(peer, FINGERPRINT, _question(state), seconds))
+
+        return await ask_all(peers, ask, ignoring=(EtcdError,))
+
+    async def _judge(self, poll: Poll, own: Fingerprint, tally: Tally) -> None:
+        """Tell members, including this one, that they are outvoted, or that this has ended."""
+        parts, question = self._parts, poll.second_question
+        findings = poll.findings(await self._ask(poll.opponents, question) if question else {})
+        states = {parts.member_id: own, **poll.answers}
+        self.outvoted = {member for member, state in states.items() if state.is_outvoted}
+        changes = tally.note(findings, self.outvoted)
+        if parts.backup and findings.get(parts.member_id) and not all(findings.values()):
+            parts.backup.renew_snapshot()  # the member that differs may have led before
+
+        async def tell(member: int) -> None:
+            if member == parts.member_id:
+                await self.mark.set(changes[member])
+            else:
+                request = bytes([changes[member]]) + _question(own)
+                await parts.links.call_connected(member, OUTVOTED, request, parts.proposals.timeout)
+
+        await ask_all(changes, tell, ignoring=(EtcdError, ActorStopped))  # repeated after each poll
+
+    async def accept_result(self, request: bytes) -> bytes:
+        """The RPC: a byte that says whether this member is outvoted, and the leader's question.
+
+        Raises:
+            EtcdError: the result is about an earlier process or database of this member.
+        """
+        if not self.fingerprints.has_answered(request[1:]):
+            raise Refused(Status.FAILED_PRECONDITION, "the comparison is outdated")
+        try:
+            await self.mark.set(bool(request[0]))
+        except ActorStopped:
+            raise Stopped from None
+        return b""
 
     def _report(self, known: set[tuple[int, str]]) -> None:
         found, log = self.differences.confirmed, self._parts.log
@@ -111,3 +157,7 @@ class Comparison:
             )
         elif known and not found:
             log.info("the members have the same data again")
+
+
+def _question(state: Fingerprint) -> bytes:
+    return state._replace(keys=None).encode()

@@ -5,7 +5,7 @@ the leader looks at its own state again.  With the same history, the peer's stat
 leader has passed through between its two looks.  Anything else is a difference.  A peer that does
 not catch up may be stuck on an entry of another history, which the term of its last entry shows.
 
-No member is blamed: after two histories have met, a minority may have acknowledged writes, too.
+A difference does not say which of the two is right; `majority.py` counts the voters on each side.
 
 Pure.
 """
@@ -20,6 +20,7 @@ from trioetcd.wire.errors import Refused, Status
 
 PARTS = KEYS, LEASES, USERS = "keys", "leases", "users"  # of the data
 _ENCODED = struct.Struct(">QQqqQQQQ?Q")
+_OUTVOTED = b"\1"  # follows the fields above, where 0.11.0 ignores it
 
 
 class Fingerprint(NamedTuple):
@@ -35,9 +36,11 @@ class Fingerprint(NamedTuple):
     user_changes: int  # like `lease_changes`
     # The checksum of the keys at the leader's revision and compaction; None if it is unknown.
     keys: int | None = None
+    is_outvoted: bool = False
 
     def encode(self) -> bytes:
-        return _ENCODED.pack(*self[:-1], self.keys is not None, self.keys or 0)
+        fields = _ENCODED.pack(*self[:-2], self.keys is not None, self.keys or 0)
+        return fields + (_OUTVOTED if self.is_outvoted else b"\0")
 
     @staticmethod
     def decode(data: bytes) -> Fingerprint:
@@ -45,7 +48,8 @@ class Fingerprint(NamedTuple):
         if len(data) < _ENCODED.size:
             raise Refused(Status.INVALID_ARGUMENT, "not a fingerprint")
         *state, has_keys, keys = _ENCODED.unpack_from(data)
-        return Fingerprint._make((*state, keys if has_keys else None))
+        is_outvoted = data.startswith(_OUTVOTED, _ENCODED.size)
+        return Fingerprint._make((*state, keys if has_keys else None, is_outvoted))
 
 
 def compare(

@@ -29,6 +29,7 @@ class Fingerprints:
         self._parts = parts
         self._history = HistoryChecksum(parts.store)
         self._users: dict[tuple[int, int], int] = {}  # by the counts of reloads and of changes
+        self._answered: tuple[bytes, int] | None = None  # a request, and the count of reloads then
 
     async def respond(self, request: bytes) -> bytes:
         """The RPC: answer the leader's fingerprint with this member's.  Raises EtcdError."""
@@ -36,11 +37,16 @@ class Fingerprints:
         try:
             with self.limiting_compaction(leader):
                 own = await self.take(leader.applied)
+                self._answered = request, self._parts.rows.reloads
                 if own.applied >= leader.applied:
                     own = own._replace(keys=await self.checksum_of_keys(leader))
                 return own.encode()
         except ActorStopped:
             raise Stopped from None
+
+    def has_answered(self, request: bytes) -> bool:
+        """Whether this was the last request, and the database has not been replaced since."""
+        return self._answered == (request, self._parts.rows.reloads)
 
     async def take(self, index: int = 0) -> Fingerprint:
         """Return the fingerprint without `keys`, after a limited wait for the entry at `index`.
@@ -70,6 +76,7 @@ class Fingerprints:
             lease_changes=leases.granted_total + leases.revoked_total,
             users=self._users[state],
             user_changes=user_changes % (1 << 64),
+            is_outvoted=parts.gate.is_outvoted,
         )
 
     def limiting_compaction(self, leader: Fingerprint) -> AbstractContextManager[None]:

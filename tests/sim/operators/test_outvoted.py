@@ -1,0 +1,358 @@
+"""A member whose keys differ from the majority's stops serving, and no other member does.
+
+The random simulations also check that no healthy member is suspected (`checks/comparison.py`).
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+from itertools import count
+from unittest.mock import patch
+
+import pytest
+import trio
+
+from tests.actors.backup.world import World, summary
+from tests.cli.tools.doctor.advice.operator import CONNECTED_SECONDS, Operator, operate
+from tests.polling import until
+from tests.seams import open_client
+from tests.sim.checks.comparison import expecting_same_data
+from tests.sim.member import FaultyMember
+from tests.sim.restores import restore_member, snapshot_of
+from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.snapshot.actor import Retention
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.client import Retry
+from trioetcd.server.node.duties.outvoted import OutvotedMark
+from trioetcd.wire.errors import EtcdError, MemberDiffers, Refused
+from trioetcd.wire.http import HTTPRequest
+from trioetcd.wire.support.tasks import background_tasks
+
+pytestmark = pytest.mark.slow
+# Few heartbeats, because most of the time passes between comparisons.
+simulate = partial(operate, heartbeat_interval=0.5, election_timeout=2.5)
+SHORT_LOG = Retention(snapshot_count=5, catchup_entries=2)
+TWO_COMPARISONS = 25.0  # seconds, at least
+
+
+def outvoted(operator: Operator) -> set[str]:
+    return {one.name for one in operator.cluster.serving if one.node.parts.gate.is_outvoted}
+
+
+async def expect_outvoted(operator: Operator, *names: str) -> None:
+    await until(
+        lambda: outvoted(operator) == {*names}, 60, lambda: outvoted(operator), interval=0.5
+    )
+
+
+def client_of(operator: Operator, *names: str, **options):
+    urls = (f"http://{name}:2379" for name in names)
+    return open_client(*urls, network=operator.network.host("program"), **options)
+
+
+def stored(member: FaultyMember) -> bytes:
+    return b"".join(row for _, row in member.node.parts.rows.scan(KEY))
+
+
+async def status_of_page(member: FaultyMember, target: str) -> int:
+    return (await member.node.web.handle(HTTPRequest("GET", target, ()))).status
+
+
+async def add_own_write(operator: Operator, name: str) -> None:
+    await operator.expect_value("value", name)
+    operator[name].node.parts.store.apply_plain_put(b"extra", b"only here", 0)
+
+
+# -- It strikes
+
+
+@pytest.mark.parametrize("change", [Operator.falsify, add_own_write])
+@pytest.mark.parametrize("name", ["m1", "m3"])
+def test_a_member_with_other_keys_refuses_calls_for_keys(name: str, change):
+    async def play(operator: Operator) -> None:
+        await change(operator, name)
+        await operator.lead("m1")
+        member, once = operator[name], {"retry": Retry(rounds=1)}
+        async with (
+            operator.cluster.connect(member) as connection,
+            connection.stream("Watch/Watch", {"create_request": {"key": b"key"}}) as watch,
+        ):
+            with trio.fail_after(60), pytest.raises(EtcdError, match=MemberDiffers.text):
+                await watch.rest()
+        assert outvoted(operator) == {name}
+        async with client_of(operator, name, **once) as remote, member.node.client() as local:
+            for call in (
+                partial(remote.get, "key"),
+                partial(remote.get, "key", serializable=True),
+                partial(remote.put, "key", "later"),
+                partial(remote.grant_lease, 60),
+                remote.leases,
+                partial(local.get, "key"),
+            ):
+                with pytest.raises(EtcdError, match=MemberDiffers.text):
+                    await call()
+        for target in ("/readyz", "/health", "/debug/usage?key=00&first=0&end=00"):
+            assert await status_of_page(member, target) == 503
+        for target in ("/livez", "/health?serializable=true"):
+            assert await status_of_page(member, target) == 200
+        assert await operator.cluster.leader() is not member
+        assert b"key" in await snapshot_of(operator.cluster, member)
+        async with client_of(operator, "m1", "m2", "m3") as client:
+            for number in range(6):
+                assert (await client.get("key")).value == b"value"
+                await client.put(f"new{number}", "")
+
+    simulate(play)
+
+
+def test_the_mark_outlasts_restarts_and_elections_and_the_member_keeps_voting():
+    async def play(operator: Operator) -> None:
+        await operator.falsify("m3")
+        await expect_outvoted(operator, "m3")
+        await operator.stop("m1", "m2")
+        operator["m3"].lose_power()
+        await operator.restart("m3")
+        assert b"wrong" in await snapshot_of(operator.cluster, operator["m3"])
+        await operator.restart("m2")
+        operator.use("m2")
+        await trio.sleep(TWO_COMPARISONS)  # without a majority for either side
+        await operator.ctl("put other value")
+        assert outvoted(operator) == {"m3"}
+        assert await operator.cluster.leader() is operator["m2"]
+
+    simulate(play)
+
+
+def test_an_outvoted_member_with_the_longest_log_is_elected_only_to_hand_over():
+    async def play(operator: Operator) -> None:
+        await operator.falsify("m3")
+        await expect_outvoted(operator, "m3")
+        await operator.stop("m2")
+        await operator.ctl("put last write")
+        await operator.stop("m1")
+        with patch.object(operator["m3"].node.parts.lessor, "lead") as lets_leases_expire:
+            await operator.restart("m2")
+            operator.use("m2")
+            assert await operator.ctl("get last --command-timeout=30s") == "last\nwrite\n"
+            await until(lambda: operator["m2"].node.parts.raft.status.is_leader)
+        assert not lets_leases_expire.called
+
+    simulate(play)
+
+
+def test_two_outvoted_members_of_five_leave_the_leadership_to_the_others():
+    async def play(operator: Operator) -> None:
+        await operator.falsify("m4")
+        await operator.falsify("m5")
+        await expect_outvoted(operator, "m4", "m5")
+        await operator.lead("m4")
+        await trio.sleep(3)
+        assert (await operator.cluster.leader()).name in ("m1", "m2", "m3")
+
+    simulate(play, 5)
+
+
+def test_a_replica_is_outvoted_too():
+    async def play(operator: Operator) -> None:
+        await operator.join("r1", replica=True)
+        await operator.falsify("r1")
+        await expect_outvoted(operator, "r1")
+
+    simulate(play, 2)
+
+
+# -- Its database stays where it is
+
+
+def test_a_snapshot_does_not_replace_an_outvoted_database():
+    async def play(operator: Operator) -> None:
+        await operator.falsify("m3")
+        await expect_outvoted(operator, "m3")
+        await operator.stop("m3")
+        for number in range(30):
+            await operator.ctl(f"put new{number} value")
+        await trio.sleep(TWO_COMPARISONS)
+        await operator.restart("m3")
+        await trio.sleep(TWO_COMPARISONS)
+        assert b"wrong" in stored(operator["m3"])
+        assert b"new29" not in stored(operator["m3"])
+
+    simulate(play, retention=SHORT_LOG)
+
+
+def test_the_backup_gets_the_majoritys_keys(tmp_path):
+    world = World(tmp_path / "archive")
+
+    async def play(operator: Operator) -> None:
+        with patch.object(OutvotedMark, "set", autospec=True):  # until it has led the backup
+            await trio.sleep(2)
+            await operator.falsify("m1")
+            await operator.lead("m1")
+            await operator.ctl("put other value")
+            await trio.sleep(2)
+            with pytest.raises(CommandFailed, match="is damaged"):
+                world.state_at(3)
+        await expect_outvoted(operator, "m1")
+        await trio.sleep(15)
+        operator.use("m2")
+        await operator.ctl("put other later")
+        await trio.sleep(3)
+        assert world.state_at(4) == (4, summary(operator["m2"].node.parts.state))
+
+    with patch.object(FaultyMember, "backup", (world.archive, world.executor)):
+        simulate(play)
+
+
+# -- It ends
+
+
+def test_the_mark_ends_when_the_keys_agree_again():
+    async def play(operator: Operator) -> None:
+        await operator.falsify("m3")
+        await expect_outvoted(operator, "m3")
+        await operator.ctl("put key right")
+        await trio.sleep(TWO_COMPARISONS)
+        assert outvoted(operator) == {"m3"}  # its history still differs
+        await operator.ctl("compaction 3")
+        await expect_outvoted(operator)
+        await operator.expect_value("right", "m3")
+        await operator.restart("m3")
+        assert not outvoted(operator)
+
+    simulate(play)
+
+
+def test_an_outvoted_member_that_is_damaged_repairs_itself():
+    async def play(operator: Operator) -> None:
+        await operator.falsify("m3")
+        await operator["m3"].node.parts.backend.flush()
+        assert operator["m3"].flip_bit(KEY)
+        await until(lambda: operator["m3"].node.parts.repair.repairs, 60)
+        await expect_outvoted(operator)
+        await operator.expect_value("value", "m3")
+
+    simulate(play, scrub_interval=0)
+
+
+@pytest.mark.parametrize("is_forced", [True, False])
+def test_an_operator_may_choose_the_outvoted_keys(is_forced: bool):
+    async def play(operator: Operator) -> None:
+        await operator.falsify("m3")
+        await expect_outvoted(operator, "m3")
+        if is_forced:
+            await operator.recover_from("m3", "m1", "m2")
+        else:
+            await trio.sleep(CONNECTED_SECONDS)
+            await operator.ctl("member remove m2")
+            await operator.ctl("member remove m1")
+        await operator.expect_value("wrong", "m3")
+
+    simulate(play)
+
+
+def test_a_result_about_an_earlier_process_is_refused():
+    async def play(operator: Operator) -> None:
+        member = operator["m3"]
+        question = (await operator["m1"].node.services.comparison.fingerprints.take()).encode()
+        await member.node.services.comparison.fingerprints.respond(question)
+        await operator.restart("m3")
+        for request in (b"\1" + question, b""):
+            with pytest.raises(Refused, match="outdated"):
+                await member.node.services.comparison.accept_result(request)
+        assert not outvoted(operator)
+
+    simulate(play)
+
+
+# -- It stays quiet
+
+
+@pytest.fixture
+def no_mark():
+    with patch.object(OutvotedMark, "set", autospec=True) as set_mark:
+        yield
+    assert not set_mark.called
+
+
+@pytest.mark.parametrize(
+    ("size", "changed", "stopped"),
+    [
+        (2, {"m2": b"wrong"}, ()),
+        (2, {"m1": b"wrong"}, ()),
+        (3, {"m3": b"wrong"}, ("m2",)),
+        (3, {"m1": b"wrong"}, ("m2",)),
+        (3, {"m2": b"other", "m3": b"wrong"}, ()),
+        (4, {"m3": b"wrong", "m4": b"wrong"}, ()),
+        (4, {"m4": b"wrong"}, ("m2",)),
+    ],
+)
+def test_a_difference_without_a_majority_is_only_reported(size, changed, stopped, no_mark):
+    async def play(operator: Operator) -> None:
+        for name, value in changed.items():
+            await operator.falsify(name, value)
+        await operator.stop(*stopped)
+        await trio.sleep(TWO_COMPARISONS)
+        leader = await operator.cluster.leader()
+        term = leader.node.parts.raft.status.term
+        await trio.sleep(12)
+        assert leader.node.services.comparison.differences.confirmed
+        assert leader.node.parts.raft.status.term == term
+
+    simulate(play, size)
+
+
+def test_replicas_do_not_outvote_a_voter(no_mark):
+    async def play(operator: Operator) -> None:
+        await operator.join("r1", "r2", replica=True)
+        await operator.falsify("m2")
+        await trio.sleep(TWO_COMPARISONS)
+        assert (await operator.cluster.leader()).node.services.comparison.differences.confirmed
+
+    simulate(play, 2)
+
+
+def test_no_healthy_member_is_suspected_during_maintenance(no_mark, monkeypatch):
+    """The leader compares all the time, while clients write, delete and compact."""
+    for pause in ("PAUSE_SECONDS", "SHORT_PAUSE_SECONDS"):
+        monkeypatch.setattr(f"trioetcd.server.node.duties.comparison.{pause}", 0.3)
+
+    async def write(operator: Operator) -> None:
+        async with client_of(operator, "m1", "m2", "m3") as client:
+            for number in count():
+                with trio.move_on_after(2), suppress(EtcdError):
+                    await client.put(f"k{number % 7}", str(number))
+                    await client.delete(f"k{number % 5}")
+                    if number % 3 == 0:
+                        await client.compact((await client.maintenance.status()).revision)
+                await trio.sleep(0.2)
+
+    async def play(operator: Operator) -> None:
+        voters = "m1", "m2", "m3"
+        async with background_tasks(partial(write, operator)):
+            await trio.sleep(6)
+            await operator.join("m4")
+            await operator.join("r1", replica=True)
+            await operator.ctl("defrag --cluster")
+            await operator.stop("m3")
+            await trio.sleep(8)  # so that it needs a snapshot
+            await operator.restart("m3")
+            await operator.lead("m3")
+            await operator.wipe("m2")
+            await operator.restart("m2")
+            await trio.sleep(6)
+            await operator.ctl("member remove m4")
+            await operator.ctl("member remove r1")
+            saved = await snapshot_of(operator.cluster, operator["m3"])
+            await operator.stop(*voters, "m4", "r1")
+            for name in voters:
+                await restore_member(operator[name], saved, bump_revision=10**9)
+            operator.start(*voters)
+            await operator.serving(*voters)
+            await trio.sleep(5)
+        assert (await operator.cluster.leader()).node.services.comparison.completed > 5
+
+    suspicions = []
+    with expecting_same_data(suspicions.append):
+        simulate(play, retention=SHORT_LOG)
+    assert not suspicions
