@@ -170,6 +170,8 @@ def _ready(facts: ClusterFacts, member_id: int) -> list[MemberFacts]:
 def _fault(one: MemberFacts, facts: ClusterFacts) -> str:
     if one.error == OtherHistory.text:
         return "has another history"
+    if one.is_outvoted:
+        return "has keys that differ from the majority's"
     if one.has_hung_disk:
         return "has a disk that hangs or fails"
     if is_unmeasured(one):  # it writes to its open files, and exits when it needs a new one

@@ -154,14 +154,19 @@ def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
             continue
         for one, value in group:
             if value != right:
-                said = "the data of ", name_of(one), " differs from that of the other members"
                 fix: tuple[str, ...] = (_VERIFY, _STOP_ALL, _STOP, *_replace_steps(one, facts))
                 if not all(other.origin for other, _ in group):
                     fix = (_VERIFY, MAY_BE_OLDER, *_KEEP_ALL_DATA)
-                yield Finding.about(Severity.CRITICAL, said, shown, (_SAVE_EACH, *fix, *disarm))
-    if not differing and (reported := "; ".join(_reported_differences(facts))):
+                yield _differs(one, shown, (*fix, *disarm))
+    outvoted = [one for one in facts.members if one.is_outvoted]
+    if not differing and (reported := list(_reported_differences(facts))):
         what = "the leader reports that members hold different data"
-        yield Finding(Severity.CRITICAL, what, reported, (_SAVE_EACH, _MERGE, _STOP_ALL))
+        evidence = "; ".join((*reported, *(f"{name_of(one)} refuses clients" for one in outvoted)))
+        yield Finding(Severity.CRITICAL, what, evidence, (_SAVE_EACH, _MERGE, _STOP_ALL))
+    elif not differing and outvoted:  # a new leader has compared nothing yet
+        for one in outvoted:
+            steps = _STOP_ALL, _STOP, *_replace_steps(one, facts)
+            yield _differs(one, "a leader has compared their keys", steps)
     elif len(groups) > 1:
         yield Finding(
             Severity.ADVICE,
@@ -178,6 +183,12 @@ def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
         why = "all members have the same hash" if agree else "no majority shows a corrupt member"
         what = f"a corruption alarm is active, but {why}"
         yield Finding(Severity.CRITICAL, what, alarms, (*_KEEP_ALL_DATA, *disarm))
+
+
+def _differs(one: MemberFacts, evidence: str, fix: tuple[str, ...]) -> Finding:
+    said = "the data of ", name_of(one), " differs from that of the other members"
+    evidence += "; it refuses clients" if one.is_outvoted else ""
+    return Finding.about(Severity.CRITICAL, said, evidence, (_SAVE_EACH, *fix))
 
 
 def _reported_differences(facts: ClusterFacts) -> Iterator[str]:

@@ -13,6 +13,7 @@ from trioetcd.cli.ctl.watchdog import disk_stall
 from trioetcd.cli.tools.monitor.client_stats import ClientStats
 from trioetcd.wire.errors import (
     DeadlineExceeded,
+    MemberDiffers,
     NoLeader,
     RequestTimeout,
 )
@@ -94,6 +95,11 @@ class MemberFacts:
         if self.metrics is None:
             return Program.UNKNOWN
         return Program.ETCD if GO in self.metrics.values else Program.TRIOETCD
+
+    @property
+    def is_outvoted(self) -> bool:
+        """Whether it refuses calls for keys, because a majority has other keys."""
+        return self.status is not None and MemberDiffers.text in self.status.errors
 
     @property
     def has_commit_timeout(self) -> bool:
