@@ -6,6 +6,7 @@ Source: etcd etcdctl/ctlv3/command/global.go (endpointsFromFlagValue), client/pk
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from typing import TypeVar
 
@@ -14,11 +15,13 @@ from trioetcd.cli.ctl.command import Invocation
 from trioetcd.cli.ctl.session import Session, error_text
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import Parsed
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, PermissionDenied, UserEmpty
 from trioetcd.wire.net import dns
 from trioetcd.wire.net.network import NetworkError
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.fan_out import ask_all
 
+HEALTH_KEY = b"health"  # the key that etcdctl reads to test a member
 SERVICES = (("https", "etcd-client-ssl"), ("http", "etcd-client"))
 
 
@@ -103,6 +106,39 @@ async def member_list(
     call = partial(session.call_at, endpoint) if endpoint else session.call
     request = etcdserverpb.MemberListRequest(linearizable=agreed)
     return await call("/etcdserverpb.Cluster/MemberList", request, etcdserverpb.MemberListResponse)
+
+
+async def wait_until_current(call: Callable[..., Awaitable[object]]) -> None:
+    """Wait until the member behind `call` has all writes that the cluster has acknowledged.
+
+    Use this before a request that a member answers from its own state.  Raises what `call` raises.
+    """
+    request = etcdserverpb.RangeRequest(key=HEALTH_KEY, count_only=True)
+    with suppress(PermissionDenied, UserEmpty):  # a refusal, too, needs a quorum
+        await call("/etcdserverpb.KV/Range", request, etcdserverpb.RangeResponse)
+
+
+async def list_leases(session: Session) -> etcdserverpb.LeaseLeasesResponse:
+    """The cluster's leases.  Raises EtcdError or CommandFailed.
+
+    A member lists the leases that it knows, even if it is partitioned.  So the list comes from the
+    first endpoint that has answered a linearizable read.
+    """
+    path, failures = "/etcdserverpb.Lease/LeaseLeases", list[Exception]()
+
+    async def ask(endpoint: str) -> etcdserverpb.LeaseLeasesResponse:
+        call, request = partial(session.call_at, endpoint), etcdserverpb.LeaseLeasesRequest()
+        try:
+            await wait_until_current(call)
+            return await call(path, request, etcdserverpb.LeaseLeasesResponse)
+        except (EtcdError, CommandFailed) as error:
+            failures.append(error)
+            raise
+
+    lists = await ask_all(session.endpoints, ask, ignoring=(EtcdError, CommandFailed), until=bool)
+    if not lists:
+        raise failures[0]
+    return next(iter(lists.values()))
 
 
 async def status_of(session: Session, endpoint: str) -> etcdserverpb.StatusResponse:

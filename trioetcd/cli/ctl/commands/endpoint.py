@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 import trio
 
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.endpoints import ask_each, chosen_endpoints, reason_of, status_of
+from trioetcd.cli.ctl.endpoints import HEALTH_KEY, ask_each, chosen_endpoints, reason_of, status_of
 from trioetcd.cli.ctl.long_work import long_call_at
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import Bare, Rows, header
@@ -30,7 +30,6 @@ from trioetcd.wire.support.fan_out import ask_all
 
 _NO_ARGUMENTS = "endpoint {} command accepts no arguments; use --endpoints or --cluster"
 M = TypeVar("M", etcdserverpb.StatusResponse, etcdserverpb.HashKVResponse)
-HEALTH_KEY = b"health"
 _ALARMS = ("NONE", "NOSPACE", "CORRUPT")
 
 

@@ -12,7 +12,7 @@ import trio
 
 from trioetcd.cli.ctl.arguments import BadNumber, lease_id, parse_signed
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.endpoints import reason_of
+from trioetcd.cli.ctl.endpoints import list_leases, reason_of
 from trioetcd.cli.ctl.long_work import long_call
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import header, lease
@@ -127,11 +127,8 @@ def _time_to_live_line(answer: etcdserverpb.LeaseTimeToLiveResponse, *, with_key
 
 async def leases(invocation: Invocation) -> None:
     invocation.no_arguments("lease list command accepts no arguments")
-    answer = await invocation.session.call(
-        f"{_LEASE}/LeaseLeases",
-        etcdserverpb.LeaseLeasesRequest(),
-        etcdserverpb.LeaseLeasesResponse,
-    )
+    await invocation.session.client()  # reports a wrong login as other commands do
+    answer = await list_leases(invocation.session)
     ids = [one.ID for one in answer.leases]
     invocation.session.show(
         Answer(

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from trioetcd.cli.ctl.batches import run_parallel
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.endpoints import members
+from trioetcd.cli.ctl.endpoints import list_leases, members
 from trioetcd.cli.ctl.member_http import fetch_as_root
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.ctl.session import Session
@@ -109,8 +109,7 @@ async def locks(invocation: Invocation) -> None:
     invocation.no_arguments("locks takes no arguments")
     session = invocation.session
     client = await session.client()
-    with session.limit():
-        ids = await client.leases()
+    ids = [lease.ID for lease in (await list_leases(session)).leases]
     lines = await read_locks(session, client, await read_leases(session, client, ids))
     holders = await read_holders(session, lines.values())
     text, rows = "", []

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from trioetcd.cli.ctl.endpoints import list_leases
 from trioetcd.cli.tools.monitor.locks import places, read_holders, read_leases, read_locks
 from trioetcd.cli.tools.ui.cluster import Cluster
 from trioetcd.cli.tools.ui.keys import excerpt
@@ -14,18 +15,13 @@ MAX_WAITERS = 100  # holders and waiters of a lock that are shown
 
 
 async def leases(cluster: Cluster, query: Query) -> JSONObject:
-    ids = sorted(await _ids(cluster))
+    ids = sorted(lease.ID for lease in (await list_leases(cluster.session)).leases)
     found = await read_leases(cluster.session, cluster.client, ids[:MAX_LEASES])
     return {
         "count": len(ids),
         "leases": [_lease(one, found[one]) for one in sorted(found, key=lambda i: found[i])],
         "locks": await _locks(cluster, found),
     }
-
-
-async def _ids(cluster: Cluster) -> list[int]:
-    with cluster.session.limit():
-        return await cluster.client.leases()
 
 
 def _lease(lease_id: int, left: TimeToLive) -> JSONObject:
