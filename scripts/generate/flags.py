@@ -110,6 +110,7 @@ Some commands also report their result in the status:
 | `ctl migrate check` | 1 | You should do something before the migration. |
 | `ctl migrate check` | 2 | The cluster cannot be moved yet. |
 | `ctl endpoint health` | 1 | At least one endpoint is unhealthy. |
+| `ctl snapshot save` | 3 | The file is saved, but its member is cut off or has other keys. |
 | `ctl check perf` | 1 | The cluster has failed the check. |
 | `ctl diff --exit-code` | 1 | At least one key differs. |
 | `ctl undo`, also with `--dry-run` | 1 | A key [cannot be put back](ctl.md#undo). |

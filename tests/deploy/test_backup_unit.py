@@ -50,6 +50,20 @@ def test_pruning_precedes_the_save_and_keeps_three_good_snapshots(tmp_path, kept
     assert [one for one, path in files.items() if path.exists()] == kept
 
 
+@pytest.mark.realtime
+@pytest.mark.parametrize(("status", "name"), [(0, r"[\d-]+\.db"), (3, "unconfirmed.snapshot")])
+def test_an_unconfirmed_snapshot_fails_the_unit_and_is_no_hourly_one(tmp_path, status, name):
+    (backups := tmp_path / "backups").mkdir()
+    (program := tmp_path / "trioetcd").write_text(f'#!/bin/sh\ntouch "$4"\nexit {status}\n')
+    program.chmod(0o755)
+    unit = BACKUP.replace("\\\n", " ").replace("/var/backups/etcd", str(backups))
+    unit = unit.replace("/opt/trioetcd/bin", str(tmp_path)).replace("%%", "%")
+    [command] = re.findall(r"^ExecStart=(.*)", unit, re.MULTILINE)
+    assert subprocess.run(shlex.split(command), check=False).returncode == status
+    [file] = backups.iterdir()
+    assert re.fullmatch(name, file.name)
+
+
 def test_the_backup_has_the_sandbox_of_the_member():
     paragraphs = (UNITS / "trioetcd.service").read_text().split("\n\n")
     [sandbox] = [one for one in paragraphs if "ProtectSystem" in one]

@@ -15,6 +15,7 @@ class Exit(IntEnum):
     ERROR = 1
     BAD_CONNECTION = 2
     INVALID_INPUT = 3
+    UNCONFIRMED = 3  # a snapshot was saved, but may not be the cluster's state; etcdctl returns 0
     BAD_FEATURE = 4  # a value that a flag does not accept
     INTERRUPTED = 5
     BAD_ARGUMENTS = 128

@@ -34,8 +34,11 @@ IN_ONE_CALL = ["get a --prefix", "del a --prefix", "compaction 2", "defrag", "en
 
 
 @asynccontextmanager
-async def slow_server(seconds: float, folder: Path) -> AsyncIterator[Terminal]:
-    """A terminal at a store with some history.  Each response and each snapshot takes `seconds`."""
+async def slow_server(seconds: float, folder: Path, *prompt: str) -> AsyncIterator[Terminal]:
+    """A terminal at a store with some history.  Each response and each snapshot takes `seconds`.
+
+    The exceptions are the methods whose paths end with one of `prompt`.
+    """
 
     def delayed(reply):
         async def later(call, message):
@@ -45,7 +48,8 @@ async def slow_server(seconds: float, folder: Path) -> AsyncIterator[Terminal]:
         def hold(call, message):
             path = call.method.path
             # The server lists the leases again and again until their call has its response.
-            if is_probe(path, call.payload, call.context.metadata) or path.endswith("/LeaseLeases"):
+            is_prompt = path.endswith(("/LeaseLeases", *prompt))
+            if is_prompt or is_probe(path, call.payload, call.context.metadata):
                 reply(call, message)
             else:
                 trio.lowlevel.spawn_system_task(later, call, message)
@@ -88,7 +92,8 @@ async def slow_server(seconds: float, folder: Path) -> AsyncIterator[Terminal]:
 async def test_work_within_its_limit_logs_no_progress(line, seconds, tmp_path, autojump_clock):
     async with slow_server(0, tmp_path) as terminal:
         fast = await terminal.run(*line.split())
-    async with slow_server(seconds, tmp_path) as terminal:
+    prompt = ("/Status", "/Range") if line.startswith("snapshot") else ()  # its check has a limit
+    async with slow_server(seconds, tmp_path, *prompt) as terminal:
         slow = await terminal.run(*line.split())
     assert (slow.status, slow.err) == (0, fast.err)
 

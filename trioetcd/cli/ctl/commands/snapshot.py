@@ -6,6 +6,7 @@ Source: etcd etcdctl/ctlv3/command/snapshot_command.go, client/v3/snapshot/v3_sn
 from __future__ import annotations
 
 from contextlib import closing
+from math import inf
 
 import trio
 
@@ -14,9 +15,9 @@ from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, Status
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli.console import ProgressBar
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.endpoints import reason_of
+from trioetcd.cli.ctl.endpoints import reason_of, wait_until_current
 from trioetcd.cli.ctl.output.answer import Answer
-from trioetcd.cli.ctl.session import TIMED_OUT, check_style
+from trioetcd.cli.ctl.session import TIMED_OUT, Session, check_style
 from trioetcd.cli.ctl.watchdog import unless_stalled
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import Table
@@ -24,11 +25,12 @@ from trioetcd.cli.util.command import Invocation as OfflineInvocation
 from trioetcd.cli.util.command import require_right_checksums
 from trioetcd.cli.util.commands.snapshot import RESTORE, checked_status, restore_snapshot
 from trioetcd.cli.util.data_dir import as_snapshot
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, MemberDiffers
 from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.support.sandbox import sandbox_hint
 
+CHECK_SECONDS = 5.0  # for a member to show that it has the cluster's state
 _COLUMNS = ("hash", "revision", "total keys", "total size")  # as in etcdctl up to 3.5
 
 
@@ -36,7 +38,10 @@ _COLUMNS = ("hash", "revision", "total keys", "total size")  # as in etcdctl up 
 
 
 async def save(invocation: Invocation) -> None:
-    """Save a snapshot; while it advances, only a limit that the user has set applies."""
+    """Save a snapshot; while it advances, only a limit that the user has set applies.
+
+    A member without a quorum may have the last copy of the data, so its snapshot is saved, too.
+    """
     session = invocation.session
     named = "" if session.style.layout == "3.5" else " <filename>"
     path = invocation.only_argument(f"snapshot save expects one argument{named}")
@@ -47,9 +52,9 @@ async def save(invocation: Invocation) -> None:
             Exit.INTERRUPTED,
         )
     client = await session.client()
-    limit = trio.CancelScope()
-    if session.has_own_limit:
-        limit = trio.move_on_after(max(session.parsed.seconds("command-timeout"), 0))
+    seconds = max(session.parsed.seconds("command-timeout"), 0) if session.has_own_limit else inf
+    doubt = await _doubt_about_member(session, seconds)  # first, so that the file has all writes
+    limit = trio.move_on_after(seconds)
     version = ""
 
     def report(done: int, total: int) -> None:
@@ -73,6 +78,35 @@ async def save(invocation: Invocation) -> None:
     session.console.print(f"Snapshot saved at {path}\n")
     if version:
         session.console.print(f"Server version {version}\n")
+    if doubt:
+        text = f"{path} has this member's data, which may not be the cluster's: {doubt}"
+        if invocation.program != "etcdctl":  # Kubespray's recovery stops at any status but 0
+            raise CommandFailed(text, Exit.UNCONFIRMED)
+        session.console.complain(f"Warning: {text}")
+
+
+async def _doubt_about_member(session: Session, limit: float) -> str:
+    """Return why the member may lack writes or have other data; empty if it has neither fault.
+
+    The check has its own client, because a client ends its streams at a member that has stalled.
+
+    Raises:
+        CommandFailed: the member has not responded at all within the user's `limit`, in seconds.
+    """
+    seconds, status = min(CHECK_SECONDS, limit), None
+    try:
+        async with session.another_client() as client:
+            with trio.move_on_after(seconds):
+                status = await client.maintenance.status()
+                if MemberDiffers.text in status.errors:
+                    return "its keys differ from those of the majority"
+                await wait_until_current(client.call)
+                return ""
+    except (EtcdError, CommandFailed) as error:
+        return f"it has refused a linearizable read ({reason_of(error)})"
+    if status is None and seconds == limit:
+        raise CommandFailed(TIMED_OUT, Exit.INTERRUPTED)
+    return f"it has not reached a majority and caught up within {seconds:g}s"
 
 
 # status

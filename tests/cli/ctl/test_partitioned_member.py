@@ -1,0 +1,103 @@
+"""Commands do not pass off the answer of a partitioned or outvoted member as the cluster's."""
+
+from __future__ import annotations
+
+from io import BytesIO
+from pathlib import Path
+
+import pytest
+import trio
+
+from tests.cli.tools.doctor.advice.operator import Operator, operate
+from tests.cli.tools.ui.pages import open_pages
+from tests.polling import until
+from tests.seams import open_client
+from trioetcd.cli.console import Console
+from trioetcd.cli.ctl.main import run_ctl
+from trioetcd.client import maintenance
+
+pytestmark = pytest.mark.slow
+AT_M3 = "--endpoints=http://m3:2379"
+ALL = "--endpoints=http://m3:2379,http://m2:2379,http://m1:2379"
+
+
+@pytest.fixture(autouse=True)
+def files_without_threads(monkeypatch):
+    """The simulated clock would jump while a thread writes the snapshot."""
+
+    async def run_sync(function, *arguments, **_):
+        return function(*arguments)
+
+    monkeypatch.setattr(maintenance.trio.to_thread, "run_sync", run_sync)
+
+
+async def partition(operator: Operator) -> None:
+    await operator.expect_value("value", "m3")
+    operator.network.cut(["m3"], ["m1", "m2"])
+
+
+async def outvote(operator: Operator) -> None:
+    await operator.falsify("m3")
+    await until(lambda: operator["m3"].node.parts.gate.is_outvoted, interval=1)
+
+
+@pytest.mark.parametrize(
+    ("fault", "reason"),
+    [(partition, "has not reached a majority"), (outvote, "differ from those of the majority")],
+)
+def test_a_doubtful_snapshot_is_saved_with_a_status_of_its_own(fault, reason, tmp_path: Path):
+    async def play(operator: Operator) -> None:
+        await fault(operator)
+        for number, flags in enumerate([(), ("--command-timeout=2s",)]):
+            began, file = trio.current_time(), tmp_path / f"{number}.db"
+            done = await operator.terminal.run(AT_M3, *flags, "snapshot", "save", str(file))
+            assert trio.current_time() - began < 6
+            assert done.status == 3
+            assert done.out.startswith("Snapshot saved at ")
+            assert reason in done.err
+            assert b"key" in file.read_bytes()
+
+        file, err = tmp_path / "etcdctl.db", BytesIO()
+        console, words = Console(BytesIO(), BytesIO(), err, {}), [AT_M3, "snapshot", "save"]
+        network = operator.terminal.network
+        assert await run_ctl([*words, str(file)], console, network, "etcdctl") == 0
+        assert err.getvalue().startswith(b"Warning: ")
+        assert b"key" in file.read_bytes()
+
+    operate(play)
+
+
+def test_a_member_that_catches_up_in_time_gives_the_clusters_snapshot(tmp_path: Path):
+    async def play(operator: Operator) -> None:
+        await partition(operator)
+        await operator.ctl("put key later")
+
+        async def heal() -> None:
+            await trio.sleep(1)
+            operator.network.heal()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(heal)
+            done = await operator.terminal.run(AT_M3, "snapshot", "save", f"{tmp_path}/saved")
+        assert (done.status, done.err) == (0, "")
+        assert b"later" in (tmp_path / "saved").read_bytes()
+
+    operate(play)
+
+
+def test_a_partitioned_member_does_not_say_that_no_lock_is_held():
+    async def play(operator: Operator) -> None:
+        await partition(operator)
+        network = operator.terminal.network
+        async with open_client("http://m1:2379", network=network) as client, client.lock("held"):
+            for words in (["locks"], ["lease", "list"]):
+                done = await operator.terminal.run(AT_M3, *words)
+                assert (done.status, done.out) == (1, "")
+            for _ in range(4):
+                done = await operator.terminal.run(ALL, "locks")
+                assert (done.status, done.out[:5]) == (0, "held/")
+            page = open_pages(endpoints="http://m3:2379", network=network, is_monitored=False)
+            async with page as browser:
+                assert (await browser.read("leases"))["status"] >= 500
+
+    operate(play)
