@@ -54,6 +54,9 @@ INTERNAL = {
 }
 # Wrong results, and the tests that expect them.  The changelog announces each correction.
 CORRECTED: dict[str, list[str]] = {
+    "snapshot save succeeded at a member that did not confirm its data within five seconds": [
+        "tests/cli/ctl/test_slow_server.py::test_work_within_its_limit_logs_no_progress[snapshot",
+    ],
     "a list of URLs was refused": [
         "tests/client/test_embedded.py::test_urls_in_a_list_are_refused_with_the_way_to_give_them"
     ],
