@@ -22,7 +22,6 @@ from tests.sim.member import FaultyMember
 from tests.sim.restores import restore_member, snapshot_of
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.snapshot.actor import Retention
-from trioetcd.cli.errors import CommandFailed
 from trioetcd.client import Retry
 from trioetcd.server.node.duties.outvoted import OutvotedMark
 from trioetcd.wire.errors import EtcdError, MemberDiffers, Refused
@@ -181,18 +180,32 @@ def test_a_snapshot_does_not_replace_an_outvoted_database():
     simulate(play, retention=SHORT_LOG)
 
 
+def test_an_outvoted_member_repairs_no_other():
+    async def play(operator: Operator) -> None:
+        await operator.falsify("m3")
+        await expect_outvoted(operator, "m3")
+        await operator.stop("m1")
+        assert operator["m2"].flip_bit(KEY)
+        operator["m2"].node.parts.backend.suspect()
+        await until(lambda: operator["m2"].node.parts.repair.repairs, 60)
+        assert b"wrong" not in stored(operator["m2"])
+
+    simulate(play)
+
+
 def test_the_backup_gets_the_majoritys_keys(tmp_path):
     world = World(tmp_path / "archive")
 
     async def play(operator: Operator) -> None:
-        with patch.object(OutvotedMark, "set", autospec=True):  # until it has led the backup
-            await trio.sleep(2)
+        with patch.object(OutvotedMark, "set", autospec=True):  # until it has archived its keys
+            for member in operator.cluster.members:
+                member.backup = world.archive, world.executor
             await operator.falsify("m1")
             await operator.lead("m1")
+            await operator.restart("m2", "m3")
             await operator.ctl("put other value")
-            await trio.sleep(2)
-            with pytest.raises(CommandFailed, match="is damaged"):
-                world.state_at(3)
+            await trio.sleep(3)
+            assert world.state_at(3) == (3, summary(operator["m1"].node.parts.state))
         await expect_outvoted(operator, "m1")
         await trio.sleep(15)
         operator.use("m2")
@@ -200,8 +213,7 @@ def test_the_backup_gets_the_majoritys_keys(tmp_path):
         await trio.sleep(3)
         assert world.state_at(4) == (4, summary(operator["m2"].node.parts.state))
 
-    with patch.object(FaultyMember, "backup", (world.archive, world.executor)):
-        simulate(play)
+    simulate(play)
 
 
 # -- It ends

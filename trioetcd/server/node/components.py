@@ -504,7 +504,7 @@ class Components:
                 rng=seams.rng,
                 tls=seams.peer_tls,
                 raft=self.raft,
-                snapshots=BackendSource(self.backend),
+                snapshots=BackendSource(self.backend, lambda: self.gate.is_outvoted),
                 log=log,
                 election_timeout=self.settings.election_timeout,
                 objected=lambda *refusal: self.arbiter.note_objection(*refusal),
