@@ -31,6 +31,7 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 # Internal names that the tests use and that have changed since, as replacements of text.  Prefer
 # this list to the next one, because the tests keep running.
 RENAMED: dict[str, str] = {
+    '"mine")\n        real(': '"mine")\n        return real(',  # `restore._fill` has a result
     **{f"cache.{name}(": f"cache._{name}(" for name in ("close", "take")},
     "chunks.begin(": "chunks._begin(",
     'ache, "take"': 'ache, "_take"',
@@ -41,6 +42,24 @@ RENAMED: dict[str, str] = {
 # Setups that depend on chance or on a corrected fault, as replacements of text.  They must
 # leave the assertions as they are.
 STEADIED: dict[str, str] = {
+    # These restores need the exact state, and the revision jumps by default.
+    **{
+        flag: f'{flag}, "--bump-revision=0"'
+        for flag in (
+            '"restore", str(snapshot), f"--data-dir={scratch}"',
+            'f"{home}/whole.db", f"--data-dir={home}/restored"',
+            '"restore", copy, "--skip-hash-check"',
+            'flags = ["--skip-hash-check", f"--data-dir={new}"',
+        )
+    },
+    '[*util, "snapshot", "restore", snapshot,': (
+        '[*util, "snapshot", "restore", snapshot, *["--bump-revision=0"] * (kind not in GO),'
+    ),
+    # An empty cluster does not bootstrap beside a backup, so it gets its destination later.
+    "    await archived(NodeSettings(backup_to=str(world.directory)))": (
+        '    await archived(NodeSettings(data_dir=(data := world.directory.with_name("empty"))))\n'
+        "    await archived(NodeSettings(data_dir=data, backup_to=str(world.directory)))"
+    ),
     'open_client(["http://a:secret@h:2379"])': 'open_client({"http://a:secret@h:2379"})',
 }
 # Tests of internals, by the beginning of their IDs.
@@ -54,6 +73,15 @@ INTERNAL = {
 }
 # Wrong results, and the tests that expect them.  The changelog announces each correction.
 CORRECTED: dict[str, list[str]] = {
+    "`snapshot restore` used revisions twice, unless it got two flags": [
+        "tests/cli/util/test_salvage.py::test_a_result_with_doubts_is_restored_as_advised",
+        "tests/cli/util/test_snapshot.py::test_a_member_starts_from_a_restored_directory",
+        *(
+            "tests/cli/util/test_snapshot.py::test_mistakes_get_etcdutls_words"
+            f"[snapshot restore FILE {flag}-128"
+            for flag in ("--bump-revision=1", "--mark-compacted")
+        ),
+    ],
     "snapshot save succeeded at a member that did not confirm its data within five seconds": [
         "tests/cli/ctl/test_slow_server.py::test_work_within_its_limit_logs_no_progress[snapshot",
     ],
