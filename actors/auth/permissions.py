@@ -78,6 +78,23 @@ class KeyRanges:
         end = bounds_of(key, range_end)[1]
         return key < last and end is not None and end <= last
 
+    def __and__(self, other: KeyRanges) -> KeyRanges:
+        """Return the keys that both cover."""
+        both = KeyRanges(())
+        for start, end in zip(self._starts, self._ends, strict=True):
+            first = max(0, bisect_right(other._starts, start) - 1)
+            stop = len(other._starts) if end is None else bisect_left(other._starts, end)
+            for at in range(first, stop):
+                low = max(start, other._starts[at])
+                high = min(filter(None, (end, other._ends[at])), default=None)
+                if high is None or low < high:
+                    both._add(low, high)
+        return both
+
+
+NO_KEYS = KeyRanges(())
+ALL_KEYS = KeyRanges([(b"\0", OPEN_END)])
+
 
 # -- A role's permissions: one for each range of keys, sorted by the first key.
 # Source: etcd server/auth/store.go (RoleGrantPermission, RoleRevokePermission).

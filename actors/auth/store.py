@@ -12,10 +12,12 @@ from __future__ import annotations
 
 import base64
 from bisect import insort
+from collections import defaultdict
 from collections.abc import Collection, Iterable
 from typing import NamedTuple, Protocol
 
 from trioetcd.actors.auth.permissions import (
+    ALL_KEYS,
     KeyRanges,
     is_valid,
     with_permission,
@@ -68,6 +70,25 @@ class Rows(Protocol):
     def delete(self, bucket: str, key: bytes) -> None: ...
 
 
+class AccessListener(Protocol):
+    """Is notified of changes that concern open watches, before the next entry is applied."""
+
+    def narrowed(self, auth: AuthStore, users: Iterable[str]) -> None:
+        """These users were deleted, or may have lost the permission to read some keys."""
+        ...
+
+    def switched(self, auth: AuthStore) -> None:
+        """Authentication was turned on or off."""
+        ...
+
+    def restored(self, auth: AuthStore, replaced: Collection[str]) -> None:
+        """A snapshot has replaced all users and roles, and authentication is still on.
+
+        The users in `replaced` have other passwords, so they may have been deleted and added again.
+        """
+        ...
+
+
 class _Permitted(NamedTuple):
     """The keys that one user may access."""
 
@@ -78,7 +99,7 @@ class _Permitted(NamedTuple):
 class AuthStore:
     """Users, roles and permissions.
 
-    Invariant: `users` and `roles` are the rows of their buckets.
+    Invariant: `users` and `roles` are the rows of their buckets, and `_holders` agrees with them.
     """
 
     def __init__(self, rows: Rows, tokens: Tokens) -> None:
@@ -88,6 +109,8 @@ class AuthStore:
         self.require_valid = self._validity.require_valid  # bound: every request calls it
         self.enabled = False
         self.revision = 0
+        self.users: dict[str, authpb.User] = {}
+        self.listener: AccessListener | None = None
         self.restore()
 
     def restore(self) -> None:
@@ -96,7 +119,7 @@ class AuthStore:
         Tokens from another auth revision are invalidated.  Passwords may have changed since, and
         users may have been deleted and created anew.
         """
-        rows, before = self._rows, self.revision
+        rows, before, was_enabled, old_users = self._rows, self.revision, self.enabled, self.users
         users = [authpb.User.FromString(value) for _, value in rows.scan(USERS)]
         roles = [authpb.Role.FromString(value) for _, value in rows.scan(ROLES)]
         self.users = {user.name.decode(): user for user in users}
@@ -105,16 +128,34 @@ class AuthStore:
         self.revision = int.from_bytes(rows.get(AUTH, REVISION) or b"", "big")
         self._ranges: dict[str, _Permitted] = {}  # by user
         self._roots: dict[str, bool] = {}  # user -> whether it has the role root
+        self._holders = defaultdict[str, set[str]](set)  # role -> the users that have it
+        for name, user in self.users.items():
+            for role in user.roles:
+                self._holders[role].add(name)
         if not self.revision:
             self._changed()  # the first revision of a new cluster is 1
         if not self.enabled or self.revision != before:
             self._validity.invalidate_all(self.revision)
+        if self.enabled != was_enabled:
+            self._switched()
+        elif self.enabled and self.listener is not None:
+            kept = self.users.keys() & old_users.keys()
+            replaced = {one for one in kept if self.users[one].password != old_users[one].password}
+            self.listener.restored(self, replaced)
 
     def _changed(self) -> None:
         self.revision += 1
         self._rows.put(AUTH, REVISION, self.revision.to_bytes(8, "big"))
         self._ranges.clear()
         self._roots.clear()
+
+    def _narrowed(self, users: Iterable[str]) -> None:
+        if self.enabled and self.listener is not None:
+            self.listener.narrowed(self, users)
+
+    def _switched(self) -> None:
+        if self.listener is not None:
+            self.listener.switched(self)
 
     # -- Authentication on and off
 
@@ -133,6 +174,7 @@ class AuthStore:
             raise RootRoleNotGranted
         self.enabled = True
         self._rows.put(AUTH, ENABLED, b"\x01")
+        self._switched()
 
     def disable(self) -> None:
         if not self.enabled:
@@ -141,6 +183,7 @@ class AuthStore:
         self._rows.put(AUTH, ENABLED, b"\x00")
         self._changed()
         self._validity.invalidate_all(self.revision)
+        self._switched()
 
     def needed_format(self) -> int:
         """Return the storage format that a member must support to receive this state."""
@@ -196,11 +239,13 @@ class AuthStore:
     def delete_user(self, name: str) -> None:
         if self.enabled and name == ROOT:
             raise InvalidAuthManagement
-        self._user(name)
+        for role in self._user(name).roles:
+            self._holders[role].discard(name)
         del self.users[name]
         self._rows.delete(USERS, name_key(name.encode()))
         self._changed()
         self._validity.invalidate_user(name, self.revision)
+        self._narrowed([name])
 
     def change_password(self, request: etcdserverpb.AuthUserChangePasswordRequest) -> None:
         user = self._user(request.name)
@@ -222,6 +267,7 @@ class AuthStore:
         roles = list(user.roles)
         insort(roles, role)
         user.roles[:] = roles
+        self._holders[role].add(name)
         self._put_user(user)
         self._changed()
 
@@ -232,8 +278,10 @@ class AuthStore:
         if role not in user.roles:
             raise RoleNotGranted
         user.roles.remove(role)
+        self._holders[role].discard(name)
         self._put_user(user)
         self._changed()
+        self._narrowed([name])
 
     def _user(self, name: str) -> authpb.User:
         user = self.users.get(name)
@@ -262,11 +310,12 @@ class AuthStore:
         self._role(name)
         del self.roles[name]
         self._rows.delete(ROLES, name_key(name.encode()))
-        for _, user in sorted(self.users.items()):
-            if name in user.roles:
-                user.roles.remove(name)
-                self._put_user(user)
+        holders = sorted(self._holders.pop(name, ()))
+        for holder in holders:
+            self.users[holder].roles.remove(name)
+            self._put_user(self.users[holder])
         self._changed()
+        self._narrowed(holders)
 
     def grant_permission(
         self, request: etcdserverpb.AuthRoleGrantPermissionRequest, *, any_range: bool = False
@@ -283,6 +332,8 @@ class AuthStore:
         role = self._role(request.name)
         self._put_role(with_permission(role, given))
         self._changed()
+        if given.permType not in (READ, READWRITE):
+            self._narrowed(sorted(self._holders[request.name]))
 
     def revoke_permission(self, name: str, key: bytes, range_end: bytes) -> None:
         role = self._role(name)
@@ -291,6 +342,7 @@ class AuthStore:
             raise PermissionNotGranted
         self._put_role(left)
         self._changed()
+        self._narrowed(sorted(self._holders[name]))
 
     def permissions_of(self, name: str) -> list[authpb.Permission]:
         """Return a role's permissions as they are reported to clients.  Raises RoleNotFound."""
@@ -343,6 +395,12 @@ class AuthStore:
             if username in self.users:
                 self._roots[username] = found
         return found
+
+    def readable(self, username: str) -> KeyRanges:
+        """Return the keys that a user may read.  With authentication, the user must exist."""
+        if not self.enabled or self._has_root(username):
+            return ALL_KEYS
+        return self._ranges_of(username, write=False)
 
     def require_read(self, principal: Principal, key: bytes, range_end: bytes = b"") -> None:
         self._require(principal, key, range_end, write=False)
