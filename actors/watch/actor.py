@@ -1,6 +1,6 @@
 """Watch hub actor: sends every watcher the changes that it asked for.
 
-Inbox     256 calls (batches of requests; clients wait when it is full); four notices.
+Inbox     256 calls (batches of requests; clients wait when it is full); five notices.
 Waits on  nothing: it reads the store's published state.
 Restarts  yes: its streams close, and clients open new ones with the revision they need next.
 """
@@ -14,6 +14,7 @@ from functools import partial
 import trio
 
 from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice
+from trioetcd.actors.watch.access import Readers
 from trioetcd.actors.watch.encoding import Header
 from trioetcd.actors.watch.hub import FRAGMENT_BYTES, Request, WatchableStore, WatchSet
 from trioetcd.actors.watch.watcher import Client, ProgressSchedule, ResponseSink, Stream
@@ -36,6 +37,11 @@ class Requests(Call[None]):
 @dataclass(frozen=True, slots=True)
 class RevisionExists(Notice):
     """The store has a new revision, which the hub reads from the store."""
+
+
+@dataclass(frozen=True, slots=True)
+class AccessLost(Notice):
+    """Some streams have to be checked, which the hub reads from `Readers.losses`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +76,7 @@ class WatchHub:
     def __init__(self, *, inline_steps: bool = False) -> None:
         self.inbox = Inbox("watch-hub", calls=INBOX_CALLS, inline_steps=inline_steps)
         self.watches: WatchSet | None = None  # for the metrics
+        self.readers = Readers(partial(self.inbox.notify, AccessLost()))
         self._opened = 0
 
     def revision(self) -> int:
@@ -86,6 +93,7 @@ class WatchHub:
 
         After this returns, the sink receives at most what is being sent already.
         """
+        self.readers.remove(stream)
         if not stream.is_closed:
             stream.is_closed = True
             self.inbox.notify(StreamsClosed((stream,)))
@@ -117,7 +125,7 @@ async def run_watch_hub(
     `progress_schedule` must be new; it says how often watches receive progress.
     """
     hub.watches = WatchSet(store, header, progress_schedule, fragment_bytes=fragment_bytes)
-    actor = _Hub(hub.watches, progress_schedule)
+    actor = _Hub(hub.watches, hub.readers, progress_schedule)
     with hub.inbox:
         task_status.started(hub)
         try:
@@ -132,8 +140,11 @@ async def run_watch_hub(
 class _Hub:
     """The running actor."""
 
-    def __init__(self, watches: WatchSet, progress_schedule: ProgressSchedule) -> None:
+    def __init__(
+        self, watches: WatchSet, readers: Readers, progress_schedule: ProgressSchedule
+    ) -> None:
         self._watches = watches
+        self._losses = readers.losses
         self._progress_schedule = progress_schedule
         self._now = trio.lowlevel.current_clock().current_time
         self._long_steps = long_steps()
@@ -168,17 +179,28 @@ class _Hub:
         So when a request is handled, all changes that the store had at its arrival have been sent.
         """
         watches, handled = self._watches, 0
-        yield from watches.publish()
+        yield from self._publish()
         for message in self.messages:
             handle(message, watches, now)
             handled += len(message.requests) if isinstance(message, Requests) else 0
             if handled >= REQUESTS_PER_TURN:
                 handled = 0
                 yield
-                yield from watches.publish()
+                yield from self._publish()
         if now >= self._progress_schedule.next_time:
             watches.send_progress(now)
         watches.catch_up()
+
+    def _publish(self) -> Iterator[None]:
+        """Send new changes to the watches that are still permitted.
+
+        Entries are applied during the pauses, so permissions are enforced afterwards, too.
+        """
+        if self._losses:
+            yield from self._watches.enforce(self._losses)
+        yield from self._watches.publish()
+        if self._losses:
+            yield from self._watches.enforce(self._losses)
 
     def _charge(self, began: float) -> None:
         """Divide the time of a step among the clients of the watchers that it has served."""
@@ -192,8 +214,8 @@ class _Hub:
 
 def handle(message: object, watches: WatchSet, now: float) -> None:
     match message:
-        case RevisionExists():
-            pass  # `publish` reads the new revision from the store
+        case RevisionExists() | AccessLost():
+            pass  # `_publish` has dealt with it
         case Requests():
             watches.serve(message.requests, now)
             message.reply.answer(None)

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from trioetcd.wire.errors import EtcdError, PermissionDenied, Status
 from trioetcd.wire.pb.varint import encode, encode_length, encode_signed
 
 Header = Callable[[int], bytes]  # revision -> field 1 of a response, `header`
@@ -61,8 +62,24 @@ def compacted_fields(compact_revision: int) -> bytes:
 
 def refused_fields(reason: str) -> bytes:
     """Return the fields that refuse the creation of a watch."""
+    return CREATED + canceled_fields(reason)
+
+
+def canceled_fields(reason: str) -> bytes:
+    """Return the fields that cancel a watch for this reason."""
     text = reason.encode()
-    return CREATED + CANCELED + b"\x32" + encode(len(text)) + text  # field 6, cancel_reason
+    return CANCELED + b"\x32" + encode(len(text)) + text  # field 6, cancel_reason
+
+
+def go_error_text(error: EtcdError) -> str:
+    """An error as Go's gRPC formats it, which etcd puts into cancel reasons."""
+    if error.status is Status.CANCELLED:
+        return f"rpc error: code = Canceled desc = {error}"
+    name = "".join(word.capitalize() for word in error.status.name.split("_"))
+    return f"rpc error: code = {name} desc = {error}"
+
+
+DENIED = go_error_text(PermissionDenied())  # why a watch ends that has lost its permission
 
 
 def frame(head: bytes, fields: bytes, events: bytes = b"") -> bytes:

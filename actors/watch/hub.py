@@ -18,13 +18,16 @@ from typing import NamedTuple, Protocol
 
 from sortedcontainers import SortedDict
 
+from trioetcd.actors.auth.permissions import OPEN_END, KeyRanges
 from trioetcd.actors.mvcc.change_feed import ChangeFeed, Event
 from trioetcd.actors.watch.catchup import CatchUp, EventSource, send_in_parts
 from trioetcd.actors.watch.encoding import (
     CANCELED,
     CREATED,
+    DENIED,
     NO_ID,
     Header,
+    canceled_fields,
     compacted_fields,
     cut,
     frame,
@@ -34,22 +37,23 @@ from trioetcd.actors.watch.encoding import (
 )
 from trioetcd.actors.watch.key_interest import Interest, Interests
 from trioetcd.actors.watch.shared_pieces import PIECE_BYTES, SharedPieces
-from trioetcd.actors.watch.watcher import ProgressSchedule, State, Stream, Watcher
+from trioetcd.actors.watch.watcher import ProgressSchedule, Reader, State, Stream, Watcher
 from trioetcd.wire.back_pressure.backlog import SHARED_BYTES
-from trioetcd.wire.errors import TooManyRequests
+from trioetcd.wire.errors import Refused, Status, TooManyRequests
 from trioetcd.wire.pb import etcdserverpb
 
 FRAGMENT_BYTES = 1_572_864 + 512 * 1024  # etcd's: the request limit plus 512 KiB
 BATCH_BYTES = 1 << 20  # of changes in one response; only a single revision may have more
 MATCHED_PER_TURN = 1000  # changes matched between two passes of the event loop: 1 to 3 ms
 OFFERS_PER_TURN = 500  # responses offered between two passes of the event loop: about a millisecond
-PLACED_PER_TURN = 1000  # watchers moved between two passes of the event loop: 1 to 2 ms
+PLACED_PER_TURN = 1000  # watchers moved or checked between two passes of the loop: 1 to 2 ms
 SHARED_FRAMES = 16  # of one batch, kept while it is sent; one for each watch id
 WATCHERS_PER_STREAM = 1_000_000
 DEFERRED_PROGRESS = 100  # requests of one stream that wait for a catch-up; further ones are ignored
 
 EMPTY_RANGE = "mvcc: watcher range is empty"
 DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream"
+UNIDENTIFIED = "etcdserver: authentication has changed; log in and watch again"
 
 
 class FromArrival(NamedTuple):
@@ -148,6 +152,8 @@ class WatchSet:
         key, end = request.key or b"\0", request.range_end
         if end not in (b"", b"\0") and end <= key:
             return self.refuse(stream, EMPTY_RANGE)
+        if stream.reader is not None and not stream.reader.readable.cover(key, end):
+            return self.refuse(stream, DENIED)
         watch_id = request.watch_id
         if watch_id and watch_id in stream.watchers:
             return self.refuse(stream, DUPLICATE_ID)
@@ -233,6 +239,40 @@ class WatchSet:
     def _answer(self, stream: Stream, fields: bytes, revision: int = 0) -> None:
         self.served.append(stream)
         stream.sink.push(frame(self.header(revision or self.store.revision), fields))
+
+    # -- Permissions
+
+    def enforce(self, losses: dict[Reader, KeyRanges | None]) -> Iterator[None]:
+        """End the watches that have lost their permission, until `Readers.losses` is empty.
+
+        Pauses as `publish` does.  The caller must not pause between this and reading the store.
+        """
+        checked = 0
+        while losses:
+            reader, readable = losses.popitem()
+            for stream in list(reader.streams):
+                for _ in self._restrict(stream, readable):
+                    checked += 1
+                    if checked % PLACED_PER_TURN == 0:
+                        yield
+
+    def _restrict(self, stream: Stream, readable: KeyRanges | None) -> Iterator[None]:
+        """Cancel a stream's watches of other keys; None ends the stream.  Yields for each check."""
+        if stream.is_closed:
+            return
+        if readable is None:
+            stream.is_closed = True
+            stream.sink.stop(Refused(Status.UNAVAILABLE, UNIDENTIFIED))
+            self.close(stream)
+            yield
+            return
+        denial = canceled_fields(DENIED)
+        for watcher in list(stream.watchers.values()):
+            end = OPEN_END if watcher.end is None else watcher.end
+            if watcher.state is not State.COMPACTED and not readable.cover(watcher.key, end):
+                self._forget(watcher)
+                self._answer(stream, watcher.id_field + denial)
+            yield
 
     # -- Collections of watchers
 

@@ -12,7 +12,9 @@ from typing import Protocol
 
 from sortedcontainers import SortedDict
 
+from trioetcd.actors.auth.permissions import ALL_KEYS
 from trioetcd.actors.watch.encoding import id_field
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 
 NO_PUTS, NO_DELETIONS, WITH_PREVIOUS = 1, 2, 4  # options of a watcher, as bits
@@ -39,13 +41,13 @@ class ResponseSink(Protocol):
     def push(self, frame: bytes, rest: Sequence[bytes] = ()) -> None:
         """Accept a response even when the sink is full.
 
-        These are further fragments of an accepted response, and responses to requests.  The latter
-        are few, because a client's requests are read only while its sink has capacity.
+        These are further fragments of an accepted response, responses to requests, and one
+        cancellation for each watch.  A client's requests are read only while its sink has capacity.
         """
         ...
 
-    def stop(self) -> None:
-        """Close the stream, because the hub has stopped."""
+    def stop(self, reason: EtcdError | None = None) -> None:
+        """Close the stream; without a reason, because the hub has stopped."""
         ...
 
 
@@ -66,6 +68,17 @@ class State(Enum):
     COMPACTED = "compacted"  # cancelled by compaction; only its id is still in use
 
 
+class Reader:
+    """The user of some streams; see `access.py`."""
+
+    __slots__ = ("identity", "readable", "streams")
+
+    def __init__(self, identity: tuple[str, bool]) -> None:
+        self.identity = identity  # the name, and whether it comes from a certificate
+        self.readable = ALL_KEYS  # for requests that were allowed, and have yet to reach the hub
+        self.streams: dict[Stream, None] = {}
+
+
 class Stream:
     """One client's stream of responses, and its watchers by id."""
 
@@ -78,6 +91,7 @@ class Stream:
         "next_progress",
         "notified",
         "number",
+        "reader",
         "sink",
         "watchers",
     )
@@ -86,6 +100,7 @@ class Stream:
         self.sink = sink
         self.client = client
         self.number = number
+        self.reader: Reader | None = None
         self.is_closed = False  # the client has gone, or the hub has stopped
         self.watchers: dict[int, Watcher] = {}
         self.next_id = 0

@@ -14,13 +14,11 @@ from tests.actors.watch.member import Member
 from tests.actors.watch.world import shown
 from tests.server.api.streams import FakeStream
 from tests.wire.hostile.peer import EchoServer, attacked, data, headers, message
+from trioetcd.actors.auth.permissions import ALL_KEYS
+from trioetcd.actors.auth.tokens import Principal
+from trioetcd.actors.watch.encoding import go_error_text
 from trioetcd.server.api.pipeline.clients import Clients
-from trioetcd.server.api.services.watch import (
-    BATCH_REQUESTS,
-    UNSENT_BYTES,
-    WatchService,
-    go_error_text,
-)
+from trioetcd.server.api.services.watch import BATCH_REQUESTS, UNSENT_BYTES, WatchService
 from trioetcd.wire.errors import (
     AuthOldRevision,
     Canceled,
@@ -65,22 +63,28 @@ class Access:
     """Stands for `Permissions`, its auth store and `Reads`."""
 
     def __init__(self, *, enabled: bool = False) -> None:
-        self.auth = SimpleNamespace(enabled=enabled, require_read=self._check)
+        self.auth = SimpleNamespace(
+            enabled=enabled, require_read=self._check, readable=lambda _: ALL_KEYS
+        )
         self.clients = Clients(lambda _: "")
         self.forbidden = {b"secret"}
         self.asked: set[tuple[bytes, bytes]] = set()
         self.is_lagging_leader = False
 
-    def _check(self, user: None, key: bytes, range_end: bytes) -> None:
+    def _check(self, user: Principal, key: bytes, range_end: bytes) -> None:
         self.asked.add((key, range_end))
         if key in self.forbidden:
             raise PermissionDenied
 
-    def identify(self, context: Context) -> None:
-        """There is only one user."""
+    def identify(self, context: Context) -> Principal:
+        return Principal("the only user", 1)
 
-    async def require_read(self, context: Context, key: bytes, range_end: bytes) -> None:
-        self._check(None, key, range_end)
+    def certified_name(self, context: Context) -> str:
+        return ""
+
+    async def require_read(self, context: Context, key: bytes, range_end: bytes) -> Principal:
+        self._check(user := self.identify(context), key, range_end)
+        return user
 
     async def leader_applied(self) -> None:
         if self.is_lagging_leader:

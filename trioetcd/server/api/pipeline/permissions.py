@@ -58,7 +58,7 @@ def _rules() -> dict[str, Rule]:
             "RoleGrantPermission RoleRevokePermission",
         },
         "/learnerpb.Learners/": {Rule.ROOT: "Add AddReplica"},
-        "/monitorpb.Monitor/": {Rule.OWN: "Metrics ProbeVoters"},
+        "/monitorpb.Monitor/": {Rule.OWN: "Identify Metrics ProbeVoters"},
         "/quotapb.Quotas/": {Rule.ROOT: "Set Remove List"},
         # These consist of calls of the services above, each of which is checked.
         "/v3lockpb.Lock/": {Rule.OWN: "Lock Unlock"},
@@ -160,6 +160,14 @@ class Permissions:
         except (EtcdError, NotYetApplied):
             return ""
 
+    def certified_name(self, context: Context) -> str:
+        """The user that a call's certificate names, even while authentication is off.
+
+        It is empty if the call has a token, which counts instead.
+        """
+        has_token = TOKEN in context.metadata or AUTHORIZATION in context.metadata
+        return "" if has_token else self._by_certificate(context).username
+
     def _by_certificate(self, context: Context) -> Principal:
         """The user named by the client's certificate; none for gateways, which call for others."""
         peer = context.peer
@@ -241,7 +249,7 @@ class Permissions:
             self.auth.require_root(await self.who(context))
 
     async def require_read(self, context: Context, key: bytes, range_end: bytes) -> Principal:
-        """Check that the user may read a range, when a watch is created.  Raises EtcdError."""
+        """Check that the user may read a range, as a watch requires.  Raises EtcdError."""
         who = await self.who(context)
         self.auth.require_read(who, key, range_end)
         return who

@@ -13,11 +13,12 @@ from functools import partial
 
 import trio
 
+from trioetcd.actors.watch.encoding import DENIED
 from trioetcd.server.api.pipeline.dispatcher import Batch, ProposalsDispatcher
 from trioetcd.server.api.pipeline.local_calls import Caller, Relay
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.request_parser import parse, parse_flat, parse_streamed
-from trioetcd.wire.errors import Compacted, EtcdError, Refused, Status
+from trioetcd.wire.errors import Compacted, EtcdError, PermissionDenied, Refused, Status
 from trioetcd.wire.grpc.local.stream import BufferedStream
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
 from trioetcd.wire.pb import etcdserverpb, mvccpb, v3electionpb, v3lockpb
@@ -122,6 +123,8 @@ class WatchResponses:
             if response.canceled:
                 if response.compact_revision:
                     raise Compacted
+                if response.cancel_reason == DENIED and not response.created:
+                    raise PermissionDenied
                 raise Refused(Status.UNKNOWN, response.cancel_reason)
             if response.events:
                 return response

@@ -4,6 +4,9 @@ A client usually waits for each watch before it creates the next.  So requests a
 step that reads them, and those of all connections go to the hub as one batch.  A stream's task
 runs only for a request that has to wait.  A watch without a start revision begins at the revision
 that the store had when its request arrived, however long the request waits.
+
+Each stream is registered with its user, so that the hub ends a watch with its permission; see
+`actors/watch/access.py`.
 Source: etcd server/etcdserver/api/v3rpc/watch.go.
 """
 
@@ -14,16 +17,18 @@ from functools import partial
 
 import trio
 
+from trioetcd.actors.auth.tokens import Principal
 from trioetcd.actors.cluster.versions import is_below
 from trioetcd.actors.kernel import ActorStopped, Continuation
 from trioetcd.actors.watch.actor import Requests, WatchHub
+from trioetcd.actors.watch.encoding import go_error_text
 from trioetcd.actors.watch.hub import FromArrival, Request
 from trioetcd.actors.watch.watcher import Stream
 from trioetcd.server.api.pipeline.clients import Client
 from trioetcd.server.api.pipeline.permissions import NotYetApplied, Permissions
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
-from trioetcd.wire.errors import Compacted, EtcdError, Status, Stopped
+from trioetcd.wire.errors import Compacted, EtcdError, Stopped
 from trioetcd.wire.grpc.server.service import Registry, ServerStream, Stamped
 from trioetcd.wire.grpc.server.streaming_call import consume
 from trioetcd.wire.pb import etcdserverpb
@@ -45,6 +50,7 @@ class WatchService:
         self._reads = reads
         self._permissions = permissions
         self._rejects_negative_revisions = not is_below(release, "3.6.0")
+        permissions.auth.listener = hub.readers
         self._batch: list[tuple[Stream, Request]] = []
 
     def register(self, registry: Registry) -> None:
@@ -58,6 +64,7 @@ class WatchService:
             hub_stream: Stream = self._hub.open(sink, client)
             client.watch_streams += 1
             try:
+                self._hub.readers.add(hub_stream, self._permissions.certified_name(stream.context))
                 receive = partial(self._receive, stream, hub_stream, client)
                 await consume(stream, receive, self._flush)
                 await trio.sleep_forever()  # watches outlast the client's sending side
@@ -88,7 +95,7 @@ class WatchService:
                 request = FromArrival(create, message.stamp)
             if create.start_revision < 0 and self._rejects_negative_revisions:
                 request = Compacted.text
-            elif self._permissions.auth.enabled and not self._is_allowed_now(stream, create):
+            elif not self._allow_now(stream, hub_stream, create):
                 return partial(self._check_and_send, stream, hub_stream, create, request)
         has_capacity = len(self._batch) < BATCH_REQUESTS and self._hub.inbox.has_capacity
         if stream.unsent >= UNSENT_BYTES or not has_capacity:
@@ -108,14 +115,29 @@ class WatchService:
         await stream.drained(UNSENT_BYTES)
         await self._hub.inbox.call(Requests([(hub_stream, request)]))
 
-    def _is_allowed_now(self, stream: ServerStream, request: _CreateRequest) -> bool:
-        """Whether `_check_and_send` would allow a watch without waiting."""
+    def _allow_now(self, stream: ServerStream, hub_stream: Stream, request: _CreateRequest) -> bool:
+        """Allow a watch if `_check_and_send` would do that without waiting."""
+        if not self._permissions.auth.enabled and hub_stream in self._hub.readers:
+            return True
         try:
             user = self._permissions.identify(stream.context)
             self._permissions.auth.require_read(user, request.key or b"\0", request.range_end)
         except (EtcdError, NotYetApplied):
             return False
-        return not self._reads.is_lagging_leader
+        if self._reads.is_lagging_leader:
+            return False
+        self._note_user(stream, hub_stream, user)
+        return True
+
+    def _note_user(self, stream: ServerStream, hub_stream: Stream, user: Principal) -> None:
+        """Call it in the step that has checked a request of this user."""
+        auth, readers = self._permissions.auth, self._hub.readers
+        certified = self._permissions.certified_name(stream.context)
+        if auth.enabled:
+            name = user.username
+            readers.identify(hub_stream, name, bool(certified), auth.readable(name))
+        else:
+            readers.add(hub_stream, certified)
 
     async def _check_and_send(
         self, stream: ServerStream, hub_stream: Stream, create: _CreateRequest, request: Request
@@ -124,10 +146,11 @@ class WatchService:
         await self._reads.leader_applied()  # an error closes the stream, which the client reopens
         key, end = create.key or b"\0", create.range_end
         try:
-            await self._permissions.require_read(stream.context, key, end)
+            user = await self._permissions.require_read(stream.context, key, end)
         except EtcdError as refusal:
             await self._send(stream, hub_stream, go_error_text(refusal))
         else:
+            self._note_user(stream, hub_stream, user)
             await self._send(stream, hub_stream, request)
 
 
@@ -147,11 +170,12 @@ class StreamSink:
         self._client = client
         self._nursery = nursery
         self._unblock = unblock
+        self._limit = UNSENT_BYTES  # 0 once it has stopped
         self._is_waiting = False  # a task waits until the stream has drained
 
     def offer(self, frame: bytes, rest: Sequence[bytes] = ()) -> bool:
         size = len(frame) + sum(map(len, rest)) if rest else len(frame)
-        if self._stream.unsent < UNSENT_BYTES and self._stream.accepts(size):
+        if self._stream.unsent < self._limit and self._stream.accepts(size):
             self._stream.send_framed(frame, rest)
             self._client.bytes += size
             return True
@@ -170,14 +194,7 @@ class StreamSink:
         self._stream.send_framed(frame, rest)
         self._client.bytes += len(frame) + sum(map(len, rest)) if rest else len(frame)
 
-    def stop(self) -> None:
+    def stop(self, reason: EtcdError | None = None) -> None:
+        self.reason, self._limit = reason or self.reason, 0
         self._nursery.cancel_scope.cancel()
         self._unblock = lambda: None  # a reference cycle would keep the connection's memory
-
-
-def go_error_text(error: EtcdError) -> str:
-    """An error as Go's gRPC formats it, which etcd puts into cancel reasons."""
-    if error.status is Status.CANCELLED:
-        return f"rpc error: code = Canceled desc = {error}"
-    name = "".join(word.capitalize() for word in error.status.name.split("_"))
-    return f"rpc error: code = {name} desc = {error}"
