@@ -243,7 +243,8 @@ async def check_subscribers(world: World, history: History, subscribers: list[Su
             watch.check(history, any(watch is one for one in subscriber.open.values()))
         require(subscriber.progress == before + 1 and not subscriber.asked, "progress", "missing")
         for one in (watch.request for watch in subscriber.open.values()):
-            ranges.add((one.key, one.range_end, *(one.filters if one.progress_notify else ())))
+            filters = one.filters if one.progress_notify else ()
+            ranges.add((subscriber.user, one.key, one.range_end, *filters))
     require(world.member_watchers == len(ranges), "sharing", world.member_watchers, ranges)
 
 
@@ -286,7 +287,8 @@ async def revisions(stream, count: int, seconds: float) -> list[int]:
 
 
 async def revocation(world: World, root: Caller) -> None:
-    """A user without the permission can neither join a shared watch nor resume one."""
+    """A watch ends with its permission, and an outdated token cannot resume a shared one."""
+    outdated, _ = await root.watch(key=b"a")
     revoked, _ = await (await world.login("revoked")).watch(key=b"a")
     await root.call("Auth.UserRevokeRole", name="revoked", role="revoked")
     root = await world.login("root")  # the change has outdated all JSON Web Tokens
@@ -296,16 +298,17 @@ async def revocation(world: World, root: Caller) -> None:
         stream.cancel()
         require(response.canceled, "credentials", response)
     before = (await root.call("KV.Put", key=b"a")).header.revision
-    await revisions(revoked, 1, 1)  # as on a member, a running watch continues
+    require(await revisions(revoked, 1, 1) == [], "credentials", "after the revocation")
+    require(await revisions(outdated, 1, 1) == [before], "exact events")
     world.cluster.cut("proxy", world.cluster.names)
     direct = world.caller(world.current, root.metadata)
     after = (await direct.call("KV.Put", key=NAMESPACE + b"a")).header.revision
     world.cluster.lose_power(world.current)
     world.cluster._network.disconnect("proxy", world.current)
     world.cluster.heal()
-    async with revoked, allowed:
+    async with revoked, outdated, allowed:
         require(await revisions(allowed, 3, 10) == [before, after], "exact events")
-        require(await revisions(revoked, 1, 1) == [], "credentials", "after a failover")
+        require(await revisions(outdated, 1, 1) == [], "credentials", "after a failover")
 
 
 PHASES = random_watches, compacted_start, frozen_client, revocation

@@ -44,12 +44,14 @@ BUGS = {
     "buffers-history": ("bounded memory", FeedStream._receive, "if self._owner", "if False"),
     "checks-one-key": ("credentials", permission._by_transaction, "range_.end", "b''"),
     "resumes-unchecked": ("credentials", Feeds._keep_open, "len(distinct) > 1", "False"),
+    "shares-among-users": ("credentials", Sharing.add, ", client.user", ""),
     "open-range-escapes": ("namespace", namespace._range, "prefix_end(prefix)", "ALL"),
     "repeats-writes": ("writes at most once", Upstream._may_retry, "(is_write)", "(False)"),
 }
 # The phase that notices a bug, if it is not `random_watches`.  Only that phase runs, to save time.
 PHASE = {
     "hides-compaction": compacted_start,
+    "shares-among-users": revocation,
     **dict.fromkeys(
         ("resumes-unchecked", "resumes-at-the-present", "repeats-after-failover"), revocation
     ),

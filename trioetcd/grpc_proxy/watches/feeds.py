@@ -1,6 +1,6 @@
 """Keeps a watch on the cluster open for each feed, with the credentials of one of its clients.
 
-A member checks permissions when it creates a watch, which a direct client has to do again after a
+A member checks a token when it creates a watch, which a direct client has to do again after a
 failover.  So before a feed resumes, the credentials of all its clients are checked again.
 """
 
@@ -12,7 +12,7 @@ import trio
 
 from trioetcd.grpc_proxy.upstream import RETRY_SECONDS, Upstream
 from trioetcd.grpc_proxy.watches.feed_stream import FeedStream, Watch
-from trioetcd.grpc_proxy.watches.permission import check
+from trioetcd.grpc_proxy.watches.permission import check, identify
 from trioetcd.grpc_proxy.watches.sharing import Client, Feed, Sharing
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.client.failures import classify
@@ -86,6 +86,8 @@ class Feeds:
         try:
             async with self._checks:
                 refusal = (await check(self._upstream, credentials, feed.range)).refusal
+                if not (refusal or feed.range.user) and await identify(self._upstream, credentials):
+                    refusal = "the member does not let different users share it"
         except EtcdError as error:
             refusal = str(error)
         if refusal:

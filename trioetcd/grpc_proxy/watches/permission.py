@@ -1,4 +1,4 @@
-"""Asks the cluster whether a caller may create a watch.  The proxy knows no users or roles."""
+"""Asks the cluster who a caller is, and whether it may create a watch.  The proxy has no roles."""
 
 from __future__ import annotations
 
@@ -9,11 +9,13 @@ import trio
 
 from trioetcd.client.transport.endpoints import decoded
 from trioetcd.grpc_proxy.upstream import RETRY_SECONDS, Upstream, send_nowait
-from trioetcd.grpc_proxy.watches.sharing import Range
-from trioetcd.wire.errors import EtcdError, Stopped, WatchCanceled
+from trioetcd.grpc_proxy.watches.sharing import Range, User
+from trioetcd.wire.errors import EtcdError, Status, Stopped, WatchCanceled
+from trioetcd.wire.grpc.client.errors import NotGRPC
 from trioetcd.wire.grpc.client.failures import classify
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.pb import etcdserverpb as pb
+from trioetcd.wire.pb import monitorpb
 
 WATCH = "/etcdserverpb.Watch/Watch"
 
@@ -40,6 +42,18 @@ async def check(upstream: Upstream, credentials: Headers, range_: Range, start: 
             if not classify(error).blames_endpoint:
                 raise
         await trio.sleep(RETRY_SECONDS)
+
+
+async def identify(upstream: Upstream, credentials: Headers) -> User:
+    """Find out with whom a caller may share feeds; see `User`."""
+    if not credentials:
+        return ""
+    try:
+        response = await upstream.call("/monitorpb.Monitor/Identify", b"", credentials)
+        return decoded(monitorpb.IdentifyResponse, response).user
+    except EtcdError as error:
+        lacks_method = error.status is Status.UNIMPLEMENTED and not isinstance(error, NotGRPC)
+        return "" if lacks_method else credentials
 
 
 async def _by_transaction(

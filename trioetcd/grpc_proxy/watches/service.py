@@ -12,7 +12,7 @@ from trioetcd.grpc_proxy.forwarding import Requests
 from trioetcd.grpc_proxy.metadata import credentials_of
 from trioetcd.grpc_proxy.upstream import RETRY_SECONDS, Upstream
 from trioetcd.grpc_proxy.watches.feeds import Feeds
-from trioetcd.grpc_proxy.watches.permission import WATCH, Verdict, check
+from trioetcd.grpc_proxy.watches.permission import WATCH, Verdict, check, identify
 from trioetcd.grpc_proxy.watches.sharing import Client, Range
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
 from trioetcd.wire.errors import Compacted, EtcdError, Refused, Stopped, TooManyRequests
@@ -82,6 +82,8 @@ class WatchStream:
         return verdict
 
     async def _create(self, request: pb.WatchCreateRequest) -> None:
+        if not self._client.user or self._client.user == self._client.credentials:
+            self._client.user = await identify(self._upstream, self._client.credentials)
         verdict = await self._check(Range.of(request), request.start_revision)
         if refusal := self._refusal(request, verdict):
             fields = id_field(NO_ID) + refused_fields(refusal)

@@ -5,6 +5,9 @@ present and waits for no client.  A watcher that needs earlier events, because i
 or its client was slow, reads them from a *catch-up* feed that belongs to its client, and then moves
 to the shared feed.  The cluster's history is the only buffer: no event is stored here.
 
+A member ends a watch when its user loses the permission, in order with its events.  That covers all
+watchers of a feed, because they have the same user.
+
 Pure: `Cluster` and `Sink` stand for the I/O.
 """
 
@@ -17,7 +20,9 @@ from typing import NamedTuple, Protocol
 from trioetcd.actors.watch.encoding import (
     CANCELED,
     CREATED,
+    DENIED,
     NO_ID,
+    canceled_fields,
     compacted_fields,
     frame,
     id_field,
@@ -29,6 +34,12 @@ from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.pb import etcdserverpb as pb
 
 MAX_PROGRESS_REQUESTS = 100  # of one client that wait for a response; further ones are ignored
+
+User = str | Headers
+"""A user's name, or the credentials of a caller that could not be identified.
+
+It is empty without a token, and if the member does not end watches with their permission.
+"""
 
 
 class Sink(Protocol):
@@ -65,12 +76,13 @@ class Range(NamedTuple):
     # Members notify only quiet watches of progress.  A watcher with filters can be quiet while its
     # range is not, so if it wants notifications, the member has to apply the filters.
     filters: tuple[pb.WatchCreateRequest.FilterType.ValueType, ...]
+    user: User = ""
 
     @classmethod
-    def of(cls, request: pb.WatchCreateRequest) -> Range:
+    def of(cls, request: pb.WatchCreateRequest, user: User = "") -> Range:
         known = (request.NOPUT, request.NODELETE) if request.progress_notify else ()
         filters = tuple(one for one in known if one in request.filters)
-        return cls(request.key or b"\0", request.range_end, filters)
+        return cls(request.key or b"\0", request.range_end, filters, user)
 
 
 @dataclass(eq=False, slots=True)
@@ -79,6 +91,7 @@ class Client:
 
     sink: Sink
     credentials: Headers
+    user: User = ""  # of its next watcher
     watchers: dict[int, Watcher] = field(default_factory=dict)  # by id
     next_id: int = 0
     unopened: dict[Range, Feed] = field(default_factory=dict)  # catch-ups that watchers can join
@@ -104,6 +117,7 @@ class Watcher:
     """
 
     client: Client
+    watch_id: int
     id_field: bytes
     start: int  # the revision in its request
     options: int
@@ -149,13 +163,14 @@ class Sharing:
 
     def add(self, client: Client, request: pb.WatchCreateRequest) -> Watcher:
         """Add a watcher.  Call `start` once its shared feed is open."""
-        range_ = Range.of(request)
+        range_ = Range.of(request, client.user)
         if range_ not in self.shared:
             self.shared[range_] = Feed(range_)
             self._cluster.follow(self.shared[range_])
         watch_id = request.watch_id or client.free_id()
         watcher = client.watchers[watch_id] = Watcher(
             client,
+            watch_id,
             id_field(watch_id),
             request.start_revision,
             options_of(request),
@@ -179,9 +194,14 @@ class Sharing:
             self._move(watcher, shared)
 
     def cancel(self, client: Client, watch_id: int, header: pb.ResponseHeader) -> None:
-        watcher = client.watchers.pop(watch_id)
+        """Cancel a watch, unless it has ended meanwhile."""
+        if watcher := client.watchers.get(watch_id):
+            self._end(watcher, header, CANCELED)
+
+    def _end(self, watcher: Watcher, header: pb.ResponseHeader, fields: bytes) -> None:
+        del watcher.client.watchers[watcher.watch_id]
         self._remove(watcher)
-        client.respond(header, header.revision, watcher.id_field + CANCELED)
+        watcher.client.respond(header, header.revision, watcher.id_field + fields)
 
     def close(self, client: Client) -> None:
         """Remove the watchers of a stream that has ended."""
@@ -242,7 +262,7 @@ class Sharing:
 
     def request(self, feed: Feed) -> pb.WatchCreateRequest:
         """The request that opens a feed, or resumes it.  The caller sends it at once."""
-        key, end, filters = feed.range
+        key, end, filters, _ = feed.range
         request = pb.WatchCreateRequest(key=key, range_end=end, filters=filters)
         request.progress_notify = True
         if feed.owner:
@@ -262,6 +282,8 @@ class Sharing:
             self._compacted(feed, response)
         elif response.canceled:
             feed.is_open = False
+            if response.cancel_reason == DENIED and not response.created:
+                self._denied(feed, response.header)
         elif response.created:
             self._opened(feed, response.header.revision)
         elif response.events:
@@ -282,6 +304,12 @@ class Sharing:
         for watcher in feed.users:
             if watcher.source is None:
                 watcher.client.sink.wake()
+
+    def _denied(self, feed: Feed, header: pb.ResponseHeader) -> None:
+        """End the started watchers of a feed whose user has lost the permission."""
+        for watcher in list(feed.watchers if feed.owner else feed.users):
+            if watcher.source is not None:
+                self._end(watcher, header, canceled_fields(DENIED))
 
     def _compacted(self, feed: Feed, response: pb.WatchResponse) -> None:
         """End the watchers that need compacted revisions.  Their ids stay in use, as in etcd."""

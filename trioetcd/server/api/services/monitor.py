@@ -1,4 +1,4 @@
-"""The Monitor service, which tells `ctl doctor` what etcd's API does not.
+"""The Monitor service, which tells `ctl doctor` and the gRPC proxy what etcd's API does not.
 
 These are RPCs because a client port serves no HTTP under --listen-client-http-urls, and the member
 list does not name those URLs.
@@ -37,12 +37,18 @@ class MonitorService:
     def register(self, registry: Registry) -> None:
         registry.unary(f"{_SERVICE}/Metrics", self.metrics)
         registry.unary(f"{_SERVICE}/ProbeVoters", self.probe_voters)
+        registry.unary(f"{_SERVICE}/Identify", self.identify)
 
     async def metrics(self, call: UnaryCall) -> bytes:
         await self._permissions.require_known(call.context)
         parse_flat(monitorpb.MetricsRequest, call)
         page = await self.metrics_page(HTTPRequest("GET", "/metrics"))
         return monitorpb.MetricsResponse(text=page.body.decode()).SerializeToString()
+
+    async def identify(self, call: UnaryCall) -> bytes:
+        caller = await self._permissions.require_known(call.context)
+        parse_flat(monitorpb.IdentifyRequest, call)
+        return monitorpb.IdentifyResponse(user=caller.username).SerializeToString()
 
     async def probe_voters(self, call: UnaryCall) -> bytes:
         """A link counts as active for seconds after its last packet, so each one is tried."""
