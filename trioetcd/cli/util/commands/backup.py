@@ -21,8 +21,8 @@ from trioetcd.actors.backup.own_histories import write_own_histories
 from trioetcd.actors.bolt.snapshot_file import file_pieces
 from trioetcd.actors.cluster.member import cluster_id
 from trioetcd.actors.wal.disk import Disk, RealDisk, write_file
-from trioetcd.cli.errors import CommandFailed, Exit, Misused
-from trioetcd.cli.formatting import Table
+from trioetcd.cli.errors import CommandFailed, Misused
+from trioetcd.cli.formatting import Table, unsupported_format
 from trioetcd.cli.moments import Ago, format_time, parse_time
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.cli.util.archive_clocks import age, covered_until, time_of
@@ -76,7 +76,7 @@ POINT = {
 def _url(invocation: Invocation, command: str, formats: tuple[str, ...]) -> str:
     url = invocation.only_argument(f"backup {command} requires exactly one argument, the archive")
     if invocation.format not in formats:
-        raise CommandFailed(f"{invocation.format} not supported as output format", Exit.BAD_FEATURE)
+        raise unsupported_format(invocation.format)
     return url
 
 

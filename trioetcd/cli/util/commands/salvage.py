@@ -17,6 +17,7 @@ from trioetcd.actors.backend.lmdb_files import DAMAGED_SUFFIX
 from trioetcd.actors.bolt.snapshot_file import file_pieces
 from trioetcd.actors.wal.disk import Disk, write_file
 from trioetcd.cli.errors import CommandFailed, Exit
+from trioetcd.cli.formatting import unsupported_format
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.commands.verify import TIMING
@@ -34,7 +35,7 @@ def run_salvage(invocation: Invocation) -> None:
     path = invocation.only_argument("salvage requires exactly one argument, a data directory")
     output, disk = invocation.required("output"), invocation.disk
     if invocation.format not in ("simple", "json"):
-        raise CommandFailed(f"{invocation.format} not supported as output format", Exit.BAD_FEATURE)
+        raise unsupported_format(invocation.format)
     if os.path.lexists(output):
         raise CommandFailed(f"{output} exists")
     with unwinding_on_signals(), _stopped(disk, path), _scratch(output) as new_engine:

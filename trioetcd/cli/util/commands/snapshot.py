@@ -14,6 +14,7 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from functools import partial
 
+from trioetcd.cli.formatting import unsupported_format
 from trioetcd.actors.backend.lmdb_engine import NewDatabase
 from trioetcd.actors.bolt.reader import BoltCorrupt, ByteSource
 from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, Status, status_of, truncation
@@ -66,8 +67,6 @@ def status(invocation: Invocation) -> None:
         with as_snapshot(path) as file, closing(invocation.disk.open(file)) as source:
             found = checked_status(source, partial(print, file=sys.stderr))
         invocation.print(show_status(found, invocation.format))
-    except UnsupportedFormat as error:
-        raise CommandFailed(str(error), Exit.BAD_FEATURE) from error
     except (BoltCorrupt, SnapshotRefused) as error:
         raise CommandFailed(str(error)) from error
     except OSError as error:
@@ -200,12 +199,8 @@ COMMANDS = [
 _COLUMNS = ("hash", "revision", "total keys", "total size", "version")
 
 
-class UnsupportedFormat(Exception):
-    """The status cannot be shown in this format."""
-
-
 def show_status(status: Status, style: str) -> str:
-    """Raises UnsupportedFormat."""
+    """Raises CommandFailed."""
     match style:
         case "json":
             shown = {
@@ -225,7 +220,7 @@ def show_status(status: Status, style: str) -> str:
             return Table(_COLUMNS, [_row(status)]).draw()
         case "simple":
             return ", ".join(_row(status)) + "\n"
-    raise UnsupportedFormat(f"{style} not supported as output format")
+    raise unsupported_format(style)
 
 
 def _row(status: Status) -> tuple[str, ...]:
