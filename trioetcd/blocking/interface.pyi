@@ -800,8 +800,9 @@ class Client:
         is entered.  It resumes after a lost connection without missing or repeating an event.
 
         If events that the watch has not delivered yet are compacted, it raises `WatchCompacted`.
-        With `relist=True`, it delivers a listing of the current keys instead, and continues from
-        there.  A watch with `relist=True` also begins with such a listing, unless you give
+        It does the same if the store's revision has gone back behind the watch.  With
+        `relist=True`, it delivers a listing of the current keys instead, and continues from there.
+        A watch with `relist=True` also begins with such a listing, unless you give
         `start_revision`.
 
         With `previous=True`, each event includes the key's previous value.  With `progress=True`,
@@ -1557,7 +1558,7 @@ class Terms:
     def __next__(self) -> AbstractContextManager[Hold]: ...
 
 class Watch:
-    """An iterator over the batches of `Client.watch`.  Use it from one thread at a time."""
+    """An iterator over the batches of `Client.watch`.  Only one caller at a time may wait on it."""
 
     next_revision: int
     def __enter__(self) -> Self: ...
@@ -1569,7 +1570,8 @@ class Watch:
     ) -> None: ...
     def __iter__(self) -> Self: ...
     def __next__(self) -> Batch: ...
-    def aclose(self) -> None: ...
+    def aclose(self) -> None:
+        """End the watch.  This call never waits."""
     def ask_progress(self) -> None:
         """Request a batch with the store's current revision, even if nothing has changed.
 
@@ -1599,7 +1601,8 @@ class WatchResponses:
     ) -> None: ...
     def __iter__(self) -> Self: ...
     def __next__(self) -> etcdserverpb.WatchResponse: ...
-    def aclose(self) -> None: ...
+    def aclose(self) -> None:
+        """End the watch.  This call never waits."""
     def ask_progress(self) -> None:
         """Request a batch with the store's current revision, even if nothing has changed.
 

@@ -186,6 +186,7 @@ class Watching(Streaming, Generic[T]):
         return self
 
     async def aclose(self) -> None:
+        """End the watch.  This call never waits."""
         self._closed = True
         await super().aclose()
 
@@ -402,7 +403,7 @@ class Watching(Streaming, Generic[T]):
 
 
 class Watch(Watching[Batch]):
-    """An iterator over the batches of `Client.watch`.  Use it from one task at a time."""
+    """An iterator over the batches of `Client.watch`.  Only one caller at a time may wait on it."""
 
     def __init__(
         self, endpoints: Endpoints, wanted: WatchRange, *, is_patient: bool = False
