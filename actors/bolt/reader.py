@@ -39,6 +39,10 @@ class BoltCorrupt(Exception):
     """The file is not a valid bbolt file.  The message says where and why."""
 
 
+class BoltTruncated(BoltCorrupt):
+    """The file ends before its last page."""
+
+
 class ByteSource(Protocol):
     """An open file that can be read at any position."""
 
@@ -75,7 +79,7 @@ class BoltReader:
         if not 2 <= self.meta.root < self.meta.pages:
             raise BoltCorrupt(f"meta: root page {self.meta.root} is not in the file")
         if self.meta.pages * self.meta.page_bytes > self._size:
-            raise BoltCorrupt(
+            raise BoltTruncated(
                 f"meta: the file is truncated: it has {self._size} bytes, but should have "
                 f"{self.meta.pages} pages of {self.meta.page_bytes} bytes"
             )

@@ -61,6 +61,10 @@ MAX_REVISION = (1 << 63) - 1
 AUTH_BUMP = 1_000_000  # more than the changes of users and roles between two backups
 
 
+class DirectoryNotEmpty(SnapshotRefused):
+    """The data directory into which a snapshot should be restored has contents."""
+
+
 @dataclass(frozen=True)
 class RestoreTask:
     """The settings of `snapshot restore`, named like its flags."""
@@ -223,7 +227,7 @@ def _check_directories(task: RestoreTask, disk: Disk) -> None:
         log = f", and move {task.wal_dir} away" if _exists(task.wal_dir, disk) else ""
         raise SnapshotRefused(f"an interrupted restore has left {path}; remove it{log}")
     if held:
-        raise SnapshotRefused(f'data-dir "{task.data_dir}" not empty or could not be read')
+        raise DirectoryNotEmpty(f'data-dir "{task.data_dir}" not empty or could not be read')
     _check_no_log(task.wal_dir, disk)
 
 

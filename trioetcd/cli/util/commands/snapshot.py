@@ -14,21 +14,26 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from functools import partial
 
-from trioetcd.cli.formatting import unsupported_format
 from trioetcd.actors.backend.lmdb_engine import NewDatabase
-from trioetcd.actors.bolt.reader import BoltCorrupt, ByteSource
+from trioetcd.actors.bolt.reader import BoltCorrupt, BoltTruncated, ByteSource
 from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, Status, status_of, truncation
 from trioetcd.actors.cluster.initial_cluster import BadInitialCluster
 from trioetcd.actors.cluster.urls import DEFAULT_PEER_URL
-from trioetcd.cli.errors import CommandFailed, Exit, Misused
-from trioetcd.cli.formatting import Table
+from trioetcd.cli.errors import CommandFailed, Misused
+from trioetcd.cli.formatting import Table, unsupported_format
 from trioetcd.cli.log_output import LineLog
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.data_dir import as_snapshot
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
-from trioetcd.server.offline.restore import RestoreTask, check_task, reserved, write_member
+from trioetcd.server.offline.restore import (
+    DirectoryNotEmpty,
+    RestoreTask,
+    check_task,
+    reserved,
+    write_member,
+)
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
@@ -79,7 +84,7 @@ def checked_status(source: ByteSource, warn: Callable[[str], None]) -> Status:
     try:
         found = status_of(source)
     except BoltCorrupt as error:
-        if not truncated or "truncated" in str(error):
+        if not truncated or isinstance(error, BoltTruncated):
             raise
         raise BoltCorrupt(f"{error}; {truncated}") from error
     if truncated:
@@ -92,7 +97,9 @@ def restore_here(invocation: Invocation) -> None:
     try:
         restore_snapshot(invocation)
     except CommandFailed as failed:
-        if invocation.parsed.text("data-dir") or "data-dir" not in str(failed):
+        if invocation.parsed.text("data-dir") or not isinstance(
+            failed.__cause__, DirectoryNotEmpty
+        ):
             raise
         raise CommandFailed(
             f"{failed}; choose another directory with --data-dir", failed.status
