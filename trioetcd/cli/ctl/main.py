@@ -13,7 +13,8 @@ from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.command import CATALOG, PROGRAM, Command, Invocation, Run
 from trioetcd.cli.ctl.endpoints import endpoints_of
 from trioetcd.cli.ctl.flags import GLOBAL, global_flags, variable, with_environment, with_profile
-from trioetcd.cli.ctl.session import TIMED_OUT, UNCONNECTED, Session, check_style, error_text
+from trioetcd.cli.ctl.reasons import Cause, cause_of
+from trioetcd.cli.ctl.session import Session, check_style, error_text
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, Parsed, detached_value, parse_flags
 from trioetcd.cli.value_hints import PREFIX, with_hint
@@ -114,7 +115,7 @@ async def _run(
             await command.run(Invocation(parsed, program, session))
         except (CommandFailed, EtcdError, UnicodeEncodeError) as failure:
             status = _complain(failure, console)
-            if session.silent or any(word in str(failure) for word in (TIMED_OUT, UNCONNECTED)):
+            if session.silent or _is_unanswered(failure):
                 from trioetcd.cli.ctl.member_http import explain_unreachable
 
                 await explain_unreachable(session, str(failure))  # etcdctl logs it as JSON
@@ -124,6 +125,21 @@ async def _run(
                 return _complain(error.__context__, console)
             raise
     return Exit.OK
+
+
+def _is_unanswered(failure: BaseException | None) -> bool:
+    """Whether a call has timed out or found no connection, in this failure or in its causes."""
+    match failure:
+        case None:
+            return False
+        case CommandFailed():
+            reason = failure.text
+        case EtcdError():
+            reason = error_text(failure)
+        case _:
+            reason = ""
+    is_own = cause_of(reason) in (Cause.DEADLINE, Cause.UNCONNECTED)
+    return is_own or _is_unanswered(failure.__cause__)
 
 
 def _configured(parsed: Parsed, console: Console) -> Parsed:

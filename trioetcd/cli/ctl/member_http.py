@@ -11,6 +11,7 @@ from functools import partial
 import h11
 import trio
 
+from trioetcd.cli.ctl.reasons import Cause, Reason, cause_of
 from trioetcd.cli.ctl.session import PEER_PORT, TIMED_OUT, Access, Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.errors import AuthNotEnabled, BadURL
@@ -121,7 +122,8 @@ async def unreachable_reason(session: Session, endpoint: str, access: Access | N
         with trio.fail_after(limit):
             page = await _get(network, access, endpoint, "/version", [(b"Accept", b"*/*")])
     except trio.TooSlowError:
-        return with_proxy_note(TIMED_OUT, network, parse_url(access.url(endpoint)))
+        text = with_proxy_note(TIMED_OUT, network, parse_url(access.url(endpoint)))
+        return Reason(text, Cause.DEADLINE)
     except (BadURL, TLSError, CommandFailed) as error:
         return str(error)
     except OSError as error:
@@ -136,7 +138,7 @@ async def unreachable_reason(session: Session, endpoint: str, access: Access | N
 def _why_starting(page: Page) -> str:
     """A member that waits to start responds to `/version` with its reason; others do not."""
     with suppress(ValueError, KeyError, TypeError):
-        return STARTING + str(json.loads(page.body)["reason"])
+        return Reason(STARTING + str(json.loads(page.body)["reason"]), Cause.STARTING)
     return ""
 
 
@@ -151,10 +153,10 @@ async def explain_unreachable(session: Session, said: str) -> None:
 async def _explanation(session: Session, endpoint: str) -> str:
     """The result of `unreachable_reason`, with a hint at the likely mistake."""
     why = await unreachable_reason(session, endpoint)
+    if cause_of(why) is Cause.DEADLINE:
+        why = why.replace(TIMED_OUT, "no answer")
     if why and endpoint.rstrip("/").endswith(USUAL_PEER_PORT):  # its TLS may admit only members
-        return f"{why.replace(TIMED_OUT, 'no answer')}; {PEER_PORT}"
-    if why.startswith(TIMED_OUT):
-        return why.replace(TIMED_OUT, "no answer")
+        return f"{why}; {PEER_PORT}"
     if why == "EOF" or "first record" in why:
         return f"{why}; if the endpoint does not use TLS, try http://"
     if why.startswith("remote error") and not session.access.tls.client_cert_file:

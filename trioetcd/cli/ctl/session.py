@@ -25,6 +25,7 @@ import trio
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.flags import LAYOUTS
 from trioetcd.cli.ctl.output.answer import Answer, Style
+from trioetcd.cli.ctl.reasons import Cause, Reason, cause_of, classify
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import check_format
 from trioetcd.cli.pflag import Parsed
@@ -57,8 +58,7 @@ if TYPE_CHECKING:
 RETRY_FOREVER = Retry(1 << 40, first_pause=0.05, most=0.5, seconds=inf)
 # Seconds, as in Go's client: servers disconnect clients that ping more often.
 MIN_KEEP_ALIVE = 10.0
-TIMED_OUT = "context deadline exceeded"
-UNCONNECTED = "connection error"  # part of the error of a call that is not repeated
+TIMED_OUT = Reason("context deadline exceeded", Cause.DEADLINE)
 PEER_PORT = "this looks like a peer port, but --endpoints needs the client port, usually 2379"
 _NO_SERVICE = re.compile(r"unknown service etcdserverpb\.(KV|Watch|Lease|Cluster|Maintenance|Auth)")
 A = TypeVar("A", bound="Message")
@@ -239,7 +239,7 @@ class Session:
         try:
             return await self.client()
         except CommandFailed as failure:
-            if failure.text != TIMED_OUT:
+            if cause_of(failure.text) is not Cause.DEADLINE:
                 raise
             return await self.client()  # it logs in when the cluster responds
 
@@ -444,7 +444,7 @@ _NAMES = {
 }
 
 
-def error_text(error: EtcdError) -> str:
+def error_text(error: EtcdError) -> Reason:
     """The text of etcd's own errors; other errors have code and text, as grpc-go writes them.
 
     For a write whose connection broke, the text says that it may have been applied.
@@ -452,13 +452,15 @@ def error_text(error: EtcdError) -> str:
     cause = error.__cause__
     if isinstance(error, NotApplied | MaybeApplied) and isinstance(cause, EtcdError):
         is_unknown = isinstance(error, MaybeApplied) and hasattr(cause, "maybe_sent")
-        return error_text(cause) + (" (maybe applied)" if is_unknown else "")
+        reason = error_text(cause)
+        return Reason(f"{reason} (maybe applied)", reason.cause) if is_unknown else reason
     if not isinstance(error, Refused):
-        return str(error)
-    if error.text.startswith("context "):
-        return error.text
-    is_peer_port = error.status is Status.UNIMPLEMENTED and _NO_SERVICE.fullmatch(error.text)
-    return grpc_error_text(error) + (f"; {PEER_PORT}" if is_peer_port else "")
+        return Reason(str(error), classify(error))
+    if error.text.startswith("context "):  # Go's own errors, which etcd sends with any status
+        return TIMED_OUT if error.text == TIMED_OUT else Reason(error.text, classify(error))
+    if error.status is Status.UNIMPLEMENTED and _NO_SERVICE.fullmatch(error.text):
+        return Reason(f"{grpc_error_text(error)}; {PEER_PORT}", Cause.PEER_PORT)
+    return Reason(grpc_error_text(error), classify(error))
 
 
 def grpc_error_text(error: EtcdError) -> str:

@@ -20,9 +20,11 @@ from trioetcd.cli.ctl.output.go_json import flat_header
 from trioetcd.cli.ctl.session import TIMED_OUT, error_text
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.pflag import Flag
+from trioetcd.cli.value_hints import whole_seconds
 from trioetcd.client.lease import KEEP_ALIVES
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.hints import hinted
 
 _LEASE = "/etcdserverpb.Lease"
 
@@ -33,10 +35,11 @@ def _marshalled(answer: Any) -> Any:
 
 
 async def grant(invocation: Invocation) -> None:
+    text = invocation.only_argument("lease grant command needs TTL argument")
     try:
-        ttl = parse_signed(invocation.only_argument("lease grant command needs TTL argument"))
+        ttl = parse_signed(text)
     except BadNumber as error:
-        raise Misused(f"bad TTL ({error})") from error
+        raise hinted(Misused(f"bad TTL ({error})"), whole_seconds(text)) from error
     request = etcdserverpb.LeaseGrantRequest(TTL=ttl)
     try:
         answer = await invocation.session.call(

@@ -13,6 +13,7 @@ from functools import partial
 from trioetcd.actors.cluster.member import Member
 from trioetcd.cli.ctl.endpoints import member_list, reason_of, status_of
 from trioetcd.cli.ctl.member_http import fetch_page, unreachable_reason
+from trioetcd.cli.ctl.reasons import Cause, Reason, cause_of
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.tools.monitor.cluster_facts import (
@@ -21,13 +22,12 @@ from trioetcd.cli.tools.monitor.cluster_facts import (
 )
 from trioetcd.wire.errors import (
     EtcdError,
-    OtherHistory,
 )
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.fan_out import ask_all
 
-HIDDEN_BY_PROXY = "a gRPC proxy lists itself instead of the members"
-OTHER_MEMBER = "another member answers at its endpoint"
+HIDDEN_BY_PROXY = Reason("a gRPC proxy lists itself instead of the members", Cause.HIDDEN_BY_PROXY)
+OTHER_MEMBER = Reason("another member answers at its endpoint", Cause.OTHER_MEMBER)
 ENDPOINT_CHECKS = 12  # connections; a balancer of two that picks at random passes once in 4,096
 Statuses = dict[str, etcdserverpb.StatusResponse]  # by endpoint, the first to answer first
 
@@ -144,7 +144,8 @@ async def _named(session: Session, facts: ClusterFacts) -> tuple[Statuses, list[
     ask = partial(status_or_reason, session, facts)
     answers = await ask_all(session.endpoints, ask, fastest_first=True)
     found = {endpoint: one for endpoint, one in answers.items() if not isinstance(one, str)}
-    return found, sorted(endpoint for endpoint, one in answers.items() if one == OtherHistory.text)
+    causes = {at: cause_of(one) for at, one in answers.items() if isinstance(one, str)}
+    return found, sorted(at for at in causes if causes[at] is Cause.OTHER_HISTORY)
 
 
 async def status_or_reason(

@@ -15,7 +15,8 @@ from http import HTTPStatus
 from typing import Any
 from urllib.parse import parse_qsl
 
-from trioetcd.cli.ctl.session import TIMED_OUT, error_text
+from trioetcd.cli.ctl.reasons import Cause, cause_of
+from trioetcd.cli.ctl.session import error_text
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http import BodySender, HTTPRequest, HTTPResponse
@@ -125,7 +126,7 @@ def refusal_of(error: EtcdError | CommandFailed | Refusal) -> Refusal:
     match error:
         case Refusal():
             return error
-        case CommandFailed() if error.text == TIMED_OUT:
+        case CommandFailed() if cause_of(error.text) is Cause.DEADLINE:
             return Refusal(
                 HTTPStatus.GATEWAY_TIMEOUT,
                 "The cluster does not answer. It may have no leader, or cannot be reached.",
