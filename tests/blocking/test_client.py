@@ -107,7 +107,7 @@ def test_bad_arguments_are_rejected_on_open(urls, options, error):
 def test_a_pool_of_threads_shares_a_client(client):
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda number: client.put(f"k{number}", "x"), range(50)))
-        assert client.count("k") == 50
+        assert client.count_prefix("k") == 50
 
         def add(_):
             return client.stm(increment)

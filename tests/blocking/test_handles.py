@@ -141,4 +141,4 @@ trioetcd.blocking.open_client({etcd.url!r}).lock("l", wait={2 * SECONDS}).acquir
         next(waiters)
         waiter.send_signal(signal.SIGINT)
         assert waiter.wait(SECONDS) == -signal.SIGINT
-        assert etcd.client.count("l/") == 1
+        assert etcd.client.count_prefix("l/") == 1

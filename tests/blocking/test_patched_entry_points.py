@@ -48,7 +48,7 @@ def test_asyncio_fixture(etcd_aio_client):
 def test_blocking_client():
     runs = queue.Queue()
     with blocking.open_client(URL) as client:
-        client.run_on_schedule("job", lambda: runs.put(client.count("job/")), every=3600)
+        client.run_on_schedule("job", lambda: runs.put(client.count_prefix("job/")), every=3600)
         assert runs.get()
 
 def test_asyncio_client():

@@ -33,11 +33,11 @@ async def test_a_prefix_is_listed_paged_counted_and_deleted(client):
     assert [kv.text for kv in listing] == [str(number) for number in range(10)]
     pages = [len(page.items) async for page in client.pages("p/", page_keys=10)]
     assert pages == [10, 10, 5]
-    assert await client.count("p/") == 25
+    assert await client.count_prefix("p/") == 25
     assert len((await client.get_prefix("")).items) == 26
     assert [kv.key for kv in (await client.get_from("p/24")).items] == [b"p/24", b"q"]
     assert (await client.delete_prefix("p/")).count == 25
-    assert await client.count("p/") == 0
+    assert await client.count_prefix("p/") == 0
 
 
 async def test_pages_are_of_one_revision(client):

@@ -41,4 +41,4 @@ async def test_aetcd_talks_to_a_node_in_its_own_program():
         with trio.fail_after(20):
             assert await trio_asyncio.aio_as_trio(talk)(port) == [b"1", b"2", b"3"]
         async with node.client() as client:
-            assert await client.count("k") == 50
+            assert await client.count_prefix("k") == 50

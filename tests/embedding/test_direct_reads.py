@@ -28,7 +28,7 @@ READS = [
     lambda client: client.get_prefix("n/", descending=True, limit=1),
     lambda client: client.get_from("n/b"),
     lambda client: client.range("a", "z", keys_only=True),
-    lambda client: client.count("n/"),
+    lambda client: client.count_prefix("n/"),
     lambda client: client.namespace("n/").get_prefix(""),
     lambda client: client.namespace("n/").count_prefix("a"),
 ]

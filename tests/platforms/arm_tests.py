@@ -42,7 +42,7 @@ def test_a_data_directory_moves_to_the_other_system_and_back(tmp_path, page_byte
             blocking.open_client(server.client_url) as client,
         ):
             assert {key: client.get(key).value for key in written} == written
-            assert client.count("keys/") == len(written)
+            assert client.count_prefix("keys/") == len(written)
             assert not list(server.data_dir.rglob("*.damaged"))
             for key, value in values(f"keys/{turn}").items():
                 if len(value) == SIZES[-2]:  # the last writes are recovered from the log

@@ -43,6 +43,6 @@ def test_asyncio_may_cancel_a_client_whose_socket_has_just_become_ready(etcd):
                 while task.cancel():  # the second time, it does not wait for the lock's release
                     await take_steps(1 + steps % 7)
                 assert task.cancelled()
-                assert await bystander.count("a") == 0
+                assert await bystander.count_prefix("a") == 0
 
     asyncio.run(main())

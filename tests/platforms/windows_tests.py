@@ -179,7 +179,8 @@ if __name__ == "__main__":
         process = multiprocessing.Process(target=child)
         process.start()
         process.join()
-        print(process.exitcode, client.text("k"), client.count("child/"), client.count("parent/"))
+        counts = client.count_prefix("child/"), client.count_prefix("parent/")
+        print(process.exitcode, client.text("k"), *counts)
 """
 
 

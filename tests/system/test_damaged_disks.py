@@ -44,7 +44,7 @@ async def count(member: Member) -> int | None:
     """None if the member does not serve."""
     async with open_client(f"http://127.0.0.1:{member.client_port}", timeout=1) as client:
         try:
-            return await client.count("k/")
+            return await client.count_prefix("k/")
         except EtcdError:
             return None
 

@@ -16,7 +16,7 @@ async def test_a_cluster_on_disk_keeps_its_data(tmp_path: Path):
     settings = NodeSettings(data_dir=tmp_path, fsync=False)
     for number in range(2):
         async with open_cluster(2, settings=settings) as cluster, cluster.client() as client:
-            assert await client.count("") == number
+            assert await client.count_prefix("") == number
             await client.put(str(number), "x")
     assert sorted(os.listdir(tmp_path)) == ["member0", "member1"]
 

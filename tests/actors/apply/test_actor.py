@@ -93,13 +93,13 @@ async def test_others_continue_while_a_long_entry_is_applied_and_see_nothing_of_
         async def read() -> None:
             while True:
                 answers.append(keys if await client.get("k100") else 0)
-                answers.append(await client.count("k"))
+                answers.append(await client.count_prefix("k"))
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(read)
             await changes[write]()
             nursery.cancel_scope.cancel()
-        assert await client.count("k") == 0
+        assert await client.count_prefix("k") == 0
     meanwhile, after = answers.count(keys), answers.count(0)
     assert answers == [keys] * meanwhile + [0] * after
     assert meanwhile > 20

@@ -61,4 +61,4 @@ def test_writes_survive_a_kill_and_are_in_a_backup(tmp_path: Path, certificates:
         serving(f"--data-dir={restored}", *flags),
         trioetcd.blocking.open_client(url, tls=tls) as client,
     ):
-        assert client.count("key-") == KEYS
+        assert client.count_prefix("key-") == KEYS

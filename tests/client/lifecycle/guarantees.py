@@ -28,7 +28,9 @@ def check_locks(server, kind, activity, ending):
         own = store.leases()
         with started(PROGRAMS / "ending.py", server.url, kind, activity, ending) as process:
             process.expect("ready")
-            wait_until(lambda: store.count("lock/") > len(own), PATIENCE_SECONDS, interval=0.02)
+            wait_until(
+                lambda: store.count_prefix("lock/") > len(own), PATIENCE_SECONDS, interval=0.02
+            )
             begin_ending(process, store, ending)
             wait_for_ending(process, ending)
             assert store.leases() == own, "a lease is left behind"
@@ -69,7 +71,7 @@ def check_jobs(url, kind, ending):
             assert take_all(store, "overruns") == [], "a finished job runs again"
         finish(process, ending)
         assert process.output.count("job begun") == 2 * len(names), "a job began in the shutdown"
-        assert store.count("finished/") == 2, "a job has not had its grace"
+        assert store.count_prefix("finished/") == 2, "a job has not had its grace"
         assert "finishes" not in process.output
         assert take_all(store, "finishes") == [("second", 1)], "a finished job runs again"
         if "endless" in names:

@@ -35,7 +35,7 @@ def test_the_manuals_worker_drains_on_sigterm(server, kind):
         process.send_signal(signal.SIGTERM)
         process.expect_exit()
     assert process.output.replace("item", "").strip() == ""
-    assert server.client.count("jobs/") == 0
+    assert server.client.count_prefix("jobs/") == 0
 
 
 IMPATIENT = """

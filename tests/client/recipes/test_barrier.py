@@ -66,7 +66,7 @@ async def test_all_begin_together_and_end_together(client):
             nursery.start_soon(walker, "c")
     assert sorted(said[:6]) == ["done"] * 3 + ["in"] * 3
     assert said[6:] == ["out"] * 3
-    assert await client.count("meeting/") == 0
+    assert await client.count_prefix("meeting/") == 0
 
 
 async def test_one_too_many_is_refused(client):

@@ -102,7 +102,7 @@ async def test_an_outage_just_after_the_first_contact_is_waited_out(autojump_clo
         client._granted = grant_in_an_outage
         async with background_tasks(serve_later), RECIPES[recipe](client, wait=1):
             assert trio.current_time() >= 30
-            assert await direct.count("x") == 1
+            assert await direct.count_prefix("x") == 1
 
 
 @pytest.mark.slow

@@ -152,11 +152,11 @@ if os.fork() == 0:
     sys.exit()
 os.wait()
 cache.wait_revision(client.put("a", "parent").revision)
-print(cache.text("a"), client.count("web/"))
+print(cache.text("a"), client.count_prefix("web/"))
 """
 
 
 @pytest.mark.slow
 def test_a_child_gets_its_own_cache_and_the_presence_lasts_until_the_parent_exits(etcd):
     assert output_of("-Wignore::DeprecationWarning", "-c", FORKS, etcd.url) == "child\nparent 2\n"
-    assert etcd.client.count("web/") == 0
+    assert etcd.client.count_prefix("web/") == 0

@@ -100,7 +100,7 @@ def test_all_keys_of_a_run_expire_with_one_lease(server, join):
     increment(run)
     run.put("a", b"")
     server.client.revoke_lease(server.client.get("/torch/elastic/a%2Fb/current").lease_id)
-    assert server.client.count("/") == 0
+    assert server.client.count_prefix("/") == 0
     with pytest.raises(ConnectionError, match="keys have expired"):
         run.put("a", b"")
 

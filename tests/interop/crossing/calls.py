@@ -42,7 +42,7 @@ def _versions(listing) -> list[model.Version]:
 async def reads(client, own):
     assert _versions(await client.get_prefix(DATA)) == keys_at(DATA)
     assert _versions(await client.range(GONE, f"{HOT}0", serializable=True)) == keys_at(HOT)
-    assert await client.count(DATA) == len(keys_at(DATA))
+    assert await client.count_prefix(DATA) == len(keys_at(DATA))
     assert await client.get(GONE) is None
     paged = [kv async for page in client.pages(DATA, revision=LATE) for kv in page]
     assert _versions(paged) == keys_at(DATA, LATE)
@@ -153,10 +153,10 @@ async def locks(client, own):
 @row(Needs.PUT)
 async def barriers(client, own):
     async with own.barrier("barrier").held():
-        assert await own.count("barrier") == 1
+        assert await own.count_prefix("barrier") == 1
     await own.barrier("barrier").wait()
     async with own.double_barrier("jobs/step", 1).inside():
-        assert await own.count("jobs/step")
+        assert await own.count_prefix("jobs/step")
 
 
 @row(Needs.PUT)

@@ -92,7 +92,7 @@ def test_keys_stay_without_writes_while_any_agent_runs_and_then_expire(server, c
     assert second.num_nodes_waiting() == 0
     assert list(server.client.get_prefix("/")) == before
     assert second.shutdown()
-    wait_until(lambda: server.client.count("/") == 0, PATIENCE)
+    wait_until(lambda: server.client.count_prefix("/") == 0, PATIENCE)
 
 
 def test_an_id_can_be_used_again_after_a_shutdown_and_after_a_signal(server, create):

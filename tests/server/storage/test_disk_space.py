@@ -83,7 +83,7 @@ async def test_fast_writers_are_stopped_in_time_and_reclaim_lets_them_continue(t
     async with opened(disk, reserve_defrag_space=True) as (node, terminal, client):
         assert "nearly full" not in (await terminal.run("doctor")).out
         await fill(client)
-        assert 60 < await client.count("") < 100
+        assert 60 < await client.count_prefix("") < 100
         disk.others = await slack(node)
         assert disk.others > 0, "a defragmentation fits"
         refused = await terminal.run("reclaim")
@@ -143,7 +143,7 @@ async def test_by_default_the_database_fills_the_disk_and_a_compaction_ends_the_
     disk = SmallDisk(tmp_path, 256 * MIB)
     async with opened(disk) as (node, _, client):
         await fill(client)
-        assert await client.count("") > 150
+        assert await client.count_prefix("") > 150
         await client.delete_prefix("0/")
         await client.compact(node.parts.store.revision, physical=True)
         await node.parts.backend.flush()

@@ -145,7 +145,7 @@ async def test_a_member_that_is_aside_returns_for_the_quorum(autojump_clock):
         async with node_of(other).client() as client:
             with pytest.raises(NoSpace):
                 await client.put("b", "1")
-            assert await client.count("a") == 1
+            assert await client.count_prefix("a") == 1
         await leader.start()
         await trio.sleep(SECONDS)
         await put(other)
@@ -274,7 +274,7 @@ async def test_deletions_of_any_size_are_applied_while_commits_wait_for_space(
             await trio.sleep(SECONDS)
             assert all(node_of(one).parts.backend.is_stalled for one in members)
             await client.delete_prefix("k")
-            assert await client.count("k") == 0
+            assert await client.count_prefix("k") == 0
         await set_free(members, PLENTY)
         await assert_whole(cluster)
 

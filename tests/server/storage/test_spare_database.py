@@ -312,7 +312,7 @@ async def test_a_spare_keeps_its_name_until_a_peer_has_sent_the_data(data_dir, t
         assert (snap / "db").read_bytes() == spare
         await cluster.start(member)
         async with cluster[0].client() as client:
-            assert await client.count("key") == 0
+            assert await client.count_prefix("key") == 0
         assert is_linked(snap)
     assert (snap / "db.unused").read_bytes() == b"earlier\n"
     assert (snap / "db.unused.2").read_bytes() == spare
@@ -337,5 +337,5 @@ async def test_a_copy_of_all_members_without_links_keeps_all_data(
         for member in cluster:
             await until(lambda member=member: not member.parts.gate.damage)
             async with member.client() as client:
-                assert await client.count("key") == 30
+                assert await client.count_prefix("key") == 30
     assert (ADOPTED in caplog.text) != is_log_whole

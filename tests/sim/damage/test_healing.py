@@ -362,7 +362,7 @@ def test_two_lost_volumes_found_a_history_that_the_survivor_stays_out_of(is_upgr
             survivor.boot()
             await until(lambda: "another history" in refusal(survivor))
             await client.put("new/last", "1")
-            assert await client.count("k/") == 0
+            assert await client.count_prefix("k/") == 0
         async with library(cluster, survivor) as client:
             with pytest.raises(OtherHistory):
                 await client.get("k/00", serializable=True)
@@ -373,6 +373,6 @@ def test_two_lost_volumes_found_a_history_that_the_survivor_stays_out_of(is_upgr
         await until(lambda: survivor.node)
         async with library(cluster, survivor) as client:
             assert {kv.key: kv.value for kv in await client.get_prefix("k/")} == KEYS
-            assert await client.count("new/") == 0
+            assert await client.count_prefix("new/") == 0
 
     scenario(play, retention=OFTEN)

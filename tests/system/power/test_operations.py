@@ -108,7 +108,7 @@ def dated_unusual_files(folder: Path) -> set[tuple[str, int]]:
 
 async def check_member(settings: NodeSettings, keys: int = KEYS) -> None:
     async with open_node(settings) as node, node.client() as client:
-        assert await client.count("k") == keys
+        assert await client.count_prefix("k") == keys
     assert unusual_files(settings.data_dir.parent) == []
     snap = settings.data_dir / "member/snap"
     assert (snap / "db").samefile(snap / "db.lmdb")
@@ -230,10 +230,10 @@ async def test_the_transfer_of_a_database(drive, writeback, cause):
         with images_of_steps(drive, writeback, folder) as images:
             await cluster.start()
             async with cluster[at].client() as client:
-                assert await client.count("k") == KEYS
+                assert await client.count_prefix("k") == KEYS
     for image in images:
         drive.boot(image)
         left = dated_unusual_files(folder)
         async with open_cluster(3, settings=settings) as cluster, cluster[at].client() as client:
-            assert await client.count("k") == KEYS
+            assert await client.count_prefix("k") == KEYS
         assert not left & dated_unusual_files(folder)  # the leader may have sent a further one

@@ -383,7 +383,7 @@ async def test_a_deleted_prefix_is_put_back_from_the_history(page: Page, place: 
     assert await page.run("document.querySelector('img')") is None
     await page.click(".confirm button", "Undo")
     await page.until("document.querySelectorAll('.versions tbody tr').length == 3")
-    assert await client.count("undone/") == 2
+    assert await client.count_prefix("undone/") == 2
 
 
 async def test_changes_are_watched_and_announced(page: Page, place: Place):

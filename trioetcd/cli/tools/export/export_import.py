@@ -559,8 +559,10 @@ async def _count(session: Session, prefix: bytes) -> int:
     """The number of keys, without the notes of imports."""
     client = await session.client()
     with session.limit():
-        notes = [await client.count(one) for one in (NOTES, OLD_NOTES) if one.startswith(prefix)]
-        return await client.count(prefix) - sum(notes)
+        notes = [
+            await client.count_prefix(one) for one in (NOTES, OLD_NOTES) if one.startswith(prefix)
+        ]
+        return await client.count_prefix(prefix) - sum(notes)
 
 
 # The summary
