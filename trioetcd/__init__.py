@@ -125,9 +125,7 @@ if not TYPE_CHECKING:  # or type checkers would accept any misspelt name
             return import_module("importlib.metadata").version(__name__)
         if name not in _MODULES and name not in _HOMES:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from trioetcd.wire.support.fork_guard import delaying_forks
 
-        with delaying_forks():
-            if name in _MODULES:
-                return import_module(f"trioetcd.{name}")
-            return getattr(import_module(_HOMES[name]), name)
+        if name in _MODULES:
+            return import_module(f"trioetcd.{name}")
+        return getattr(import_module(_HOMES[name]), name)

@@ -31,7 +31,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from trioetcd.client.bridge.limits import timeout
-from trioetcd.wire.support.fork_guard import delaying_forks
 
 if TYPE_CHECKING:
     from trioetcd.blocking.callback_watch import CallbackWatch
@@ -109,12 +108,10 @@ if not TYPE_CHECKING:  # or type checkers would accept any misspelt name
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         if name in ("Node", "open_node"):
-            with delaying_forks():
-                from trioetcd.blocking import node
+            from trioetcd.blocking import node
 
             return getattr(node, name)
-        with delaying_forks():
-            from trioetcd.blocking import client
+        from trioetcd.blocking import client
 
         is_own = name in ("CallbackWatch", "Client", "Lock", "Startable", "open_client")
         found = getattr(client, name) if is_own else client.proxy_named(name)

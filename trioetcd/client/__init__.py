@@ -61,7 +61,6 @@ from trioetcd.client.txn import (
 from trioetcd.client.values import KeyValue, Listing
 from trioetcd.client.watch import Batch, Event, Watch
 from trioetcd.wire.errors import Compacted, EtcdError, NoAnswer
-from trioetcd.wire.support.fork_guard import delaying_forks
 from trioetcd.wire.tls.factory import TLSSettings
 
 if TYPE_CHECKING:
@@ -203,8 +202,7 @@ if not TYPE_CHECKING:  # or type checkers would accept any misspelt name
 
         if name not in _HOMES:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        with delaying_forks():
-            found = getattr(import_module(f"{__name__}.{_HOMES[name]}"), name)
+        found = getattr(import_module(f"{__name__}.{_HOMES[name]}"), name)
         globals()[name] = found
         return found
 

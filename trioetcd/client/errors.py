@@ -22,6 +22,7 @@ Source: etcd client/v3/retry.go (isSafeRetryMutableRPC).
 
 from __future__ import annotations
 
+import logging
 from typing import TYPE_CHECKING
 
 from trioetcd.client.durations import stored_seconds
@@ -40,13 +41,12 @@ from trioetcd.wire.errors import (
 )
 from trioetcd.wire.grpc.client import errors as client_errors
 from trioetcd.wire.grpc.client.failures import Fate, classify
-from trioetcd.wire.support.fork_guard import guarded_logger
 from trioetcd.wire.tls.factory import TLSError
 
 if TYPE_CHECKING:
     from datetime import timedelta
 
-log = guarded_logger("trioetcd.client")  # for errors that have no caller to be raised to
+log = logging.getLogger("trioetcd.client")  # for errors that have no caller to be raised to
 
 
 class NotApplied(Refused, NoAnswer):

@@ -33,7 +33,7 @@ from trioetcd.wire.grpc.client.channel import Backoff, Channel, ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.http1.proxy import check_proxy, with_proxy
 from trioetcd.wire.net.network import RealNetwork
-from trioetcd.wire.support.fork_guard import delaying_forks
+from trioetcd.wire.support.fork_guard import delaying_forks_while_busy
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
 from trioetcd.wire.support.unentered import OPEN_CLIENT, explained
@@ -106,9 +106,10 @@ async def open_client(
         urls, User(user, password), has_tls=tls is not None, allow_plain=allow_plain
     )
     credentials = _credentials_of(login)
-    secure = (
-        ClientTLS(tls or TLSSettings(), NullLog()) if any(a.secure for a in addresses) else None
-    )
+    is_secure = any(address.secure for address in addresses)
+    with delaying_forks_while_busy():  # both load libraries
+        secure = ClientTLS(tls or TLSSettings(), NullLog()) if is_secure else None
+        new_endpoints = endpoints_factory(tracing)
     options = seams.options or OPTIONS
     if seams.network is None:  # what a simulation sends must follow from its seed
         options = with_process(options)
@@ -119,7 +120,6 @@ async def open_client(
         for a in addresses
     ]
     identity = GivenToken(token) if token else credentials
-    new_endpoints = endpoints_factory(tracing)
     endpoints = new_endpoints(channels, rng, retry or Retry(), identity, timeout_seconds(timeout))
     async with _open_client_of(endpoints) as client:
         yield client
@@ -143,11 +143,9 @@ def endpoints_factory(tracing: bool | Tracing) -> Callable[..., Endpoints]:
             f"`tracing` must be True, False or a `trioetcd.client.Tracing`: {tracing!r}"
         )
     try:
-        with delaying_forks():
-            from trioetcd.client.transport.spans import TracedEndpoints
+        from trioetcd.client.transport.spans import TracedEndpoints
     except ImportError as error:
-        with delaying_forks():
-            from trioetcd.wire.support.extras import install_command
+        from trioetcd.wire.support.extras import install_command
 
         raise ImportError(f"`tracing` needs OpenTelemetry: {install_command('tracing')}") from error
     return partial(TracedEndpoints, Tracing() if tracing is True else tracing)
@@ -171,7 +169,7 @@ async def _open_client_of(endpoints: Endpoints) -> AsyncIterator[Client]:
 
     keep_clock_running()
     block, client = trio.CancelScope(), None
-    with SignalReceiver(interrupt):
+    with SignalReceiver(interrupt), delaying_forks_while_busy():
         async with outer_nursery() as nursery:  # outlives the blocks, which revoke their leases
             for channel in endpoints.channels:
                 nursery.start_soon(channel.run)

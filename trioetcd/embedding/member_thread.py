@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from math import inf
@@ -11,7 +12,6 @@ import outcome
 import trio
 
 from trioetcd.client.bridge.thread import Call, Loop, LoopEnded, Portal
-from trioetcd.wire.support.fork_guard import guarded_logger
 from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
 
 ENDED = "the node is closed"
@@ -134,7 +134,7 @@ class MemberThread:
 def log_stop(name: str, cause: Exception) -> None:
     """Report a member that has stopped by itself: the program may not be waiting for it."""
     details = cause if isinstance(cause, ExceptionGroup) else None
-    log = guarded_logger("trioetcd.node")
+    log = logging.getLogger("trioetcd.node")
     log.error("the embedded member %r has stopped: %s", name, cause, exc_info=details)
 
 

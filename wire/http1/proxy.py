@@ -19,7 +19,6 @@ import trio
 
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.net.network import Address, LookupFailed, Network, NetworkError, look_up
-from trioetcd.wire.support.fork_guard import delaying_forks
 
 PROXY_VARIABLES = ("grpc_proxy", "HTTPS_PROXY", "https_proxy")  # the first that is not empty counts
 NO_PROXY_VARIABLES = ("no_grpc_proxy", "NO_PROXY", "no_proxy")
@@ -185,10 +184,9 @@ def _parse_proxy(url: str) -> tuple[Address, bytes]:
 async def _open_tunnel(stream: trio.abc.Stream, address: Address, credentials: bytes) -> None:
     """Raises NetworkError or trio.BrokenResourceError."""
     # Most clients have no proxy, and should not pay for importing h11.
-    with delaying_forks():
-        import h11
+    import h11
 
-        from trioetcd.wire.http1.client import Exchange
+    from trioetcd.wire.http1.client import Exchange
 
     target = quote(str(address), safe=":[]", errors="replace")
     headers = [(b"User-Agent", b"trioetcd")]

@@ -71,9 +71,8 @@ class SystemNameService:
         self._port = port
 
     async def services(self, name: str) -> list[ServiceTarget]:
-        with delaying_forks():
-            import dns.asyncresolver  # slow to import, and rarely needed
-            from dns.rdtypes.IN.SRV import SRV
+        import dns.asyncresolver  # slow to import, and rarely needed
+        from dns.rdtypes.IN.SRV import SRV
 
         try:
             resolver = dns.asyncresolver.Resolver(configure=not self._servers)

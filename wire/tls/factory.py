@@ -16,7 +16,6 @@ import trio
 
 from trioetcd.wire.certificates.names import OwnerNames, is_host_name, printable
 from trioetcd.wire.net.network import lookup_addresses, reverse_lookup
-from trioetcd.wire.support.fork_guard import delaying_forks
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.errors import PeerRefused, TLSError
 from trioetcd.wire.tls.settings import TLSSettings, check_allowed, check_versions
@@ -60,8 +59,7 @@ class ServerTLS:
         self, settings: TLSSettings, log: Log, deprecations: DeprecationLog | None = None
     ) -> None:
         """Raises TLSError."""
-        with delaying_forks():
-            from trioetcd.wire.tls.endpoint import Endpoint
+        from trioetcd.wire.tls.endpoint import Endpoint
 
         check_versions(settings)
         if settings.client_cert_auth and not settings.trusted_ca_file:
@@ -134,8 +132,7 @@ class ClientTLS:
 
     @cached_property
     def _endpoint(self) -> Endpoint:
-        with delaying_forks():
-            from trioetcd.wire.tls.endpoint import Endpoint
+        from trioetcd.wire.tls.endpoint import Endpoint
 
         return Endpoint(
             self.settings,

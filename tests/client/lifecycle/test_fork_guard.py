@@ -30,6 +30,12 @@ def fork(function=int):
         os._exit(0)
     print(os.waitpid(child, 0)[1], flush=True)
 
+def on_own_thread(function, *arguments):
+    "Call it on the thread of a blocking client."
+    global client
+    client = trioetcd.blocking.open_client("http://127.0.0.1:1")
+    client._portal.loop.call_soon(lambda: function(*arguments))
+
 def handle_with(emit):
     log.addHandler(handler := logging.Handler())
     handler.emit = emit
@@ -57,6 +63,9 @@ elif kind == "asyncio":
     start(asyncio.run, main(trioetcd.aio.open_client, asyncio.sleep))
 elif kind == "blocking":
     client.queue("jobs", retry_delay=0).run_worker(lambda job: 1 / 0)
+elif kind == "callback":
+    client.watch_callback(lambda batch: 1 / 0, "key")
+    client.put("key", "value")
 elif kind == "member":
     logging.root.setLevel("DEBUG")
     start(trioetcd.blocking.open_node)
@@ -86,7 +95,7 @@ fork(lambda: client.queue("jobs").put("item"))
 HANDLERS = {
     "stuck": """
 handle_with(lambda _: (is_busy.set(), time.sleep(600)))
-start(log.error, "stuck")
+on_own_thread(log.error, "stuck")
 is_busy.wait()
 fork_guard.WAIT_SECONDS = 0.1
 fork()
@@ -96,14 +105,20 @@ fork()
     "forking": """
 fork_guard.WAIT_SECONDS = 600
 handle_with(lambda _: fork())
-log.error("first")
-log.error("second")
+on_own_thread(lambda: (log.error("first"), log.error("second"), is_busy.set()))
+is_busy.wait()
 """,
-    "logging": """
+    "in a nested section": """
+def emit(record):
+    if record.msg == "outer":
+        linger()
+        with fork_guard.delaying_forks():
+            log.error("inner")
+
 fork_guard.WAIT_SECONDS = 600
-handle_with(lambda record: record.msg == "outer" and (linger(), log.error("inner")))
+handle_with(emit)
 for _ in range(2):
-    start(log.error, "outer")
+    on_own_thread(log.error, "outer")
     is_busy.wait()
     is_busy.clear()
     fork()
@@ -115,7 +130,7 @@ def statuses(program: str, *arguments: str) -> list[str]:
     return output_of("-c", f"{PRELUDE}{program}os._exit(0)", *arguments).splitlines()
 
 
-@pytest.mark.parametrize("kind", [*CLIENTS, "member", "warning"])
+@pytest.mark.parametrize("kind", [*CLIENTS, "callback", "member", "warning"])
 def test_a_child_can_log_to_the_file_that_the_client_was_writing(server, kind):
     server.client.queue("jobs").put("item")
     assert statuses(SLOW_FILE, server.url, kind) == ["0"]
@@ -130,76 +145,24 @@ def test_no_log_handler_blocks_a_fork(handler):
     assert statuses(HANDLERS[handler]) == ["0", "0"]
 
 
-SIGNALLED = """
-def emit(_):
-    is_busy.set()
-    while not fork_guard._forks:
-        time.sleep(0.01)
-    time.sleep(0.1)
-    os.kill(parent, signal.SIGTERM)
-    is_handled.wait()
-
-is_handled, fork_guard.WAIT_SECONDS = threading.Event(), 30
-signal.signal(signal.SIGTERM, lambda *_: (is_handled.set(), sys.exit()))
-handle_with(emit)
-start(log.error, "slow")
-is_busy.wait()
-try:
-    fork()
-except SystemExit:
-    print("exit", os.wait()[1], sys.getprofile(), flush=True)
-"""
-
-
-def test_a_signal_during_the_wait_raises_in_the_parent_alone():
-    assert statuses(SIGNALLED) == ["exit 0 None"]
-
-
-# Like loguru, when it is imported after the client: its fork handler runs before ours.
+# Like loguru, when it is imported after the client.
 LATER_FORK_HANDLER = """
-def take_lock():
-    lock.acquire()
-    is_locked.set()
-
-def with_statement(*_):
-    is_busy.set()
-    is_locked.wait()
+def emit(_):
+    linger()
     with lock:
         pass
 
-def method(*_):
-    is_busy.set()
-    is_locked.wait()
-    lock.acquire()
-    lock.release()
-
-def behind_the_program():
-    logging.root.addHandler(log.handlers.pop())
-    start(logging.error, "the program's line holds the handler's lock")
-    is_busy.wait()
-    start(log.error, "line")
-    while not fork_guard._logging_threads:
-        time.sleep(0.01)
-
-def warn():
-    with fork_guard.delaying_forks():
-        warnings.warn("line")
-
-lock, is_locked, fork_guard.WAIT_SECONDS = threading.Lock(), threading.Event(), 600
-os.register_at_fork(before=take_lock, after_in_parent=lock.release, after_in_child=lock.release)
-handle_with(method if sys.argv[1] == "method" else with_statement)
-warnings.showwarning = with_statement
-{"behind": behind_the_program, "warning": lambda: start(warn)}.get(
-    sys.argv[1], lambda: start(log.error, "line")
-)()
+lock, fork_guard.WAIT_SECONDS = threading.Lock(), 600
+os.register_at_fork(before=lock.acquire, after_in_parent=lock.release, after_in_child=lock.release)
+handle_with(emit)
+on_own_thread(log.error, "line")
 is_busy.wait()
 fork()
 """
 
 
-@pytest.mark.parametrize("case", ["with", "method", "behind", "warning"])
-def test_a_fork_does_not_wait_for_a_line_that_waits_for_the_fork(case):
-    assert statuses(LATER_FORK_HANDLER, case) == ["0"]
+def test_a_fork_waits_before_another_fork_handler_takes_its_locks():
+    assert statuses(LATER_FORK_HANDLER) == ["0"]
 
 
 OWN_LOCK = """
@@ -208,7 +171,7 @@ def emit(_):
 
 lock, fork_guard.WAIT_SECONDS = threading.Lock(), 30
 handle_with(emit)
-start(log.error, "slow")
+on_own_thread(log.error, "slow")
 is_busy.wait()
 fork(lock.acquire)
 """
@@ -219,46 +182,74 @@ def test_a_child_does_not_inherit_the_lock_of_a_slow_handler(wait):
     assert statuses(OWN_LOCK.replace("PAUSE", wait)) == ["0"]
 
 
-LINE_DURING_FORK = """
-def wait_for_sections():
-    original()
-    start(log.error, "late")
+WORK_DURING_FORK = """
+def after_the_wait():
+    client._portal.loop.call_soon(is_busy.set)
     print(is_busy.wait(0.2), flush=True)
 
-original, fork_guard._wait_for_sections = fork_guard._wait_for_sections, wait_for_sections
+os.register_at_fork(before=after_the_wait)
 fork_guard.WAIT_SECONDS = 600
-handle_with(lambda _: is_busy.set())
+on_own_thread(int)
 fork()
 is_busy.wait()
 """
 
 
-def test_a_new_line_waits_for_the_fork():
-    assert statuses(LINE_DURING_FORK) == ["False", "0"]
+def test_new_work_waits_for_the_fork():
+    assert statuses(WORK_DURING_FORK) == ["False", "0"]
 
 
 NOT_OURS = """
-import gc
-def log_and_idle():
-    log.error("finished")
-    has_logged.set()
+async def main():
+    async with trioetcd.open_client("http://127.0.0.1:1"):
+        pass
+    await trio.sleep(0.01)
+    is_busy.set()
     time.sleep(600)
 
-kept, has_logged, fork_guard.WAIT_SECONDS = [], threading.Event(), 600
-handle_with(kept.append)
-start(log_and_idle)
-has_logged.wait()
-logging.getLogger("program").addHandler(handler := logging.Handler())
-handler.emit = lambda _: (is_busy.set(), time.sleep(600))
-start(logging.getLogger("program").error, "stuck")
+fork_guard.WAIT_SECONDS = 600
+on_own_thread(int)
+start(trio.run, main)
 is_busy.wait()
-fork(lambda: print(gc.isenabled(), flush=True))
-print(gc.isenabled(), flush=True)
+fork()
 """
 
 
-def test_a_fork_waits_neither_for_a_finished_line_nor_for_the_programs_threads():
-    assert statuses(NOT_OURS) == ["True", "0", "True"]
+def test_a_fork_waits_neither_for_an_idle_client_nor_for_a_run_whose_client_is_closed():
+    assert statuses(NOT_OURS) == ["0"]
+
+
+FIRST_HANDSHAKE = """
+from OpenSSL import SSL
+
+def set_connect_state(connection):
+    with library_lock:  # as in OpenSSL
+        linger()
+    original(connection)
+
+original, SSL.Connection.set_connect_state = SSL.Connection.set_connect_state, set_connect_state
+library_lock, fork_guard.WAIT_SECONDS = threading.Lock(), 600
+url, kind = sys.argv[1].replace("http:", "https:"), sys.argv[2]
+
+async def main(open_client, sleep):
+    async with open_client(url) as client:
+        client.queue("jobs").run_worker(print)
+        await sleep(60)
+
+if kind == "trio":
+    start(trio.run, main, trioetcd.open_client, trio.sleep)
+elif kind == "asyncio":
+    start(asyncio.run, main(trioetcd.aio.open_client, asyncio.sleep))
+else:
+    trioetcd.blocking.open_client(url).queue("jobs").run_worker(print)
+is_busy.wait()
+fork(library_lock.acquire)
+"""
+
+
+@pytest.mark.parametrize("kind", CLIENTS)
+def test_a_child_inherits_no_lock_of_the_first_tls_connection(server, kind):
+    assert statuses(FIRST_HANDSHAKE, server.url, kind)[-1] == "0"
 
 
 SLOW_LOOKUP = """

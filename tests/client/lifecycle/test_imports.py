@@ -32,7 +32,7 @@ with trioetcd.blocking.open_client(sys.argv[1]) as client, client.lock("lock"):
 """
 # Our dependencies, and theirs.
 LIBRARIES = {"trio", "attr", "attrs", "idna", "outcome", "sniffio", "sortedcontainers"}
-LIBRARIES |= {"trioetcd", "h2", "hpack", "hyperframe", "h11", "google", "cronsim"}
+LIBRARIES |= {"trioetcd", "h2", "hpack", "hyperframe", "h11", "google", "cronsim", "webencodings"}
 
 
 @pytest.mark.slow
@@ -45,24 +45,6 @@ def test_clients_import_only_the_libraries_that_they_need(server):
     assert {name for name in packages if not name.startswith(generated)} <= LIBRARIES
     unwanted = {"trio.testing", "unittest", "doctest", "pdb", "trioetcd.server", "trioetcd.testing"}
     assert modules & unwanted == set()
-
-
-REPORTS_UNGUARDED_IMPORTS = """
-import asyncio, dataclasses, sys, trio
-from trioetcd.wire.support import fork_guard
-
-class Finder:
-    def find_spec(name, *_):
-        if not fork_guard._sections:
-            print(name)
-
-sys.meta_path.insert(0, Finder)
-"""
-
-
-@pytest.mark.slow
-def test_a_fork_waits_for_every_import_that_a_client_has_put_off(server):
-    assert output_of("-c", REPORTS_UNGUARDED_IMPORTS + USES_ALL_CLIENTS, server.url) == ""
 
 
 FIRST_SETTINGS = """

@@ -28,6 +28,7 @@ from trioetcd.process.gevent_support import GreenletQueue
 from trioetcd.process.last_exit_handler import register_last
 from trioetcd.process.statements import Statement
 from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.support.fork_guard import delaying_forks_while_busy
 from trioetcd.wire.support.portability import os_processes
 from trioetcd.wire.support.tasks import is_in_trio
 
@@ -196,7 +197,7 @@ class Loop(Generic[T]):
 
     async def _hold(self) -> None:
         trio.lowlevel.spawn_system_task(self.token.serve)
-        with self._scope:
+        with self._scope, delaying_forks_while_busy():
             async with self._manager as self.value:
                 try:
                     async with trio.open_nursery() as self.nursery:

@@ -11,6 +11,8 @@ from contextlib import suppress
 from logging import Logger
 from traceback import format_exception_only, format_tb
 
+from trioetcd.wire.support.fork_guard import delaying_forks
+
 ERROR_CHARACTERS = 500  # of a description
 CANCELLED = "the job was cancelled"
 CRASHED = "the worker crashed or lost its lease"
@@ -34,12 +36,13 @@ def log_failure(log: Logger, message: str, *arguments: object) -> None:
     """Like `log.exception`, but survives an exception that a handler cannot format."""
     _, error, trace = sys.exc_info()
     assert error is not None
-    try:
-        log.exception(message, *arguments, stacklevel=2)
-    except Exception:
-        with suppress(Exception):
-            text = "".join(format_tb(trace)) + describe_failure(error)
-            log.error(f"{message}\n%s", *arguments, text, stacklevel=2)
+    with delaying_forks():  # the threads of callbacks run no Trio
+        try:
+            log.exception(message, *arguments, stacklevel=2)
+        except Exception:
+            with suppress(Exception):
+                text = "".join(format_tb(trace)) + describe_failure(error)
+                log.error(f"{message}\n%s", *arguments, text, stacklevel=2)
 
 
 def causes_of(error: BaseException | None) -> Iterator[Exception]:

@@ -36,7 +36,6 @@ from trioetcd.client.watch import Batch, Watch, WatchRange
 from trioetcd.wire.errors import EtcdError, LeaseNotFound
 from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.grpc.client.failures import classify
-from trioetcd.wire.support.fork_guard import delaying_forks
 from trioetcd.wire.support.tasks import background_tasks
 
 
@@ -169,8 +168,7 @@ class Presence(Stoppable):
                 f"cannot register the presence key {shown(self.key)!r}, and will keep retrying: "
                 f"{error}"
             )
-            with delaying_forks():
-                warnings.warn(text, RuntimeWarning, stacklevel=2)
+            warnings.warn(text, RuntimeWarning, stacklevel=2)
         self._refusals += 1
         return min(AFTER_REFUSAL.pause(self._refusals - 1, endpoints.rng), self.ttl / KEEP_ALIVES)
 

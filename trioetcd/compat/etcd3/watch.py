@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import queue  # not its classes, which gevent may replace after this import
 import threading
 from collections.abc import Callable, Iterable, Iterator
@@ -29,7 +30,6 @@ from trioetcd.compat.etcd3.utils import to_bytes
 from trioetcd.process import forks
 from trioetcd.wire.errors import Status
 from trioetcd.wire.pb import etcdserverpb as pb
-from trioetcd.wire.support.fork_guard import guarded_logger
 
 if TYPE_CHECKING:
     from trioetcd.blocking.interface import WatchResponses
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 STAYS_IN_PARENT = "a watch stays with the parent process: start it after the fork"
 MAX_WAITING = 1000  # responses that wait for their callbacks; then the watches stop reading
 Callback: TypeAlias = Callable[[Any], object]  # gets a WatchResponse, or the error that ends it
-log = guarded_logger("etcd3.watch")  # python-etcd3's logger, which programs configure
+log = logging.getLogger("etcd3.watch")  # python-etcd3's logger, which programs configure
 
 
 class WatchClient(Protocol):

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 import time
 from collections.abc import Callable
 from typing import TypeVar
 
 from trioetcd import blocking, errors
 from trioetcd.compat.torchrun.settings import Settings
-from trioetcd.wire.support.fork_guard import guarded_logger
 
 RETRY_PAUSE_SECONDS = 0.2
 ATTEMPT_SECONDS = 4.0  # leaves time to try another member before an agent's lease expires
@@ -31,7 +31,7 @@ _ADVICE = {
 }
 
 T = TypeVar("T")
-log = guarded_logger("trioetcd.torchrun")
+log = logging.getLogger("trioetcd.torchrun")
 
 
 class Connection:

@@ -29,7 +29,6 @@ from trioetcd.wire.errors import NoAnswer, OtherHistory
 from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.net.network import Network, RealNetwork, parse_url
 from trioetcd.wire.support.fan_out import ask_all
-from trioetcd.wire.support.fork_guard import guarded_logger
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import background_tasks, is_in_trio, split
 from trioetcd.wire.support.unentered import NODE_CLIENT, explained
@@ -79,7 +78,7 @@ class StandardLog:
     """A member's log in the module `logging`; fields follow the message as `name=value`."""
 
     def __init__(self, name: str, fields: dict[str, object] | None = None) -> None:
-        self._logger = guarded_logger(name)
+        self._logger = logging.getLogger(name)
         self._fields = fields or {}
 
     def bind(self, **fields: object) -> StandardLog:

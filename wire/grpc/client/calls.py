@@ -24,7 +24,6 @@ from trioetcd.wire.grpc.framing import (
 from trioetcd.wire.http2.client_stream import ClientStream
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.http2.send_queue import Piece
-from trioetcd.wire.support.fork_guard import delaying_forks
 from trioetcd.wire.support.invariant import invariant
 
 SEND_BUFFER_BYTES = 256 * 1024  # unsent on one stream; with as many, `send` waits
@@ -477,8 +476,7 @@ def elements_end(data: bytes | bytearray, element: int) -> int:
     `data` begins at a field and may end anywhere.
     """
     # Imported on demand: its tables take 2 MB, and most clients never get so long a response.
-    with delaying_forks():
-        from trioetcd.wire.pb.varint import decode
+    from trioetcd.wire.pb.varint import decode
 
     at = end = 0
     try:

@@ -46,7 +46,6 @@ from trioetcd.wire.grpc.client.errors import (
     Unseen,
 )
 from trioetcd.wire.http2.frames import Code
-from trioetcd.wire.support.fork_guard import delaying_forks
 
 
 class Fate(Enum):
@@ -164,8 +163,7 @@ def from_http_status(http_status: bytes, content_type: bytes) -> EtcdError | Non
 
 
 def _http_status_text(code: str) -> str:
-    with delaying_forks():
-        from http import HTTPStatus  # loaded only when it is needed
+    from http import HTTPStatus  # loaded only when it is needed
 
     try:
         return f"{code} ({HTTPStatus(int(code)).phrase})"
