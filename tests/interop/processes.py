@@ -66,14 +66,6 @@ def serve_command(kind: str) -> list[str]:
     return [program(release if release in EXTRA else GO[kind])]
 
 
-def prepare_for(kind: str, data_dir: Path) -> None:
-    """Remove the link that releases up to 0.8.0 refuse, as the manual says for going back."""
-    snap = data_dir / "member" / "snap"
-    knows_link = Path(kind.partition(":")[2], "actors/backend/database_link.py").exists()
-    if kind.startswith("trioetcd:") and not knows_link and (snap / "db.lmdb").exists():
-        (snap / "db").unlink(missing_ok=True)
-
-
 def check_log(log: str) -> None:
     """Raise Divergence if a leader has reported that the members' data differ."""
     for line in log.splitlines():
@@ -213,7 +205,6 @@ class Server:
             raise self.failed("ended")
 
     def _spawn(self) -> subprocess.Popen[bytes]:
-        prepare_for(self.kind, self.data_dir)
         return spawn(self._command(), self.home, subprocess.PIPE, self._environment)
 
     def _read_log(self, process: subprocess.Popen[bytes], settled: threading.Event) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.promises.history import unpack
+from tests.promises.history import LAST_RELEASE, unpack
 
 
 class Sources:
@@ -32,3 +32,9 @@ def sources(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     """With pytest-xdist, the workers share the parent of their temporary folders."""
     own = tmp_path_factory.getbasetemp()
     return Sources(own.parent if hasattr(request.config, "workerinput") else own)
+
+
+@pytest.fixture(scope="session")
+def last_release(sources: Sources) -> str:
+    """The kind of a member of the last release."""
+    return f"trioetcd:{sources[LAST_RELEASE]}"

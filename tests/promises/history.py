@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import shutil
 import subprocess
-from collections.abc import Sequence
 from pathlib import Path
-
-import pytest
 
 from tests.prerequisites import missing
 
@@ -41,12 +38,6 @@ def unpack(commit: str, folder: Path, *paths: str) -> None:
         missing(f"commit {commit}; fetch the whole history: {archive.stderr.decode()}")
     folder.mkdir(exist_ok=True)
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-
-
-def in_mixed_clusters(releases: Sequence[str]) -> list:
-    """The parameters of a test that mixes releases in a cluster. CI runs only the last release."""
-    earlier = pytest.mark.sweep_only
-    return [pytest.param(one, marks=() if one == RELEASES[-1] else earlier) for one in releases]
 
 
 def changed_files(root: Path) -> set[str]:

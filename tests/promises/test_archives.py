@@ -1,4 +1,4 @@
-"""Backup archives of earlier releases restore, and the releases continue each other's histories."""
+"""Backup archives of earlier releases restore, and this release continues their histories."""
 
 from __future__ import annotations
 
@@ -79,10 +79,10 @@ def test_an_archive_of_an_earlier_release_restores_whole(server: Server, tmp_pat
         assert state_of(copy) == saved
 
 
-def test_an_upgrade_and_the_way_back_continue_one_history(server, earlier: str, tmp_path: Path):
+def test_an_upgrade_and_the_way_back_continue_one_history(server, last_release, tmp_path):
     archive = tmp_path / "archive"
     marks = [mark(server, archive)]
-    for server.kind in ("trioetcd", earlier):
+    for server.kind in ("trioetcd", last_release):
         assert server.stop() in (0, -15)
         server.start()
         marks.append(mark(server, archive))
@@ -90,6 +90,6 @@ def test_an_upgrade_and_the_way_back_continue_one_history(server, earlier: str, 
     assert len(list(archive.iterdir())) == 1
     for when, revision in marks:
         assert revision_of("trioetcd", archive, f"--at={when}") == revision
-    for kind in ("trioetcd", earlier):
+    for kind in ("trioetcd", last_release):
         assert "is whole" in backup(kind, "verify", archive)
-    assert revision_of(earlier, archive) == marks[-1][1] + 1
+    assert revision_of(last_release, archive) == marks[-1][1] + 1

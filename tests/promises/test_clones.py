@@ -14,8 +14,7 @@ from tests.promises.machines import RETRY_SECONDS, Machines, assert_cluster
 pytestmark = pytest.mark.realtime
 
 
-@pytest.mark.parametrize("is_upgraded", [False, True])
-def test_one_forced_startup_brings_the_member_back(is_upgraded, sources, tmp_path: Path):
+def test_one_forced_startup_brings_the_member_back(sources, tmp_path: Path):
     with closing(Machines(f"trioetcd:{sources['868cae57']}", tmp_path)) as machines:
         production = machines.single_member()
         production.insist("put", "production", "")
@@ -40,7 +39,7 @@ def test_one_forced_startup_brings_the_member_back(is_upgraded, sources, tmp_pat
         added.kill()
         production.kill()
 
-        production.kind = "trioetcd" if is_upgraded else production.kind
+        production.kind = "trioetcd"
         production.start_forced()
         production.restart()
         assert_cluster([production], "production", "later")

@@ -13,7 +13,7 @@ from pathlib import Path
 import trio
 
 from tests.free_port import free_port
-from tests.interop.processes import check_log, clean_environment, prepare_for, serve_command, spawn
+from tests.interop.processes import check_log, clean_environment, serve_command, spawn
 from tests.polling import NotInTime, until
 from tests.sim.checks.violations import Divergence
 from tests.system.proxy import Network
@@ -67,7 +67,6 @@ class Member:
             *self._cluster.flags,
             *self.flags,
         ]
-        prepare_for(self._cluster.kind, self.home / "data")
         with open(self.home / "log", "ab") as log:
             command = [*serve_command(self._cluster.kind), *flags]
             self.process = spawn(command, self.home, log, clean_environment())

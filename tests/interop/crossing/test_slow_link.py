@@ -24,7 +24,6 @@ CASES = [
     ("get keys/ --prefix", "5s", 1, 1),
     (f"history hot --limit {VALUES} --command-timeout=3s", "", 1, 1),
 ]
-CORRECTED = "0ae74e2e"  # 0.9.0 printed progress and ignored timeouts, so it is no control
 
 
 async def relay(port: int, client: trio.SocketStream) -> None:
@@ -63,9 +62,8 @@ async def test_a_script_on_a_slow_link(line, limit, status, error_lines, release
                 nursery.cancel_scope.cancel()
 
     async with trio.open_nursery() as nursery:
-        for name, source in releases.items():
-            if name == "current" or not source.name.endswith(CORRECTED):
-                nursery.start_soon(run, name)
+        for name in releases:
+            nursery.start_soon(run, name)
     found = {name: (done.status, done.err.count("\n")) for name, done in results.items()}
     assert found == dict.fromkeys(results, (status, error_lines))
     assert len({done.out for done in results.values()}) == 1

@@ -38,7 +38,7 @@ OTHERS = {
 }
 CASES = [
     *(("trioetcd", name) for name in FAULTS),
-    *((kind, "hung disk") for kind in ("etcd-3.5.1", "0.9.0")),
+    ("etcd-3.5.1", "hung disk"),
 ]
 
 
@@ -46,7 +46,7 @@ def test_each_command_is_listed():
     assert {one.path[0] for one in all_commands()} - OTHERS == {one.split()[0] for one in LINES}
 
 
-@pytest.mark.parametrize(("kind", "name"), CASES, indirect=["kind"])
+@pytest.mark.parametrize(("kind", "name"), CASES)
 async def test_every_command_ends(kind, name, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     running = set(product(LINES, [(VICTIM,), ()]))

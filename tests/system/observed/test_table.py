@@ -121,7 +121,7 @@ async def test_the_observers_name_the_victim_until_its_repair(name, role, load, 
 
 
 @pytest.mark.parametrize("role", ROLES)
-@pytest.mark.parametrize("kind", ["etcd-3.4.23", "etcd-3.5.1", "0.9.0"], indirect=True)
+@pytest.mark.parametrize("kind", ["etcd-3.4.23", "etcd-3.5.1"])
 async def test_a_hung_disk_is_noticed_at_servers_that_do_not_report_it(kind, role, tmp_path):
     fault = FAULTS["hung disk"]
     async with open_site(kind, tmp_path, fault.needs, role) as site:
@@ -152,9 +152,8 @@ ROUTES = [Needs.NOTHING, Needs.BALANCER, Needs.HTTP_ELSEWHERE]
 
 
 @pytest.mark.parametrize("needs", ROUTES, ids=lambda needs: needs.name)
-@pytest.mark.parametrize("kind", ["trioetcd", "0.9.0", "0.10.0"], indirect=True)
-async def test_the_leader_cannot_stop_while_only_it_connects_the_others(kind, needs, tmp_path):
-    async with open_site(kind, tmp_path, needs, "leader") as site:
+async def test_the_leader_cannot_stop_while_only_it_connects_the_others(needs, tmp_path):
+    async with open_site("trioetcd", tmp_path, needs, "leader") as site:
         await until(partial(can_stop, site, VICTIM), PATIENCE_SECONDS, interval=LOOK_SECONDS)
         site.cluster.network.set([HEALTHY, HEALTHY[::-1]], LOST)
         assert not await can_stop(site, VICTIM), "although the members have not noticed yet"
@@ -166,7 +165,7 @@ async def test_the_leader_cannot_stop_while_only_it_connects_the_others(kind, ne
 
 
 @pytest.mark.parametrize("needs", ROUTES[:2], ids=lambda needs: needs.name)
-@pytest.mark.parametrize("kind", ["etcd-3.4.23", "etcd-3.5.1"], indirect=True)
+@pytest.mark.parametrize("kind", ["etcd-3.4.23", "etcd-3.5.1"])
 async def test_move_leader_decides_whether_the_leader_of_etcd_can_stop(kind, needs, tmp_path):
     async def is_advised() -> bool:
         return "move-leader" in (await site.ctl(f"doctor --can-stop {VICTIM}")).out
