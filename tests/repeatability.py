@@ -57,7 +57,7 @@ def seed_offset(request: pytest.FixtureRequest) -> int:
 
 def _offset(item: pytest.Item) -> int:
     # A case that is selected alone is its test's whole sample, and is then not marked as slow.
-    may_be_slow = any(map(item.get_closest_marker, ("slow", "quick", "sweep")))
+    may_be_slow = any(map(item.get_closest_marker, ("slow", "quick")))
     return item.config.option.sweep_seed if may_be_slow else 0
 
 

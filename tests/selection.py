@@ -70,12 +70,11 @@ def _add_markers(items, seconds):
     for item in items:
         if item.nodeid.startswith(REALTIME_FOLDERS):
             item.add_marker("realtime")
-        if any(map(item.get_closest_marker, ("realtime", "sweep_only", "scheduled"))):
+        if item.get_closest_marker("realtime"):
             item.add_marker("slow")
     quick = [item for item in items if not item.get_closest_marker("slow")]
-    for marker in ("quick", "sweep"):
-        for item in set(_marked(quick, marker)) - _samples(quick, marker):
-            item.add_marker("slow")
+    for item in set(_marked(quick, "quick")) - _samples(quick, "quick"):
+        item.add_marker("slow")
     for item in set(_marked(items, "slow")) - _samples(items, "core"):
         if item.nodeid in seconds:
             item.add_marker("expensive")
@@ -111,10 +110,6 @@ def _sample(cases, *wanted):
 
 
 def _keep_share(config, items, seconds):
-    sweep_only = _marked(items, "sweep_only")
-    _deselect(config, items, sweep_only)
-    _note(config, "cases for the sweep", sweep_only, "Only ./scripts/sweep.sh runs them.")
-
     expensive = _marked(items, "expensive")
     costs = {item.nodeid: seconds[item.nodeid] for item in expensive}
     files = changed_files(config.rootpath)

@@ -25,9 +25,7 @@ def test_realtime(): assert "realtime" not in FAILING
 @pytest.fixture
 def run(pytester, monkeypatch):
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    pytester.makeini(
-        "[pytest]\nmarkers =\n slow\n realtime\n quick\n core\n sweep_only\n expensive"
-    )
+    pytester.makeini("[pytest]\nmarkers =\n slow\n realtime\n quick\n core\n expensive")
 
     def run(source, *arguments):
         pytester.makepyfile(test_suite=source)
@@ -84,8 +82,6 @@ EVERY_KIND = """
     @pytest.mark.core
     def test_core(): pass
     def test_cheap(): pass
-    @pytest.mark.sweep_only
-    def test_old_cluster(): pass
 """
 SEEDS = [f"test_suite.py::test_seeds[{seed}]" for seed in range(6)]
 ALWAYS = [f"test_suite.py::test_{name}" for name in ("seeds[new]", "core", "cheap")]
@@ -116,7 +112,6 @@ def test_each_share_has_the_cheap_core_and_new_cases_and_the_others_take_turns(c
 
 def test_the_summary_says_what_a_share_leaves_out(run, collected):
     printed = run(EVERY_KIND, "--share=1").stdout.str()
-    assert "left out: 1 cases for the sweep" in printed
     assert "left out: 4 expensive cases" in printed
     assert f"test_suite.py (4). They take {2 * SHARE_SECONDS // 60} minutes" in printed
 

@@ -31,18 +31,18 @@ def test_the_released_quick_tests_pass(subject: str, run_released):
 @pytest.mark.parametrize("subject", SUBJECTS)
 def test_the_released_slow_tests_pass(subject: str, run_released):
     paths = [*SUBJECTS[subject].split(), *(f"--ignore={path}" for path in LONG)]
-    assert run_released("-m", "slow and not realtime and not scheduled", *paths) > 0
+    assert run_released("-m", "slow and not realtime", *paths) > 0
 
 
 @pytest.mark.parametrize("path", LONG)
 def test_the_long_released_tests_pass(path: str, run_released):
-    assert run_released("-m", "not realtime and not scheduled", path) > 0
+    assert run_released("-m", "not realtime", path) > 0
 
 
 @pytest.mark.realtime
 @pytest.mark.parametrize("subject", SUBJECTS)
 def test_the_released_real_time_tests_pass(subject: str, run_released):
-    assert run_released("-m", "realtime and not scheduled", *SUBJECTS[subject].split()) > 0
+    assert run_released("-m", "realtime", *SUBJECTS[subject].split()) > 0
 
 
 def test_a_released_test_that_is_skipped_fails(run_released, tmp_path):
