@@ -35,7 +35,6 @@ from trioetcd.wire.grpc.client.errors import UnansweredNotGRPC as UnansweredNotG
 from trioetcd.wire.grpc.client.errors import Unavailable as Unavailable
 from trioetcd.wire.grpc.client.errors import Unreachable as Unreachable
 from trioetcd.wire.grpc.client.errors import Unseen as Unseen
-from trioetcd.wire.grpc.client.failures import from_status as from_status
 from trioetcd.wire.tls.factory import TLSError as TLSError
 
 __all__ = [  # noqa: F405, RUF022
@@ -148,10 +147,5 @@ __all__ = [  # noqa: F405, RUF022
     "WatchCanceled",
     "WatchCompacted",
     "WrongDowngradeVersionFormat",
-    # A star import has always given these, too.
-    "BY_TEXT",
-    "ClassVar",
     "Status",
-    "annotations",
-    "from_status",
 ]

@@ -10,7 +10,7 @@ Source: etcd api/v3rpc/rpctypes/error.go; texts as sent by 3.4.23, 3.5.1 and mai
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import ClassVar as ClassVar  # `trioetcd.errors` of release 0.1.0 has this name, too
+from typing import ClassVar
 
 # -- gRPC status codes.  Source: grpc/doc/statuscodes.md.
 

@@ -31,6 +31,8 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 # Internal names that the tests use and that have changed since, as replacements of text.  Prefer
 # this list to the next one, because the tests keep running.
 RENAMED: dict[str, str] = {
+    "trioetcd.aio.Iteration": "trioetcd.aio._proxies.Iteration",
+    "connected_peers=frozenset": "probed_peers=frozenset",
     '"mine")\n        real(': '"mine")\n        return real(',  # `restore._fill` has a result
     **{f"cache.{name}(": f"cache._{name}(" for name in ("close", "take")},
     "chunks.begin(": "chunks._begin(",
@@ -42,6 +44,12 @@ RENAMED: dict[str, str] = {
 # Setups that depend on chance or on a corrected fault, as replacements of text.  They must
 # leave the assertions as they are.
 STEADIED: dict[str, str] = {
+    'CompactionSettings(pause="2")': "CompactionSettings(pause=2)",  # evaluated during the import
+    # These voters have tested their connections, as those of the last release do.
+    "one.has_committed = number, True": (
+        "one.has_committed = number, True; one.probed_peers = frozenset(map(int, peers))"
+    ),
+    "replace(voter(3), metrics=None)])": "replace(voter(3), probed_peers=None)])",
     # These restores need the exact state, and the revision jumps by default.
     **{
         flag: f'{flag}, "--bump-revision=0"'
@@ -92,7 +100,19 @@ CORRECTED: dict[str, list[str]] = {
         "tests/client/recipes/test_start.py::test_a_start_that_fails_or_is_cancelled_leaves_nothing"
     ],
 }
-EXPLAINED = [*INTERNAL, *chain(*CORRECTED.values())]
+# Tests of what the release's manual does not show, or of members that are older than the release.
+UNPROMISED = [
+    "tests/cli/ctl/doctor/test_can_stop.py::test_only_fresh_evidence_is_a_final_yes",
+    "tests/cli/ctl/doctor/test_disk_space.py::test_nothing_is_advised_that_gives_the_disk_no_room"
+    "[one0",
+    "tests/cli/ctl/test_history.py::test_an_earlier_release_is_named_as_the_reason",
+    "tests/cli/test_release.py::test_members_of_other_releases_and_of_etcd_are_told_apart",
+    "tests/server/config/test_node_settings.py::test_a_value_with_which_release_0_7_ran",
+    "tests/server/config/test_node_settings.py::test_only_a_member_with_peers_is_warned_of_a_"
+    "missing_name[None",
+    "tests/server/config/test_node_settings.py::test_usual_values_get_no_warning[settings4",
+]
+EXPLAINED = [*INTERNAL, *UNPROMISED, *chain(*CORRECTED.values())]
 # Tests that may be skipped, by the beginning of their IDs.  Any other skip is a failure.
 MAY_SKIP = [  # both need etcd 3.6 in TRIOETCD_EXTRA_ETCD
     "tests/cli/test_grpc_proxy.py::test_flags_and_defaults_are_etcds",

@@ -28,8 +28,6 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial, update_wrapper
 from typing import TYPE_CHECKING, Any, TypeVarTuple
 
-from trioetcd.aio import _old_names
-from trioetcd.aio._old_names import *  # noqa: F403
 from trioetcd.aio._proxies import Block, P, T, ValueBlock, _proxy_of, in_asyncio, run
 from trioetcd.aio._proxies import proxy_of_async_methods as proxy_of_async_methods
 from trioetcd.client import client as trio_client
@@ -50,7 +48,6 @@ if TYPE_CHECKING:
 Ts = TypeVarTuple("Ts")
 
 __all__ = ["Client", "Node", "open_client", "open_node", "run_in_trio"]
-__all__ += _old_names.__all__
 
 
 @explained(OPEN_NODE)

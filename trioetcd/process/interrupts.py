@@ -8,8 +8,6 @@ Ctrl-C.  So the asyncio client replaces it while it works on Trio's state.
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from signal import SIGINT, raise_signal
 from threading import current_thread, main_thread
 from types import FrameType
@@ -25,10 +23,7 @@ else:  # faster than `signal.signal`, which wraps it
 
 
 class Undisturbed:
-    """Ctrl-C takes effect at the end of the block, or in a part of it that is `interruptible`.
-
-    A KeyboardInterrupt in between would break Trio.
-    """
+    """Ctrl-C takes effect at the end of the block, since in between it would break Trio."""
 
     _pythons_address: ClassVar[int | None] = None  # of its C function for signals, once it is known
 
@@ -39,7 +34,6 @@ class Undisturbed:
         self._is_needed = (
             is_allowed and current_thread() is main_thread() and getsignal(SIGINT) is not None
         )
-        self._is_interruptible = False
         self._interrupted: list[FrameType | None] = []
         self._c_handler: SignalAction | None = None
 
@@ -58,8 +52,6 @@ class Undisturbed:
 
     def _defer(self, _: int, frame: FrameType | None) -> None:
         self._interrupted = [frame]
-        if self._is_interruptible:
-            self._deliver()
 
     def __exit__(self, *_: object) -> None:
         if self._is_needed and getsignal(SIGINT) == self._defer:  # or the program has a new handler
@@ -77,13 +69,3 @@ class Undisturbed:
         else:
             signal(SIGINT, self._handler)
             raise_signal(SIGINT)
-
-    @contextmanager
-    def interruptible(self) -> Iterator[None]:
-        """Allow KeyboardInterrupt here, also for a Ctrl-C that came earlier.  Public since 0.2."""
-        self._is_interruptible = True
-        try:
-            self._deliver()
-            yield
-        finally:
-            self._is_interruptible = False

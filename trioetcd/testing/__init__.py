@@ -11,14 +11,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from trioetcd.testing.linearizability import CallHistory, History, NotLinearizable
+    from trioetcd.testing.linearizability import CallHistory, NotLinearizable
     from trioetcd.testing.nodes import Cluster, open_cluster
     from trioetcd.testing.server import Server, serve
     from trioetcd.testing.simulation import SimulatedCluster, simulate
 
 _HOMES = {
     "CallHistory": "trioetcd.testing.linearizability",
-    "History": "trioetcd.testing.linearizability",
     "NotLinearizable": "trioetcd.testing.linearizability",
     "Cluster": "trioetcd.testing.nodes",
     "open_cluster": "trioetcd.testing.nodes",
@@ -31,7 +30,6 @@ _HOMES = {
 __all__ = [
     "CallHistory",
     "Cluster",
-    "History",
     "NotLinearizable",
     "Server",
     "SimulatedCluster",

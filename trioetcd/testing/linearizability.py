@@ -121,9 +121,6 @@ class CallHistory:
         return "\n".join(map(str, self._calls))
 
 
-History = CallHistory  # its name up to release 0.4
-
-
 class _Event:
     """A call or a return, in a list ordered by time from which placed operations are taken."""
 

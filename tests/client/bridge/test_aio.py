@@ -290,7 +290,7 @@ async def test_what_comes_as_its_reader_is_cancelled_is_there_for_the_next(progr
 
     async def main(client):
         nonlocal reader
-        numbers = trioetcd.aio.Iteration(Numbers())
+        numbers = trioetcd.aio._proxies.Iteration(Numbers())
         reader = asyncio.ensure_future(anext(numbers))
         with pytest.raises(asyncio.CancelledError):
             await reader

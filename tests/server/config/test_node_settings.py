@@ -124,7 +124,7 @@ async def test_a_value_that_only_serve_refuses_gets_a_warning(
         {"election_timeout": 50},
         {"election_timeout": 0.35, "heartbeat_interval": 0.07},
         {"client_urls": ("unix:///run/etcd.sock",)},
-        {"corrupt_check_interval": None},
+        {"corrupt_check_interval": 0},
     ],
 )
 async def test_usual_values_get_no_warning(settings):
@@ -168,29 +168,24 @@ async def test_an_election_timeout_in_milliseconds_runs_with_a_warning(heartbeat
 
 
 @pytest.mark.parametrize(
-    ("name", "given", "meant"),
+    ("name", "given"),
     [
-        ("name", None, ""),
-        ("max_learners", "3", 3),
-        ("max_learners", None, 1),
-        ("max_learners", "", 1),
-        ("max_txn_ops", "64", 64),
-        ("scrub_interval", "", 0),
-        ("scrub_interval", "2.5", 2.5),
-        ("scrub_interval", "1m", 60),
-        ("retention", Retention(max_wals="3", max_snapshots=None), Retention(max_wals=3)),
-        ("compaction", CompactionSettings(pause="2"), CompactionSettings(pause=2)),
+        ("name", None),
+        ("max_learners", "3"),
+        ("max_txn_ops", "64"),
+        ("scrub_interval", "1m"),
+        ("retention", Retention(max_wals="3")),
     ],
 )
-async def test_a_value_with_which_release_0_7_ran_is_converted(name, given, meant):
-    assert getattr(NodeSettings(**{name: given}), name) == meant
-    assert await problems_of(**{name: given}) == []
+def test_a_text_or_none_is_not_converted(name, given):
+    with pytest.raises(TypeError, match="` must be a"):
+        NodeSettings(**{name: given})
 
 
-@pytest.mark.parametrize(("name", "joinable"), [(None, True), (None, False), ("a", True)])
+@pytest.mark.parametrize(("name", "joinable"), [("", True), ("", False), ("a", True)])
 def test_only_a_member_with_peers_is_warned_of_a_missing_name(name, joinable):
     log_doubtful_settings(NodeSettings(name=name, joinable=joinable), log := Mock())
-    assert log.warning.called == (joinable and name is None)
+    assert log.warning.called == (joinable and not name)
 
 
 @pytest.mark.parametrize(

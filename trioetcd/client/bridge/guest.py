@@ -164,19 +164,6 @@ class Answer(asyncio.Future[T], PooledCall):
                 self.on_loop_end()
         return True
 
-    async def run(self, function: Callable[[], Awaitable[T]]) -> None:
-        """Run the function in the calling Trio task, instead of a pool's.  Public since 0.1."""
-        self.function = function
-        try:
-            with trio.CancelScope() as scope:
-                self.on_result(await self.run_in(scope))
-            self.on_cancel()
-        except trio.Cancelled:
-            self.on_trio_exit()
-            raise
-        except BaseException as error:
-            self.on_error(error)
-
     def on_result(self, value: T) -> None:
         self.end(self.set_result, value)
 

@@ -26,7 +26,7 @@ def log_doubtful_settings(settings: NodeSettings, log: Log) -> None:
     for problem in chain(_numbers(settings), _texts(settings), _urls(settings)):
         log.warning("running with a setting that `trioetcd serve` would refuse", problem=problem)
     if settings.has_peers and not settings.name:
-        log.warning("`name` is empty or None, but each member of a cluster needs a unique name")
+        log.warning("`name` is empty, but each member of a cluster needs a unique name")
 
 
 def _numbers(settings: NodeSettings) -> Iterator[str]:
@@ -39,7 +39,7 @@ def _numbers(settings: NodeSettings) -> Iterator[str]:
     if round(election / settings.heartbeat_interval, 6) < MIN_HEARTBEATS:
         yield f"`election_timeout` should be at least {MIN_HEARTBEATS} times `heartbeat_interval`"
     for name in (*TOLERATED_COUNTS, "scrub_interval"):
-        if (getattr(settings, name) or 0) < 0:
+        if getattr(settings, name) < 0:
             yield f"`{name}` should not be negative"
 
 

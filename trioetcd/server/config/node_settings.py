@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
-from dataclasses import asdict, dataclass, field, fields, replace
+from dataclasses import asdict, dataclass, field, fields
 from numbers import Number
 from os import PathLike
 from pathlib import Path
@@ -26,7 +25,7 @@ from trioetcd.server.api.pipeline.proposals import DEFAULT_MAX_REQUEST_BYTES
 from trioetcd.server.config import flag
 from trioetcd.server.config.feature_gates import all_gates
 from trioetcd.server.config.flag import Flag, flags_of, set_by
-from trioetcd.wire.go import BadValue, parse_days, parse_uint, read_duration
+from trioetcd.wire.go import parse_days, parse_uint
 from trioetcd.wire.support.field_types import Texts, TextsByName, no_names
 from trioetcd.wire.support.paths import expand_data_path
 from trioetcd.wire.tls.settings import TLSSettings
@@ -35,13 +34,6 @@ from trioetcd.wire.version import ETCD_VERSION
 DEFAULT_TOKEN = "etcd-cluster"
 # Counts with which a member runs although they are negative; see `embedded_checks.py`.
 TOLERATED_COUNTS = ("max_learners", "bcrypt_cost", "defrag_threshold_bytes")
-# Numbers that may be None, which turns their feature off as 0 does.
-OPTIONAL_NUMBERS = (
-    "compact_hash_check_interval",
-    "corrupt_check_interval",
-    "defrag_threshold_bytes",
-    "retention",
-)
 
 
 @dataclass(frozen=True)
@@ -61,7 +53,6 @@ class CompactionSettings:
     pause: float = 0  # The time between two steps. 0 selects a hundredth of a second.
 
     def __post_init__(self) -> None:
-        _convert_seconds(self, "pause")
         _check_numbers(self)
         _check_not_negative(
             "retention", self.retention, "revisions" if self.by_revision else "seconds"
@@ -377,28 +368,11 @@ class NodeSettings:
             raise ValueError("a `replica` does not vote: it cannot be a founder, or use `replace`")
         if self.replica and not (self.join or self.founders):
             raise ValueError("a `replica` needs `join` or `founders`, to find its cluster")
-        self._convert_loose_types()
         self._check_types()
         check_root_password(self.root_password)
         self._check_texts()
         self._check_counts()
         self._check_times()
-
-    def _convert_loose_types(self) -> None:
-        """Convert the values of other types with which programs for earlier releases run.
-
-        Those releases checked no types, and a single member rarely uses these settings.  So such a
-        program may pass what `os.environ.get` returns: a text, or None.
-        """
-        object.__setattr__(self, "name", "" if self.name is None else self.name)
-        _convert_count(self, "max_learners")
-        if self.max_txn_ops:  # None could mean "no limit", so it is refused
-            _convert_count(self, "max_txn_ops")
-        _convert_seconds(self, "scrub_interval")
-        if isinstance(self.retention, Retention):
-            object.__setattr__(self, "retention", replace(self.retention))  # not the caller's
-            for name in ("catchup_entries", "max_snapshots", "max_wals"):
-                _convert_count(self.retention, name)
 
     def __repr__(self) -> str:
         """Show no password, even if it was put into `join` or `join_user` by mistake."""
@@ -468,8 +442,6 @@ class NodeSettings:
         """Whether this member, without data, asks a running cluster to add it."""
         return bool(self.join or self.founders)
 
-    joins_itself = adds_itself  # its name in earlier releases
-
     @property
     def has_peers(self) -> bool:
         """Whether other members may call this one."""
@@ -503,26 +475,6 @@ def _is_utf_8(text: str) -> bool:
     return not any("\ud800" <= character <= "\udfff" for character in text)
 
 
-def _convert_count(settings: object, name: str) -> None:
-    """Replace None or "" by the default, and a text such as "3" by its number."""
-    value = getattr(settings, name)
-    if value in (None, ""):
-        value = getattr(type(settings), name)
-    elif isinstance(value, str):
-        with suppress(ValueError):  # `_check_numbers` refuses the text by name
-            value = int(value)
-    object.__setattr__(settings, name, value)
-
-
-def _convert_seconds(settings: object, name: str) -> None:
-    """Replace None or "" by 0, and a text such as "3" or "3s" by its seconds."""
-    value = getattr(settings, name)
-    if isinstance(value, str):
-        with suppress(BadValue):  # `_check_numbers` refuses the text by name
-            value = read_duration(f"{value}s" if value[-1:].isdigit() else value)
-    object.__setattr__(settings, name, 0 if value in (None, "") else value)
-
-
 def _check_type(setting: str, value: object, *kinds: type) -> None:
     if not isinstance(value, kinds):
         names = " or a ".join(kind.__name__ for kind in kinds)
@@ -539,8 +491,7 @@ def _check_numbers(
     for one in fields(settings):
         value = getattr(settings, one.name)
         is_checked = type(one.default) in (int, float) and not one.name.startswith("backup_")
-        is_off = value is None and one.name in OPTIONAL_NUMBERS
-        if is_checked and not (is_off or isinstance(value, Number)):
+        if is_checked and not isinstance(value, Number):
             raise TypeError(
                 f"`{one.name}` must be a number, but is {value!r}: give times in seconds, and "
                 "sizes in bytes"
