@@ -58,5 +58,5 @@ def test_members_of_other_releases_and_of_etcd_are_told_apart():
         for name, page in pages.items()
     ]
     assert releases(ClusterFacts([*members, MemberFacts("silent")])) == (
-        "trioetcd 0.5.0 (a, d); trioetcd before 0.4.0 (b); etcd 3.5.1 (c); unknown (e)"
+        "trioetcd 0.5.0 (a, d); unknown (b, e); etcd 3.5.1 (c)"
     )

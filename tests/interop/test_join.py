@@ -48,7 +48,7 @@ def test_etcd_is_told_apart_when_it_is_asked_to_auto_promote(tmp_path: Path):
     with running("etcd-3.5.1", tmp_path) as server:
         add = ("member", "add", "b", "--peer-urls=http://127.0.0.1:1", "--auto-promote")
         assert "--auto-promote needs --learner" in ctl(server, *add).stderr
-        assert "needs trioetcd 0.3 or later" in ctl(server, *add, "--learner").stderr
+        assert "needs trioetcd at the endpoint" in ctl(server, *add, "--learner").stderr
         assert len(server.etcdctl("member", "list").stdout.splitlines()) == 1
 
 

@@ -28,7 +28,6 @@ from trioetcd.cli.pflag import parse_flags
 from trioetcd.cli.tools.attribution import EXPIRED, EXPIRED_OR_HIDDEN, HIDDEN, NO_AUTH
 from trioetcd.client import key, put
 from trioetcd.client.watch import Watch
-from trioetcd.server.api.pages.endpoints import Pages
 from trioetcd.wire.errors import PermissionDenied
 from trioetcd.wire.net.network import RealNetwork
 from trioetcd.wire.support.portability import os_files
@@ -115,18 +114,6 @@ async def test_a_user_with_one_prefix_sees_a_deleted_key_on_any_server(kind, tmp
         else:
             assert (one["time"], one["user"], one["lease_ended"]) == (None, None, None)
             assert "is etcd" in one["time_unknown"]
-
-
-async def test_an_earlier_release_is_named_as_the_reason(monkeypatch):
-    add = Pages.add
-    monkeypatch.setattr(
-        Pages, "add", lambda self, path, page: "changes" in path or add(self, path, page)
-    )
-    async with open_terminal() as terminal:
-        await say(terminal, "put", "k", "1")
-        line, _, reason = (await say(terminal, "history", "k", "--who")).splitlines()
-    assert line.split() == ["2", "(unknown)", "(unknown)", "version", "1", "1"]
-    assert "runs trioetcd 0.7 or older" in reason
 
 
 async def test_the_archive_knows_what_a_restart_and_a_compaction_have_lost(tmp_path):

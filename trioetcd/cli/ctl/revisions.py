@@ -62,7 +62,7 @@ async def revision_at(session: Session, moment: str) -> int:
         return when
     try:
         answer = await _look_up(session, when)
-        if isinstance(when, At) and "now" in answer:
+        if isinstance(when, At):
             await _compare_with_own_clock(session, when, answer)
     except UnknownTime as error:
         raise _unknown(moment, error.bounds) from error
@@ -93,12 +93,10 @@ async def _look_up(session: Session, when: At | Ago) -> dict[str, Any]:
     """Raises UnknownTime, AmbiguousTime, CommandFailed."""
     query = f"at={when.unix_seconds:f}" if isinstance(when, At) else f"ago={when.seconds:f}"
     answer = await _ask(session, query)
-    now = answer.get("now", time.time())
+    now = answer["now"]
     asked = when.unix_seconds if isinstance(when, At) else now - when.seconds
     if asked > now:
         raise in_the_future(asked, now)
-    if "revision" in answer and "now" not in answer:  # an earlier release: the end of the second
-        answer = await _ask(session, f"at={answer['at'] - 1}")
     if "revisions" in answer:
         raise AmbiguousTime(answer["revisions"], answer["clocks_differ"])
     if "revision" not in answer:
@@ -107,8 +105,6 @@ async def _look_up(session: Session, when: At | Ago) -> dict[str, Any]:
 
 
 def _bounds(refusal: dict[str, Any]) -> Bounds:
-    if "before" not in refusal:  # an earlier release
-        return Bounds(None, Known(refusal["known_since"], 0, 0))
     before, after = (refusal[side] and Known(**refusal[side]) for side in ("before", "after"))
     return Bounds(before, after)
 

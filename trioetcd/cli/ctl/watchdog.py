@@ -1,8 +1,8 @@
 """Ends the wait for long work when the member cannot be doing that work.
 
 A member whose disk hangs still responds and knows its leader, so a response proves nothing.
-trioetcd reports in its metrics for how long a disk has been stalled.  etcd and releases before
-0.10.0 do not, so they count as stalled while they have a leader and yet apply no log entry.
+trioetcd reports in its metrics for how long a disk has been stalled.  etcd does not, so its members
+count as stalled while they have a leader and yet apply no log entry.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from http import HTTPStatus
 from typing import Any
 
-from trioetcd.cli.ctl.member_http import UserPages, fetch_page
+from trioetcd.cli.ctl.member_http import UserPages
 from trioetcd.cli.ctl.session import Session, error_text
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.moments import format_time
@@ -111,7 +111,7 @@ async def _ask_member(
         some = revisions[at : at + ASKED_REVISIONS]
         page = await pages.fetch(f"/debug/changes?key={key.hex()}&first={some[0]}&last={some[-1]}")
         if page.status == HTTPStatus.NOT_FOUND:
-            raise CommandFailed(await _why_unsupported(session, pages.endpoint))
+            raise CommandFailed(f"{pages.endpoint} is etcd or a proxy, which does not record this")
         if page.status != HTTPStatus.OK:
             raise CommandFailed(f"{pages.endpoint}: HTTP {page.status} {page.text.strip()}")
         told = json.loads(page.body)
@@ -129,9 +129,3 @@ def _attribution(change: Mapping[str, Any], known_since: float) -> Attribution:
     why = "the member was behind its cluster at that time" if "was_behind" in change else older
     found = Attribution.unknown(older).with_time(change.get("time"), why)
     return found.with_author(change["user"], change["ended_lease"]) if "user" in change else found
-
-
-async def _why_unsupported(session: Session, endpoint: str) -> str:
-    if (await fetch_page(session, endpoint, "/debug/actors")).status == HTTPStatus.NOT_FOUND:
-        return f"{endpoint} is etcd or a proxy, which does not record this"
-    return f"{endpoint} runs trioetcd 0.7 or older, which does not report this"

@@ -61,7 +61,7 @@ async def _quota_calls(
             yield client.maintenance
     except EtcdError as error:
         if error.status is Status.UNIMPLEMENTED:
-            raise CommandFailed("quotas need trioetcd 0.2.0 or later on every member") from error
+            raise CommandFailed("quotas need trioetcd on every member") from error
         raise
 
 

@@ -23,6 +23,7 @@ def voter(number: int, metrics: str = "", peers: str = "12345", **status: int) -
     links = "".join(f'etcd_network_active_peers{{Remote="{peer}"}} 1\n' for peer in peers)
     one = member(number, f"{links}trioetcd_disk_stalled_seconds 0\n{metrics}", **status)
     one.status.header.member_id, one.has_committed = number, True
+    one.probed_peers = frozenset(map(int, peers))
     return one
 
 
@@ -72,7 +73,7 @@ def test_a_voter_that_has_never_started_raises_the_majority():
     assert stoppable(voter(1), voter(2), voter(3), unstarted=[etcdserverpb.Member(ID=4)]) == []
 
 
-@pytest.mark.parametrize("third", [voter(3, peers="1"), replace(voter(3), metrics=None)])
+@pytest.mark.parametrize("third", [voter(3, peers="1"), replace(voter(3), probed_peers=None)])
 def test_the_leader_stays_unless_the_others_are_known_to_reach_each_other(third):
     assert stoppable(voter(1), voter(2), third) == [2, 3]
 
@@ -81,7 +82,11 @@ def probed(number: int, *peers: int) -> MemberFacts:
     return replace(voter(number), probed_peers=frozenset(peers))
 
 
-ETCD, NO_METRICS = voter(3, f"{GO} 1"), replace(voter(3), metrics=None)
+def unprobed(one: MemberFacts) -> MemberFacts:
+    return replace(one, probed_peers=None)
+
+
+ETCD, NO_METRICS = unprobed(voter(3, f"{GO} 1")), replace(unprobed(voter(3)), metrics=None)
 
 
 @pytest.mark.parametrize(
@@ -89,22 +94,19 @@ ETCD, NO_METRICS = voter(3, f"{GO} 1"), replace(voter(3), metrics=None)
     [
         (probed(3, 2), "yes"),
         (probed(3, 1), "no"),  # whatever its gauge says
-        (voter(3), "provisional"),
-        (replace(NO_METRICS, connected_peers=frozenset([2])), "provisional"),
-        (replace(NO_METRICS, connected_peers=frozenset()), "no"),
+        (unprobed(voter(3)), "handover"),
+        (unprobed(voter(3, peers="1")), "no"),
         (NO_METRICS, "handover"),
         (ETCD, "handover"),
-        (voter(3, f"{GO} 1", peers="1"), "no"),
+        (unprobed(voter(3, f"{GO} 1", peers="1")), "no"),
     ],
 )
-def test_only_fresh_evidence_is_a_final_yes_for_the_leader(third, answer):
+def test_only_fresh_evidence_is_a_yes_for_the_leader(third, answer):
     facts = ClusterFacts([voter(1), probed(2, 1, 3), third])
     verdict = decide(facts, 1)
-    assert verdict.can_stop == (answer in ("yes", "provisional"))
-    assert verdict.is_provisional == (answer == "provisional")
+    assert verdict.can_stop == (answer == "yes")
     assert bool(verdict.handover) == ("move-leader" in verdict.reason) == (answer == "handover")
     assert decide(facts, 2).can_stop
-    assert not decide(facts, 2).is_provisional
 
 
 def test_a_majority_with_fresh_evidence_needs_none_from_the_rest():

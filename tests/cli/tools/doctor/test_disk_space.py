@@ -103,16 +103,14 @@ def on_disk(
     free: int,
     *,
     directory: str = "data",
-    aside: int | None = 0,
+    aside: int = 0,
     missing: int = 1,
     room: int = 0,
 ) -> MemberFacts:
-    """The member on a disk of 300 MiB.  `aside` None: it runs release 0.3."""
-    figures = {"free": free, "size": 300, "room": room}
+    """The member on a disk of 300 MiB."""
+    figures = {"free": free, "size": 300, "room": room, "missing": missing}
     lines = [GOOD.replace("2147483648", str(100 * MIB))]
-    if aside is not None:
-        figures["missing"] = missing
-        lines += [f"trioetcd_disk_aside {aside}", "trioetcd_disk_copy_bytes 0"]
+    lines += [f"trioetcd_disk_aside {aside}", "trioetcd_disk_copy_bytes 0"]
     for what, value in figures.items():
         lines.append(f'trioetcd_disk_{what}_bytes{{directory="{directory}"}} {value * MIB}')
     return replace(one, metrics=parse("\n".join(lines)))
@@ -163,15 +161,13 @@ def test_a_repair_that_waits_for_space_is_shown(error, directory, free, waits):
 @pytest.mark.parametrize(
     ("one", "useless"),
     [
-        (on_disk(holding(3, 5, 5, compacted=3), 3, aside=None), "reclaim"),
         (on_disk(holding(3, 70, 40, compacted=500), 30), "--keep-history"),
         (on_disk(holding(3, 70, 40, compacted=500), 0, directory="wal"), "ctl "),
         (on_disk(holding(3, 5, 5, compacted=500), 0, missing=20), "ctl del"),
     ],
 )
 def test_nothing_is_advised_that_gives_the_disk_no_room(one: MemberFacts, useless: str):
-    share = 0.99 if useless == "reclaim" else 0.0
-    [finding] = disk_space.nearly_full(replace(cluster(one), history_share=share))
+    [finding] = disk_space.nearly_full(replace(cluster(one), history_share=0.0))
     assert useless not in " ".join(finding.fix)
 
 

@@ -38,7 +38,7 @@ _CLUSTER = "/etcdserverpb.Cluster"
 _COLUMNS = ("ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner")
 _NO_ID = "member ID is not provided"
 _NO_AUTO_PROMOTE = (
-    "--auto-promote needs trioetcd 0.3 or later at the endpoint: leave it out and run "
+    "--auto-promote needs trioetcd at the endpoint: leave it out and run "
     "`member promote` later, or start the new member with `trioetcd serve --join`"
 )
 

@@ -90,7 +90,6 @@ def _different_settings(members: list[MemberFacts], *, is_leader_known: bool) ->
 
 
 def _different_periods(members: list[MemberFacts]) -> Iterator[Finding]:
-    """Members of release 0.3.0 do not report these settings."""
     for setting in ("retention", "interval"):
         values = {name_of(one): _value(one, f"{setting}_seconds") for one in members}
         known = {name: show_duration(value) for name, value in values.items() if value is not None}

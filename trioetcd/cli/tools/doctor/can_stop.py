@@ -34,9 +34,8 @@ class Link(IntEnum):
     """What is known about the connection from one voter to another, from worst to best."""
 
     BROKEN = 0
-    UNKNOWN = 1  # etcd's gauge of active peers can stay at 1 throughout a partition
-    PINGED = 2  # trioetcd reports it as open, and closes it some seconds after a ping is lost
-    PROBED = 3  # it has carried a round trip during this command
+    UNKNOWN = 1  # a gauge of active peers can stay at 1 during a partition
+    PROBED = 2  # it has carried a round trip during this command
 
 
 @dataclass(frozen=True)
@@ -45,8 +44,6 @@ class Verdict:
     reason: str
     faults: tuple[str, ...] = ()  # of other members; a large cluster may tolerate them
     unchecked: tuple[str, ...] = ()
-    # A yes that rests on a PINGED link.  It counts only if it outlasts the timeout of a ping.
-    is_provisional: bool = False
     # A no for lack of evidence: the leader, and the voter that should take over from it.
     handover: tuple[MemberFacts, MemberFacts] | None = None
 
@@ -105,8 +102,8 @@ def _with_election(yes: Verdict, voters: list[MemberFacts], facts: ClusterFacts)
         if known is Link.BROKEN
     ]
     verdict = replace(yes, faults=(*yes.faults, *broken))
-    if weakest(best) >= Link.PINGED:
-        return replace(verdict, is_provisional=weakest(best) is Link.PINGED)
+    if weakest(best) is Link.PROBED:
+        return verdict
     no = replace(verdict, can_stop=False, reason="the other voters may be unable to elect a leader")
     if weakest(best) is Link.BROKEN:
         return no
@@ -123,19 +120,16 @@ def _with_election(yes: Verdict, voters: list[MemberFacts], facts: ClusterFacts)
 def link(one: MemberFacts, peer: MemberFacts) -> Link:
     if one.probed_peers is not None:
         return Link.PROBED if peer.member_id in one.probed_peers else Link.BROKEN
-    if one.connected_peers is not None:
-        return Link.PINGED if peer.member_id in one.connected_peers else Link.BROKEN
     if one.metrics is None:
         return Link.UNKNOWN
-    if not one.metrics.number("etcd_network_active_peers", Remote=f"{peer.member_id:x}"):
-        return Link.BROKEN
-    return Link.PINGED if one.program is Program.TRIOETCD else Link.UNKNOWN
+    is_active = one.metrics.number("etcd_network_active_peers", Remote=f"{peer.member_id:x}")
+    return Link.UNKNOWN if is_active else Link.BROKEN
 
 
 def _why_no_link(one: MemberFacts) -> str:
     if one.program is Program.ETCD:
         return "etcd's metrics do not show a partition"
-    return "neither its client port nor its peer port tells"
+    return "it has not tested its connections"
 
 
 def _why_unlisted(facts: ClusterFacts) -> str:

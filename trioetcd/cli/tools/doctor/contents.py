@@ -52,7 +52,7 @@ async def add_contents(session: Session, facts: ClusterFacts) -> None:
 async def add_history(session: Session, facts: ClusterFacts) -> Measurement | None:
     """Ask the most advanced member for the share, which it keeps for `--auto-reclaim`.
 
-    etcd and releases before 0.4 cannot tell it.  If space is short, they are measured instead, and
+    etcd cannot tell it.  If space is short, its members are measured instead, and
     the measurement is returned.
     """
     for one, _ in sorted(answering_members(facts), key=lambda pair: -pair[1].raftAppliedIndex):

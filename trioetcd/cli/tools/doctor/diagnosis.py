@@ -123,7 +123,7 @@ def _damaged(facts: ClusterFacts) -> Iterator[Finding]:
 def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
     """Blame the members whose hash differs from that of a majority of all voters.
 
-    An alarm blames no member: a corrupt leader that runs etcd or an earlier release raises alarms
+    An alarm blames no member: a corrupt leader that runs etcd raises alarms
     for its healthy followers.  Only hashes of the same revision and compaction are compared.
     """
     if histories.have_split(facts):

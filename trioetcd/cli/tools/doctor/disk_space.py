@@ -82,7 +82,7 @@ class DiskFacts(NamedTuple):
 
 
 def disks_of(one: MemberFacts) -> list[DiskFacts]:
-    """A member's disks, that of the database first; none for etcd and earlier releases."""
+    """A member's disks, that of the database first; none for etcd."""
     if one.metrics is None:
         return []
     found = []
@@ -91,8 +91,6 @@ def disks_of(one: MemberFacts) -> list[DiskFacts]:
             int(one.metrics.number(f"trioetcd_disk_{what}_bytes", directory=directory))
             for what in ("free", "size", "room", "missing")
         )
-        if directory == "data" and one.metrics.get("trioetcd_disk_missing_bytes") is None:  # 0.3
-            missing = max(margin(Space(free, size, 0)) + used_of(one) - free, 0)
         found += [DiskFacts(name_of(one), directory, free, size, room, missing)] if size else []
     return found
 
@@ -105,11 +103,6 @@ def is_aside(one: MemberFacts) -> bool:
     """Whether a member has stopped writing for lack of disk space."""
     is_shown = one.metrics is not None and one.metrics.number("trioetcd_disk_aside") > 0
     return is_shown or one.error == MemberDiskFull.text
-
-
-def can_step_aside(one: MemberFacts) -> bool:
-    """Whether it runs release 0.4 or later, whose own alarm is always that of the quota."""
-    return one.metrics is not None and one.metrics.get("trioetcd_disk_aside") is not None
 
 
 def is_repairing(one: MemberFacts) -> bool:
@@ -138,7 +131,7 @@ def is_space_short(facts: ClusterFacts) -> bool:
 
 
 def full(facts: ClusterFacts) -> Iterator[Finding]:
-    """NOSPACE, by its cause.  Members before release 0.4 raise their own for a disk, too."""
+    """NOSPACE, by its cause."""
     members = [member for member in _alarmed(facts) if member != DISKS]
     named = f"alarm NOSPACE of {', '.join(f'{member:x}' for member in members)}"
     disks = "".join(f"; {disk}" for disk in _tight_disks(facts))
@@ -152,12 +145,8 @@ def full(facts: ClusterFacts) -> Iterator[Finding]:
     if not members:
         return
     quotas = "".join(f"; {_of_quota(one)}" for one, _ in answering_members(facts) if quota_of(one))
-    earlier = [one for one in facts.members if one.member_id in members and not can_step_aside(one)]
     if _at_quota(facts):
         what, evidence, fix = "the database is full", named + quotas, _quota_fix(facts)
-    elif any(disk.is_nearly_full for one in earlier for disk in disks_of(one)):
-        what, evidence = DISK_IS_FULL, named + disks
-        fix = (*_disk_fix(facts), f"# then: {KEEP_HISTORY}")
     else:
         what, evidence, fix = (
             "an alarm is still active although its cause is gone",

@@ -53,7 +53,7 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             Severity.ADVICE,
             "the members' histories were not compared",
-            f"{', '.join(unknown)} reported no origin; etcd and earlier releases have none",
+            f"{', '.join(unknown)} reported no origin; etcd has none",
         )
 
 

@@ -90,7 +90,7 @@ def _after_move(peer: MemberFacts) -> tuple[str, ...]:
 
 
 def _advertised_urls(peer: MemberFacts) -> list[str]:
-    """The peer URLs in a member's settings; empty if unknown, as for etcd and releases before 0.8.
+    """The peer URLs in a member's settings; empty if unknown, as for etcd.
 
     Cluster managers often leave the setting out, and its default names no machine.
     """

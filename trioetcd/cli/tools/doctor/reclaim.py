@@ -22,7 +22,6 @@ from trioetcd.cli.pflag import Flag
 from trioetcd.cli.tools.doctor.advice import shell_for
 from trioetcd.cli.tools.doctor.contents import Contents, add_history, contents_of, is_of_kubernetes
 from trioetcd.cli.tools.doctor.disk_space import (
-    can_step_aside,
     compaction_helps,
     disks_of,
     is_aside,
@@ -112,7 +111,7 @@ async def reclaim(invocation: Invocation) -> None:
             report.say("old revisions are kept: a compaction would not help")
     before = _voters(facts)
     for one in before:
-        # etcd and earlier releases count freed pages as in use until some later commit.
+        # etcd counts freed pages as in use until some later commit.
         await _defragment(session, one, report, is_due=was_measured or bool(report.compacted))
     facts = await _ask_all(session)
     after = _voters(facts)
@@ -205,7 +204,7 @@ async def _defragment(session: Session, one: MemberFacts, report: Report, *, is_
     """
     disks = disks_of(one)
     no_space = f"{name_of(one)} is not defragmented: its disk has no space for a copy"
-    if disks and disks[0].free < used_of(one):  # an earlier release would fill the disk
+    if disks and disks[0].free < used_of(one):
         report.say(no_space)
         return
     if not (is_due or _gains_room(one)):
@@ -285,7 +284,6 @@ async def _disarm(
     owners = [known[member] for member in alarmed if member in known]
     unseen = [one for one in owners if _runs_unseen(one, serving)]
     staying = {one.member_id for one in unseen}
-    staying |= {one.member_id for one in short if not can_step_aside(one)}
     roomy = [one for one in serving if one not in short]
     if short and 2 * len(roomy) <= sum(not one.is_learner for one in facts.members):
         staying.add(DISKS)

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import trio
-
-from trioetcd.cli.ctl.long_work import elapsed_time
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
@@ -16,22 +13,13 @@ from trioetcd.cli.tools.doctor.voter_links import add_links
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.cli.tools.monitor.gathering import gather_facts, wait_for_disks
 
-# Releases up to 0.10.0 close a silent link after 5 s and two election timeouts.  They do not report
-# that timeout, so this allows for five times its default.
-PING_SECONDS = 15.0
-
 
 async def check_stop(session: Session, member: str) -> None:
     """Raises CommandFailed unless the member with this name or ID can stop."""
-    began = trio.current_time()
     verdict = await _look(session, member)
     # A member may apply one entry while it is still storing it, and may have listed the members
     # before it had caught up.  A second look is safe from both.
     if verdict.can_stop:
-        verdict = await _look(session, member)
-    if verdict.is_provisional:
-        async with elapsed_time(session, "watching the connections between the other voters"):
-            await trio.sleep_until(began + PING_SECONDS)
         verdict = await _look(session, member)
     steps = _handover_steps(session, *verdict.handover) if verdict.handover else []
     lines = [

@@ -69,7 +69,6 @@ class MemberFacts:
     earlier: MemberFacts | None = None  # a previous look, to see which counters are still rising
     # See `doctor/voter_links.py`; None: unknown.
     probed_peers: frozenset[int] | None = None  # that it has reached just now
-    connected_peers: frozenset[int] | None = None  # as its peer port reports them
 
     def labels(self, metric: str, label: str) -> list[str]:
         """The values of a label in all samples of a metric."""
@@ -121,7 +120,7 @@ class MemberFacts:
         if GO in self.metrics.values:
             return f"etcd {self.status.version}"
         labels = dict(next(iter(self.metrics.values.get("trioetcd_build_info", ())), ()))
-        return f"trioetcd {labels.get('version', 'before 0.4.0')}"
+        return f"trioetcd {labels['version']}" if "version" in labels else ""
 
 
 @dataclass

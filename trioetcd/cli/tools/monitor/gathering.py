@@ -230,7 +230,7 @@ async def _ask_metrics(session: Session, one: MemberFacts) -> None:
 
 
 async def _metrics_by_grpc(session: Session, one: MemberFacts) -> str:
-    """For --listen-client-http-urls.  Empty at etcd, and at releases up to 0.10.0."""
+    """For --listen-client-http-urls.  Empty at etcd."""
     request, kind = monitorpb.MetricsRequest(), monitorpb.MetricsResponse
     with suppress(EtcdError, CommandFailed):
         path = "/monitorpb.Monitor/Metrics"
@@ -243,7 +243,7 @@ async def _ask_clients(session: Session, one: MemberFacts) -> None:
         one.clients_error = OTHER_MEMBER
         return
     if one.metrics is None or one.metrics.get("trioetcd_clients_waiting") is None:
-        one.clients_error = "it does not list its clients: it is etcd, or an older release"
+        one.clients_error = "it does not list its clients: it is etcd"
         return
     try:
         one.clients = await clients_of(session, one.endpoint)

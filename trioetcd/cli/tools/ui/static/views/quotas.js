@@ -36,7 +36,7 @@ export function quotas({ cluster, main, signal, write }) {
 }
 
 function table(supported, all, cluster, submit) {
-  if (!supported) return notice("empty", "This cluster has no quotas", "They need trioetcd 0.2.0 or later on every member.");
+  if (!supported) return notice("empty", "This cluster has no quotas", "They need trioetcd on every member.");
   if (!all.length) return notice("empty", "No prefix has a quota", "To set one:", el("code", {}, "trioetcd ctl quota set PREFIX --bytes 100MiB --keys 10000"));
   const columns = ["Prefix", "Bytes", "Keys", ...(submit ? ["Change"] : [])];
   const rows = all.map((one) =>
