@@ -21,7 +21,7 @@ NONE, NOSPACE, CORRUPT = (
     etcdserverpb.CORRUPT,
 )
 # The member id of the NOSPACE alarm for full disks.  It is no member's, so that it cannot be taken
-# for the alarm of a quota, and any leader may clear it.  etcd and earlier releases obey it, too.
+# for the alarm of a quota, and any leader may clear it.  etcd obeys it, too.
 DISKS = 0xD15C
 
 

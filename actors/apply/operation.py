@@ -14,7 +14,6 @@ from functools import lru_cache
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.auth.tokens import Principal
-from trioetcd.actors.backend.buckets import MAX_KEY_BYTES, is_long
 from trioetcd.actors.raft.types import Entry
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.lenient_parser import parse
@@ -174,34 +173,9 @@ def _locate_any(data: bytes) -> tuple[int, int, int]:
     raise Malformed("no request")
 
 
-_USER_ADD, _ROLE_ADD = tag_of("auth_user_add"), tag_of("auth_role_add")
-_ADDS = (_USER_ADD, _ROLE_ADD)  # the first bytes of such an entry, in every release
-
-
-def make_long_names(entries: Iterable[Entry]) -> bool:
-    """Whether an entry adds a user or a role with a name of more than MAX_KEY_BYTES.
-
-    Such an entry crashes a member of format 1; see `actors/cluster/versions.py`.
-    """
-    return any(
-        len(entry.data) > MAX_KEY_BYTES and entry.data.startswith(_ADDS) and _is_long(entry.data)
-        for entry in entries
-    )
-
-
-def _is_long(data: bytes) -> bool:
-    try:
-        _, payload = unwrap(data)
-        if data.startswith(_USER_ADD):
-            return is_long(etcdserverpb.AuthUserAddRequest.FromString(payload).name.encode())
-        return is_long(etcdserverpb.AuthRoleAddRequest.FromString(payload).name.encode())
-    except (Malformed, DecodeError):
-        return False  # refused when it is applied
-
-
 _QUOTA_TAGS = (tag_of("quota_set"), tag_of("quota_remove"))
 
 
 def change_quotas(entries: Iterable[Entry]) -> bool:
-    """Whether an entry sets or removes a quota, which only members of format 3 can apply."""
+    """Whether an entry sets or removes a quota, which etcd cannot apply."""
     return any(entry.data.startswith(_QUOTA_TAGS) for entry in entries)

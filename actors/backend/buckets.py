@@ -67,17 +67,9 @@ BUCKETS = (AUTH_USERS, AUTH_ROLES)  # buckets whose keys are names
 _DIGEST = b"\xff"
 
 
-def is_long(name: bytes) -> bool:
-    """Return whether a name is too long to be a key.
-
-    Members that support only storage format 1 exit when they have to store such a name.
-    """
-    return len(name) > MAX_KEY_BYTES
-
-
 def name_key(name: bytes) -> bytes:
     """Return the row key of a user or role."""
-    return _DIGEST + sha256(name).digest() if is_long(name) else name
+    return _DIGEST + sha256(name).digest() if len(name) > MAX_KEY_BYTES else name
 
 
 def name_of(row: tuple[bytes, bytes]) -> bytes:

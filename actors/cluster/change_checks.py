@@ -37,6 +37,7 @@ HEALTH_INTERVAL = 5.0  # seconds; etcd's value
 READY_SHARE = 0.9  # share of the leader's log that a learner needs to become a voter; etcd's value
 MAX_REPLICAS = 32  # a new voter must have capacity for them and the voters as callers
 MAX_PEER_URLS = 1000  # of one member, in a request
+# A replica that joins recognizes the refusal by this text, also across releases.
 REPLICAS_NEED = "etcdserver: replicas need trioetcd 0.4 or later on every voter"
 NAME_TAKEN = "etcdserver: the cluster already has a member named"
 _HOST_URL = re.compile(r"(https?|unixs?)://([\w.-]*|\[(?P<ipv6>[\da-f:.]+)\]):\d+", re.ASCII | re.I)
@@ -167,9 +168,9 @@ def check_replica_support(
         if voter not in known:
             raise Refused(Status.ABORTED, f"{REPLICAS_NEED}, and {name} has not been reached")
         if known[voter] < REPLICAS:
-            # A voter that has not called since this member's startup may have been upgraded.
+            # A voter that has not called since this member's startup may have been migrated.
             status = Status.FAILED_PRECONDITION if formats.are_known([voter]) else Status.ABORTED
-            raise Refused(status, f"{REPLICAS_NEED}, and {name} runs etcd or an earlier release")
+            raise Refused(status, f"{REPLICAS_NEED}, and {name} runs etcd")
     # Below that version, all members refuse a second learner when they apply its addition.
     if parse_version(version := membership.version or "0.0.0") < MANY_LEARNERS:
         why = f"etcdserver: replicas need cluster version 3.6 or later, and it is {version}"

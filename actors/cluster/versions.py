@@ -3,15 +3,14 @@
 The cluster version is the etcd release whose features all members support.  A version is (major,
 minor, patch); the cluster version always has patch 0.
 
-A format version says which log entries and database rows a trioetcd release understands.  It rises
-when a release writes what the one before cannot read.  Every call between members names the
-caller's format; the first release names none, which means 1.  A request that needs a later format
-is refused until all members understand it.
+A format version says which log entries and database rows a member understands.  It rises when a
+release writes what the one before cannot read.  Every call between trioetcd members names the
+caller's format.  A request that needs a later format is refused until all members understand it.
 
-    1  the first release: a user or role name of more than 511 bytes crashes the member
-    2  names of any length
-    3  quotas per prefix, which Go's etcd does not have either
-    4  replicas, which earlier releases treat as ordinary learners
+    1  assumed of a member that has not called yet
+    2  what Go's etcd has
+    3  quotas per prefix
+    4  replicas
 
 Pure.
 Source: etcd server/etcdserver/version/monitor.go, downgrade.go.
@@ -146,10 +145,11 @@ def _lowest(servers: Iterable[str | None]) -> str | None:
 
 
 FIRST_FORMAT = 1
-LONG_NAMES = 2
+ETCD_FORMAT = LONG_NAMES = 2
 QUOTAS = 3
 REPLICAS = 4
 FORMAT = 4  # the format of this release
+MIN_PEER_FORMAT = 4  # a trioetcd member with an earlier format is refused
 
 
 class Formats:
@@ -169,10 +169,6 @@ class Formats:
 
     def of(self, member: int) -> int:
         return self._versions.get(member, FIRST_FORMAT)
-
-    def common(self, others: Iterable[int]) -> int:
-        """The latest version that this member and all `others` understand."""
-        return min(map(self.of, others), default=FORMAT)
 
     def are_known(self, others: Iterable[int]) -> bool:
         """Whether all `others` have called since this member started."""

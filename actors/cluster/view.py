@@ -29,7 +29,7 @@ class ClusterView:
     cluster_id: int
     members: tuple[Member, ...] = ()
     responder: int = 0  # the id of that member; Go's etcd does not say
-    revision: int = 0  # of its store; Go's etcd and releases before 0.5 do not say
+    revision: int = 0  # of its store; Go's etcd does not say
 
     @classmethod
     def from_message(cls, response: etcdserverpb.MemberListResponse) -> ClusterView:

@@ -131,7 +131,7 @@ class MessageType(IntEnum):
     # L: keeps followers from campaigning; `context` is the newest round of reads, or 0
     HEARTBEAT = 3
     # F: returns `context`, knows `commit`, has applied `index`. With `reject` it has no room for
-    # entries, but for a snapshot of fewer than `hint` bytes; etcd and trioetcd before 0.4 ignore
+    # entries, but for a snapshot of fewer than `hint` bytes; etcd ignores
     # both. `log_term` may be IDLE.
     HEARTBEAT_REPLY = 4
     SNAPSHOT = 5  # L: `snapshot` instead of entries that are compacted
@@ -170,7 +170,7 @@ HEALING = 2
 # `hint` of a replica's READ_INDEX to a follower, and of the reply, whose `index` is the log's last
 LAST_INDEX = 1
 # `log_term` of a HEARTBEAT_REPLY whose sender would accept entries, and has none left to store.
-# etcd and trioetcd before 0.6 neither send nor read it.
+# etcd neither sends nor reads it.
 IDLE = 1
 
 

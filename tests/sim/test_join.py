@@ -549,5 +549,5 @@ def test_only_marked_learners_are_promoted_also_after_restarts(
 
     if not promotes_itself:
         monkeypatch.setattr(Entrance, "_promote_if_due", as_in_etcd)
-        monkeypatch.setattr(promotion, "PROMOTES_ITSELF", math.inf)
+        monkeypatch.setattr(promotion, "ETCD_FORMAT", math.inf)
     run_scenario(13, play)

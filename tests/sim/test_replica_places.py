@@ -15,7 +15,7 @@ from tests.sim.replicas import abandoned, embedded, put, replicas, run_scenario,
 from trioetcd import StartError
 from trioetcd.actors.backend.buckets import MEMBERS_REMOVED
 from trioetcd.actors.cluster import change_checks, join_checks
-from trioetcd.actors.cluster.versions import LONG_NAMES, QUOTAS, REPLICAS
+from trioetcd.actors.cluster.versions import ETCD_FORMAT, REPLICAS
 from trioetcd.server.node.duties.monitor import UNLIMITED_SECONDS
 from trioetcd.server.storage.data_directory import Paths
 
@@ -176,12 +176,12 @@ def test_replicas_join_and_move_through_founders():
 
 
 @pytest.mark.slow
-def test_a_voter_of_an_earlier_release_refuses_replicas_with_the_reason():
+def test_a_voter_that_runs_etcd_refuses_replicas_with_the_reason():
     async def play(cluster: Cluster) -> None:
         first, second, _ = cluster.voters
         old = second.node.member_id
         await kill(second)
-        first.node.parts.formats.note(old, QUOTAS)
+        first.node.parts.formats.note(old, ETCD_FORMAT)
         replica = cluster.add(settings_of(cluster, "r1", join=("http://m1:2379",)))
         assert "0.4 or later on every voter, and m2 runs" in await outcome(replica)
         assert await roles(cluster) == ["m1", "m2", "m3"]
@@ -196,7 +196,7 @@ def test_a_replica_that_is_refused_for_a_voters_release_removes_no_predecessor()
         old = second.node.member_id
         await kill(replica)
         await kill(second)
-        first.node.parts.formats.note(old, QUOTAS)
+        first.node.parts.formats.note(old, ETCD_FORMAT)
         replica.replace_disk(replace(replica.settings, join=("http://m1:2379",)))
         assert "0.4 or later on every voter, and m2 runs" in await outcome(replica)
         assert await roles(cluster) == ["m1", "m2", "m3", "r1*"]
@@ -207,7 +207,7 @@ def test_a_replica_that_is_refused_for_a_voters_release_removes_no_predecessor()
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("last_heard", "refusal"),
-    [(REPLICAS, ""), (QUOTAS, "m3 runs etcd or an earlier"), (None, "m3 has not been reached")],
+    [(REPLICAS, ""), (ETCD_FORMAT, "m3 runs etcd"), (None, "m3 has not been reached")],
 )
 def test_a_voter_that_is_down_counts_with_its_last_known_release(last_heard, refusal):
     async def play(cluster: Cluster) -> None:
@@ -233,10 +233,10 @@ def test_a_voter_that_is_down_counts_with_its_last_known_release(last_heard, ref
 @pytest.mark.parametrize(
     ("at_asked", "at_other", "is_down", "joins"),
     [
-        (REPLICAS, QUOTAS, True, False),
-        (QUOTAS, REPLICAS, True, False),
+        (REPLICAS, ETCD_FORMAT, True, False),
+        (ETCD_FORMAT, REPLICAS, True, False),
         (None, REPLICAS, True, True),
-        (REPLICAS, QUOTAS, False, True),
+        (REPLICAS, ETCD_FORMAT, False, True),
     ],
 )
 def test_a_voter_that_is_down_counts_with_the_earliest_release_that_any_voter_recalls(
@@ -255,7 +255,7 @@ def test_a_voter_that_is_down_counts_with_the_earliest_release_that_any_voter_re
                 voter.node.parts.formats.note(third_id, recalled)
         settings = replace(settings_of(cluster, "r1"), join=("http://m1:2379",))
         found = await outcome(cluster.add(settings))
-        assert not found if joins else "m3 runs etcd or an earlier" in found
+        assert not found if joins else "m3 runs etcd" in found
 
     run_scenario(play)
 
@@ -280,7 +280,9 @@ def test_an_etcd_that_has_missed_the_addition_of_a_replica_gets_a_snapshot(monke
         await kill(behind)
         async with embedded(cluster, "app"):
             pass
-        monkeypatch.setattr(parts.formats, "of", lambda one: LONG_NAMES if one == own else REPLICAS)
+        monkeypatch.setattr(
+            parts.formats, "of", lambda one: ETCD_FORMAT if one == own else REPLICAS
+        )
         assert await outcome(behind) == ""
         await put(cluster, 3)
         assert parts.links.traffic.of(own).snapshots_sent.succeeded == 1

@@ -413,7 +413,7 @@ class StallDetector:
         log = self._log
         due, self._earlier_commit = self._earlier_commit, log.committed
         checks = self._late_entry.count(log.applied if log.applied < log.committed else None)
-        # etcd and releases before 0.6 do not report what they have applied.
+        # etcd does not report what it has applied.
         other_keeps_up = any((voter.applied or voter.match) >= due for voter in voters)
         return checks >= STUCK_APPLY_TIMEOUTS and other_keeps_up
 

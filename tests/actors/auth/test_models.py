@@ -10,7 +10,6 @@ from tests.actors.auth.world import (
     HASH,
     Rows,
     add,
-    auth_store,
     change_password,
     enabled,
     grant,
@@ -21,7 +20,6 @@ from trioetcd.actors.auth.access_checks import MAX_CACHED, AccessChecks
 from trioetcd.actors.auth.permissions import KeyRanges
 from trioetcd.actors.auth.store import READ, ROOT, WRITE, AuthStore
 from trioetcd.actors.auth.tokens import Principal
-from trioetcd.actors.cluster.versions import FIRST_FORMAT, LONG_NAMES
 from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.actors.mvcc.txn_request import decode_txn, txn_of
 from trioetcd.wire.errors import AuthFailed, AuthOldRevision, PermissionDenied, UserNotFound
@@ -202,11 +200,3 @@ def test_only_the_role_root_of_the_user_root_is_protected():
     store.delete_role(ROOT)
     assert store.roles_of(ROOT) == []
     assert store.is_root(now(store, "x"))
-
-
-@pytest.mark.parametrize("create", [add, AuthStore.add_role])
-def test_only_a_long_name_needs_the_later_storage_format(create):
-    store = auth_store()
-    for name, needed in (("short", FIRST_FORMAT), ("long" * 1000, LONG_NAMES)):
-        create(store, name)
-        assert store.needed_format() == needed

@@ -115,8 +115,6 @@ def check_lenient_parser(data: bytes) -> None:
 
 
 def check_entry(data: bytes) -> None:
-    entries = [Entry(0, 1, 1, data)]
-    operation.make_long_names(entries)
     request_id = operation.request_id(data)
     found = user = None
     with suppress(operation.Malformed):

@@ -279,7 +279,7 @@ def test_only_a_listed_member_can_tell_a_voter_of_its_removal(objection):
         ({"commit": 11}, 0, (), "unlisted-url"),
     ],
 )
-def test_an_earlier_release_at_another_url_needs_a_reason(occasion, says, seen, responders, rule):
+def test_a_caller_without_listed_urls_needs_a_reason(occasion, says, seen, responders, rule):
     caller = peer(urls=ELSEWHERE, says=says, process_at_urls=seen, responders=frozenset(responders))
     assert judge(own(), caller, occasion).rule == rule
 

@@ -15,7 +15,7 @@ import trio.testing
 
 from tests.polling import until
 from tests.wire.ports import LinesLog
-from trioetcd.actors.cluster.versions import FIRST_FORMAT, Formats
+from trioetcd.actors.cluster.versions import Formats
 from trioetcd.actors.kernel import Child, InlineExecutor, Strategy, Supervisor, TreeNode
 from trioetcd.actors.raft.types import (
     ConfState,
@@ -211,7 +211,7 @@ class Member:
                 election_timeout=ELECTION_TIMEOUT,
                 objected=self._objected,
                 formats=formats,
-                needed_format=lambda: FIRST_FORMAT,
+                has_quotas=lambda: False,
                 release=ETCD_VERSION,
                 standing=bytes,
             )
@@ -230,7 +230,6 @@ class Member:
             self.log,
             self.links.traffic,
             formats,
-            lambda: FIRST_FORMAT,
         )
         self.service.register(self.registry, {})
         self._server_tls = server_tls

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -13,7 +12,6 @@ import trio
 from tests.server.peer.members import Member, Scene, append, indexes, scene, snapshot, url_of
 from tests.wire.ca_files import Authority
 from trioetcd.actors.raft.types import HEALING
-from trioetcd.server.peer.dialing import connector
 from trioetcd.server.peer.dialing.connector import failure_of_call
 from trioetcd.server.peer.dialing.tunnels import TunnelEnd, TunnelListeners
 from trioetcd.server.peer.protocol import IDENTIFY, greeting
@@ -23,7 +21,6 @@ from trioetcd.wire.grpc.client.failures import from_status
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.net.network import Address, DialStep, LookupFailed
 from trioetcd.wire.support.log import NullLog
-from trioetcd.wire.support.tasks import background_tasks
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
 
 FAULTS = {
@@ -112,51 +109,6 @@ async def test_a_member_that_returns_at_another_address_is_reached_within_a_seco
         (await play.add(2)).links.follow({1: [url_of(1)]})
         await trio.sleep(1)
         assert one.is_connected(2)
-
-
-@pytest.mark.slow
-async def test_a_member_that_goes_back_to_a_release_without_tunnels_is_reached(
-    autojump_clock, monkeypatch
-):
-    """Connections wait for an offer in turns, so that one always seems to have a tunnel."""
-    async with scene(network := FaultyNetwork("refused")) as play:
-        one, _ = await linked(play)
-        link = one.links.link(2)
-        await trio.sleep(1)
-        for method in ("IDENTIFY", "TUNNEL"):
-            monkeypatch.setattr(connector, method, "/trioetcd.Peer/Unknown")
-        link.connector.renew_offers()
-
-        async def wait_for_tunnels() -> None:
-            while not one.is_connected(2) or network.fault:
-                with suppress(EtcdError):
-                    async with link.connector.channel(url_of(2), 1):
-                        return
-                await trio.sleep(0.01)
-
-        async with background_tasks(wait_for_tunnels):
-            await trio.sleep(0.7)
-            link.reconnect()
-            await trio.sleep(0.3)
-            assert not one.is_connected(2)
-            network.fault = ""
-            await trio.sleep(10)
-            assert one.is_connected(2)
-
-
-@pytest.mark.slow
-async def test_tunnels_stay_while_the_peer_url_leads_to_an_older_member(
-    autojump_clock, monkeypatch
-):
-    monkeypatch.setattr(connector, "IDENTIFY", "/trioetcd.Peer/Unknown")
-    async with scene(FaultyNetwork("other member")) as play:
-        one, two = await linked(play)
-        await trio.sleep(2)
-        one.links.send([append(1, b"entry"), snapshot()])
-        await trio.sleep(30)
-        assert indexes(each for each in two.raft.messages if each.entries) == [1]
-        assert one.raft.snapshots == [(2, True)]
-        assert one.links.link(2).traffic.disconnections == 0
 
 
 @pytest.mark.slow

@@ -80,7 +80,8 @@ class Member:
         """Measure, hear from members 2 and so on if it asks for that, and decide."""
         if self.policy.step(usage, self.peers, self.written, 0).asks_peers:
             for peer, report in enumerate(reports, 2):
-                self.policy.heard(peer, report, self.written)
+                if report is not None:
+                    self.policy.heard(peer, report, self.written)
             self.policy.asked(self.policy.report.level)
         return self.policy.step(usage, self.peers, self.written, 0)
 

@@ -78,7 +78,7 @@ def test_a_member_that_has_never_met_a_refused_clone_refuses_it_too(keeps_url):
 
 
 @pytest.mark.parametrize("keeps_url", [False, True])
-def test_the_members_remember_a_clone_of_an_earlier_release(keeps_url, monkeypatch):
+def test_the_members_remember_a_clone_that_keeps_no_record(keeps_url, monkeypatch):
     without_record = [one for one in rules.RULES if one[1] is not processes.weigh_twin_objection]
     monkeypatch.setattr(rules, "RULES", without_record)
 

@@ -4,8 +4,8 @@ Inbox     none: the peer port and the links call its methods.
 Waits on  raft, for linearizable reads; other members; an executor, to save the identity file.
 Restarts  yes: a peer that is refused calls again, and is then judged again.
 
-Nothing else makes a running member abstain or exit on a peer's word.  etcd and releases before 0.4
-send no standing, and are accepted.
+Nothing else makes a running member abstain or exit on a peer's word.  etcd's members send no
+standing, and are accepted.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.actors.cluster.urls import share_address
+from trioetcd.actors.cluster.versions import MIN_PEER_FORMAT
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.decision import records
 from trioetcd.server.healing.decision.facts import Peer, Testimony
@@ -27,7 +28,7 @@ from trioetcd.server.healing.refused_peers import RefusedPeers, log_fields
 from trioetcd.server.healing.standing import Standing
 from trioetcd.server.healing.unlisted_warning import UnlistedWarning
 from trioetcd.server.peer.dialing.link_settings import LISTEN_SECONDS, MAX_PAUSE
-from trioetcd.server.peer.protocol import Introduction, Objection, Twin
+from trioetcd.server.peer.protocol import Introduction, Objection, TooOld, Twin
 from trioetcd.wire.errors import Refused, Status
 
 if TYPE_CHECKING:
@@ -154,9 +155,9 @@ class Arbiter:
 
     async def _hear(self, caller: Introduction, occasion: Occasion) -> Peer | None:
         """Return the caller once it is accepted, or None if it sends no standing."""
-        if not caller.standing:
+        if (standing := self._standing_of(caller)) is None:
             return None
-        peer = replace(self._peer_of(caller), standing=Standing.decode(caller.standing))
+        peer = replace(self._peer_of(caller), standing=standing)
         deadline = trio.current_time() + self._links.timeouts.request
         while (verdict := self._decide(peer, occasion)).action is Action.ASK:
             assert verdict.question is not None
@@ -169,6 +170,17 @@ class Arbiter:
                 raise Refused(Status.UNAVAILABLE, _UNDECIDED)
         _require_acceptance(verdict)
         return peer
+
+    def _standing_of(self, caller: Introduction) -> Standing | None:
+        """Refuses a release that lacks facts on which the rules rely, and closes the link to it."""
+        try:
+            if caller.format < MIN_PEER_FORMAT:
+                raise TooOld
+            return Standing.decode(caller.standing) if caller.standing else None
+        except TooOld as error:
+            self._warn_once(Verdict(Action.REFUSE, reason=error.text), self._peer_of(caller))
+            self._links.avoid_process(caller.sender, error.process)
+            raise
 
     def _peer_of(self, caller: Introduction) -> Peer:
         return Peer(

@@ -64,9 +64,6 @@ class CloneCheck:
         if own.listing is None or own.standing.voters != {own.id}:
             return
         responders = await self._responders(own, own.listing.peer_urls)
-        # A new member of an earlier release dials the advertised URLs, too.
-        unlisted = tuple(url for url in own.urls if url not in own.listing.peer_urls)
-        responders |= await self._responders(own, unlisted) - {own.standing.process}
         if reason := why_not_to_add(own, responders):
             raise Refused(Status.FAILED_PRECONDITION, reason)
 

@@ -55,17 +55,17 @@ def lasting_obstacle(
             "no peer has connected to send a new log: if this member has peers, start them and "
             f"then restart it; otherwise {LAST_RESORT}"
         )
-    older = {peer for peer, response in responses.items() if _is_older(response)}
-    named = older.intersection(standing.leader for standing in standings.values())
-    if named or (older and not standings):
+    of_etcd = {peer for peer, response in responses.items() if _runs_etcd(response)}
+    named = of_etcd.intersection(standing.leader for standing in standings.values())
+    if named or (of_etcd and not standings):
         return (
-            "the cluster's leader runs etcd or an earlier release, which cannot heal this member: "
-            f"make a member of this release the leader, or {_REPLACE}"
+            "the cluster's leader runs etcd, which cannot heal this member: "
+            f"make a trioetcd member the leader, or {_REPLACE}"
         )
     return ""
 
 
-def _is_older(response: Standing | EtcdError) -> bool:
+def _runs_etcd(response: Standing | EtcdError) -> bool:
     return isinstance(response, EtcdError) and lacks_method(response)
 
 
@@ -83,7 +83,7 @@ def missing_for_election(
     absent = []
     for peer, response in sorted(responses.items()):
         if isinstance(response, EtcdError):
-            absent += [] if _is_older(response) else [f"{peer:x} ({response})"]
+            absent += [] if _runs_etcd(response) else [f"{peer:x} ({response})"]
         elif peer not in standings:
             absent.append(f"{peer:x} (it has another history)")
         elif response.token or response.is_copy:

@@ -58,7 +58,6 @@ class SelfReport:
     def standing(self) -> Standing:
         core, address = self._core, self._address
         listing = self._membership.members.get(core.id)
-        is_twin = self._identity.evidence.is_twin
         return Standing(
             self._origins.own,
             core.log.committed,
@@ -74,9 +73,8 @@ class SelfReport:
             era=self._membership.era,
             process=self.process,
             is_moving=address.is_moving,
-            # Release 0.8 ignores `is_twin`, but refuses a caller that runs at a former URL.
-            former_urls=address.advertised if is_twin else address.former,
-            is_twin=is_twin,
+            former_urls=address.former,
+            is_twin=self._identity.evidence.is_twin,
         )
 
     async def respond(self, request: bytes) -> bytes:

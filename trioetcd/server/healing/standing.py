@@ -12,7 +12,7 @@ from trioetcd.actors.cluster.origin import Origin
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.own_address import MAX_FORMER_URLS
 from trioetcd.server.peer.links import Links
-from trioetcd.server.peer.protocol import STANDING
+from trioetcd.server.peer.protocol import STANDING, TooOld
 from trioetcd.wire.errors import EtcdError, LearnerNotReady, Refused, Status
 from trioetcd.wire.support.fan_out import ask_all
 
@@ -28,18 +28,18 @@ class Standing(NamedTuple):
     is_replica: bool = False  # the receiver may not list it
     is_in_memory: bool = False  # it has no data directory
     last_request: tuple[int, int] = (0, 0)  # see `RequestDigests.last`
-    last_entry: tuple[int, int] = (0, 0)  # the term and the index; release 0.4 does not say
+    last_entry: tuple[int, int] = (0, 0)  # the term and the index
     is_copy: bool = False  # see `startup/decision/earlier_copy.py`
     has_listed_url: bool = False  # its own member list has a peer URL that it advertises
-    voters: frozenset[NodeID] = frozenset()  # as it has applied them; 0.5 does not say
+    voters: frozenset[NodeID] = frozenset()  # as it has applied them
     era: int = 0  # see `Membership.era`
     removed: frozenset[NodeID] = frozenset()  # only in the RPC: it could exceed a header's limit
-    process: int = 0  # a random number that differs after each startup; 0.6 does not say
+    process: int = 0  # a random number that differs after each startup
     is_moving: bool = False  # `member update` has changed its peer URLs while this process served
     former_urls: tuple[str, ...] = ()  # see `OwnAddress.former`
     has_write: bool = False  # only in response to a `Confirmation`
     data_digest: int = 0  # likewise
-    is_twin: bool = False  # see `Evidence`; 0.8 does not say
+    is_twin: bool = False  # see `Evidence`
 
     def encode(self) -> bytes:
         lists = {
@@ -52,40 +52,42 @@ class Standing(NamedTuple):
 
     @classmethod
     def decode(cls, data: bytes) -> Standing:
-        """Raises Refused."""
+        """Raises Refused, which is `TooOld` for the standing of release 0.8 or earlier."""
         try:
             fields = json.loads(data)
             seed, first, is_settled = fields["origin"]
-            index, digest = fields.get("last_request", (0, 0))
-            last_term, last_index = fields.get("last_entry", (0, 0))
+            if "is_twin" not in fields:
+                raise TooOld(int(fields.get("process", 0)))
+            index, digest = fields["last_request"]
+            last_term, last_index = fields["last_entry"]
             return cls(
                 Origin(int(seed), int(first), bool(is_settled)),
                 int(fields["commit"]),
                 int(fields["leader"]),
                 int(fields["token"]),
                 {int(member): int(at) for member, at in fields["healed_at"]},
-                bool(fields.get("is_replica")),
-                bool(fields.get("is_in_memory")),
+                bool(fields["is_replica"]),
+                bool(fields["is_in_memory"]),
                 (int(index), int(digest)),
                 (int(last_term), int(last_index)),
-                bool(fields.get("is_copy")),
-                bool(fields.get("has_listed_url")),
-                frozenset(map(int, fields.get("voters", ()))),
-                int(fields.get("era", 0)),
-                frozenset(map(int, fields.get("removed", ()))),
-                int(fields.get("process", 0)),
-                bool(fields.get("is_moving")),
-                tuple(map(str, fields.get("former_urls", ())))[:MAX_FORMER_URLS],
-                bool(fields.get("has_write")),
-                int(fields.get("data_digest", 0)),
-                bool(fields.get("is_twin")),
+                bool(fields["is_copy"]),
+                bool(fields["has_listed_url"]),
+                frozenset(map(int, fields["voters"])),
+                int(fields["era"]),
+                frozenset(map(int, fields["removed"])),
+                int(fields["process"]),
+                bool(fields["is_moving"]),
+                tuple(map(str, fields["former_urls"]))[:MAX_FORMER_URLS],
+                bool(fields["has_write"]),
+                int(fields["data_digest"]),
+                bool(fields["is_twin"]),
             )
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
             raise Refused(Status.INVALID_ARGUMENT, "not the standing of a member") from None
 
 
 class Confirmation(NamedTuple):
-    """A request of the RPC `STANDING` that asks for proofs.  Releases up to 0.7 ignore it.
+    """A request of the RPC `STANDING` that asks for proofs.
 
     A member names its leader for a second or two after that leader has died.  In its response to
     this request, it names a leader only if a quorum has just confirmed that leader.  It also says

@@ -509,7 +509,7 @@ class Components:
                 election_timeout=self.settings.election_timeout,
                 objected=lambda *refusal: self.arbiter.note_objection(*refusal),
                 formats=self.formats,
-                needed_format=self.state.needed_format,
+                has_quotas=lambda: self.state.quotas.active,
                 release=self.settings.release,
                 standing=lambda: self.self_report.standing().encode(),
                 # A member that joins waits to be dialed, which tests its peer URLs.
@@ -566,7 +566,7 @@ class Components:
         return ByAge(chosen.retention, trio.current_time())
 
     def _drop_log(self) -> None:
-        """Let older releases and etcd join again: they get a snapshot instead of quota entries."""
+        """Let etcd's members join again: they get a snapshot instead of quota entries."""
         self.snapshotter.drop_log()
 
     def _follow_members(self) -> None:

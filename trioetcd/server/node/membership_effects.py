@@ -56,7 +56,7 @@ class MembershipEffects:
         membership = self._membership
         before, self._cluster_version = self._cluster_version, membership.version
         if membership.version and before and is_below(membership.version, before):
-            self._snapshotter.drop_log()  # older releases exit at an entry with a later version
+            self._snapshotter.drop_log()  # older etcd exits at an entry with a later version
         target, self._downgrade_target = self._downgrade_target, membership.downgrade_target
         if target == membership.version == "3.4.0" and not membership.downgrade_target:
             self._snapshotter.drop_log()  # etcd 3.4 panics on the entry that ends the downgrade

@@ -86,8 +86,7 @@ class Publisher:
         """In a new cluster, wait until this follower has a request on its disk.
 
         The others could commit its publication before it has stored any request.  After a power
-        loss it would then look like a member that has run and lost its data.  The wait is limited,
-        because a leader of an earlier release may have no client URLs to publish.
+        loss it would then look like a member that has run and lost its data.
         """
         status, index = self.raft.status, self.raft.status.commit_index
         with trio.move_on_after(self.settings.election_timeout) as waiting:

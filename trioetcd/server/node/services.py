@@ -141,7 +141,6 @@ class Services:
             parts.log,
             parts.links.traffic,
             parts.formats,
-            parts.state.needed_format,
         )
         questions = PeerRPCs(
             parts.member_id,
@@ -280,8 +279,6 @@ def _make_auth(parts: Components, seams: Seams) -> AuthService:
         parts.reads,
         parts.headers.write,
         parts.log,
-        lambda: parts.membership.peers_of(parts.member_id),
-        parts.formats,
         lambda: may_hold_3_4(parts.membership, parts.links),
         lambda: parts.links.etcd_members.values(),
     )
@@ -307,7 +304,6 @@ def _make_quotas(parts: Components) -> QuotaService:
         parts.membership,
         parts.links,
         parts.formats,
-        parts.backend,
     )
 
 

@@ -105,7 +105,7 @@ class DirectCalls:
             report = PeerReport(connected=frozenset(one.id for one in view.members))
         except _UNREACHED as error:
             return PeerReport(str(error))
-        except _FAILURES as error:  # etcd and release 0.2 lack that RPC
+        except _FAILURES as error:  # etcd lacks that RPC
             if _lacks_grpc(error) and await self.passes_only_http1(url):
                 return PeerReport(ONLY_HTTP1)
             try:
@@ -137,7 +137,8 @@ class DirectCalls:
             try:
                 return process_in(await self._call(url, IDENTIFY, caller.headers()))
             except EtcdError as error:
-                return 0 if lacks_method(error) else None  # release 0.4 lacks this RPC
+                # Release 0.4 lacks this RPC, and still needs protection from its clones.
+                return 0 if lacks_method(error) else None
         return None
 
     async def passes_only_http1(self, url: str) -> bool:

@@ -19,8 +19,6 @@ from typing import TYPE_CHECKING, Literal, Protocol
 
 import trio
 
-from trioetcd.actors.apply.operation import change_quotas, make_long_names
-from trioetcd.actors.cluster.versions import LONG_NAMES, QUOTAS
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import HEALING, Message, MessageType, NodeID, SnapshotMetadata
 from trioetcd.server.peer.dialing.addresses import Addresses, Contact
@@ -222,6 +220,7 @@ class PeerLink(MemberLink):
         self.bulk = PeerSendQueue("entries", traffic, self._log_dropped)
         self.connector = PeerConnector(peer, settings)
         self._channels: dict[PeerSendQueue, Channel] = {}  # of the open streams
+        self._avoided_process = 0  # see `avoid_process`; releases up to 0.6 name none, so 0
         self._is_changing_over = False
         self._is_introduced = True  # the stream for entries has the latest introduction
         self._control_scope = trio.CancelScope()
@@ -248,7 +247,7 @@ class PeerLink(MemberLink):
             if not self._is_introduced and self.bulk.is_open and message.type is MessageType.APPEND:
                 self._close_data_channels()
                 self._settings.raft.unreachable(self.peer)
-            elif (message.entries and not self._can_apply(message)) or not self.bulk.put(message):
+            elif not self.bulk.put(message):
                 self._settings.raft.unreachable(self.peer)
         elif message.type is MessageType.SNAPSHOT:
             if self._snapshot is None:
@@ -269,6 +268,12 @@ class PeerLink(MemberLink):
         self._control_scope.cancel()
         self._close_data_channels()
 
+    def avoid_process(self, process: int) -> None:
+        """Send nothing to a process of a refused release, or it would believe it has a leader."""
+        self._avoided_process = process
+        if self.control.is_open and process and process == self.addresses.process_at_listed:
+            self.reconnect()
+
     def introduce_again(self) -> None:
         """Send entries only on a stream that is opened from now on."""
         self._is_introduced = False  # a follower's stream stays open, for its proposals
@@ -288,18 +293,6 @@ class PeerLink(MemberLink):
             remote_peer_name=queue.name,
             remote_peer_active=self.active_since is not None,
         )
-
-    def _can_apply(self, message: Message) -> bool:
-        """Whether the member can apply all entries; some would crash an older release."""
-        known, entries = self._settings.formats.of(self.peer), message.entries
-        if known >= QUOTAS:
-            return True
-        if not change_quotas(entries) and (known >= LONG_NAMES or not make_long_names(entries)):
-            return True
-        self._log.debug(
-            "an entry cannot be sent until the peer is upgraded to a release that supports it"
-        )
-        return False
 
     @property
     def channel(self) -> Channel | None:
@@ -372,6 +365,8 @@ class PeerLink(MemberLink):
         try:
             async with channel.stream(MESSAGES, metadata=headers) as stream:
                 contact = Contact(url, await self.connector.acceptance_of(stream))
+                if contact.process in (0, self._avoided_process):
+                    raise TooOld(contact.process)
                 if channel not in self.connector.tunneled:
                     self._note_contact(contact, is_control=queue is self.control)
                 elif queue is self.control:
@@ -563,9 +558,6 @@ class PeerLink(MemberLink):
 
     async def _send_snapshot(self, channel: Channel, message: Message, pause: Pause | None) -> bool:
         settings = self._settings
-        if settings.formats.of(self.peer) < settings.needed_format():
-            self._log.warning("failed to send database snapshot", error=str(TooOld()))
-            return False
         headers, stall = settings.stream_introduction(self.peer), settings.timeouts.stall
         sending = send_snapshot(channel, message, settings.snapshots, headers, stall, pause)
         failures = (EtcdError, OSError, ActorStopped, trio.BrokenResourceError)

@@ -106,6 +106,10 @@ class Links:
         self._changed.set()
         self.retry()
 
+    def avoid_process(self, peer: NodeID, process: int) -> None:
+        if isinstance(link := self._links.get(peer), PeerLink):
+            link.avoid_process(process)
+
     def note_kind(self, peer: NodeID, *, etcd_release: str) -> None:
         """Record a member's release of etcd, empty for trioetcd; a change replaces its link."""
         if self._kinds.note(peer, etcd_release):
@@ -366,7 +370,7 @@ class MemberKinds:
     """Records which members run etcd, and which release.
 
     A member's requests show its kind.  One that sends none is asked with `GET /raft/probing`,
-    to which trioetcd responds with a header of its own, or with 404 in its first release.
+    to which trioetcd responds with a header of its own, or with 404 while it starts.
     `rafthttp` is imported on demand, since most clusters have no etcd members.
     """
 

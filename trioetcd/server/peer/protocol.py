@@ -16,7 +16,6 @@ from collections.abc import Coroutine, Iterable
 from enum import Enum
 from typing import Any, NamedTuple, Protocol
 
-from trioetcd.actors.backend.buckets import MAX_KEY_BYTES
 from trioetcd.actors.cluster.versions import FIRST_FORMAT, FORMAT
 from trioetcd.actors.raft.codec import MalformedMessage, decode, encode
 from trioetcd.actors.raft.types import Message, MessageType, NodeID
@@ -32,24 +31,24 @@ _SERVICE = "/trioetcd.Peer"
 MESSAGES = f"{_SERVICE}/Messages"
 SNAPSHOT = f"{_SERVICE}/Snapshot"
 MEMBERS = f"{_SERVICE}/Members"
-CONNECTED = f"{_SERVICE}/Connected"  # the members that the addressee reaches; 0.2 lacks it
+CONNECTED = f"{_SERVICE}/Connected"  # the members that the addressee reaches
 LEASE_RENEW = f"{_SERVICE}/LeaseRenew"
 LEASE_TIME_TO_LIVE = f"{_SERVICE}/LeaseTimeToLive"
-LEASE_QUERIES = f"{_SERVICE}/LeaseQueries"  # a batch of both; trioetcd 0.1 lacks it
+LEASE_QUERIES = f"{_SERVICE}/LeaseQueries"  # a batch of both
 HASH_KV = f"{_SERVICE}/HashKV"
-VERIFIED_HASH_KV = f"{_SERVICE}/VerifiedHashKV"  # after a check of all checksums; since 0.4
-FINGERPRINT = f"{_SERVICE}/Fingerprint"  # for the comparison of data; 0.8.0 lacks it
+VERIFIED_HASH_KV = f"{_SERVICE}/VerifiedHashKV"  # after a check of all checksums
+FINGERPRINT = f"{_SERVICE}/Fingerprint"  # for the comparison of data
 OUTVOTED = f"{_SERVICE}/Outvoted"  # the result of that comparison; 0.11.0 lacks it
 PROMOTE = f"{_SERVICE}/Promote"
 VERSION = f"{_SERVICE}/Version"
-SEND_DATABASE = f"{_SERVICE}/SendDatabase"  # asks for a Snapshot call; since trioetcd 0.3
-STANDING = f"{_SERVICE}/Standing"  # see `trioetcd/server/healing`; since 0.4
-HEAL = f"{_SERVICE}/Heal"  # asks the leader for a Snapshot call that replaces the log; since 0.4
-VOTER_FORMATS = f"{_SERVICE}/VoterFormats"  # see `voter_formats.py`; since 0.4
-DISK_SPACE = f"{_SERVICE}/DiskSpace"  # exchanges reports; this and the next two since trioetcd 0.4
+SEND_DATABASE = f"{_SERVICE}/SendDatabase"  # asks for a Snapshot call
+STANDING = f"{_SERVICE}/Standing"  # see `trioetcd/server/healing`
+HEAL = f"{_SERVICE}/Heal"  # asks the leader for a Snapshot call that replaces the log
+VOTER_FORMATS = f"{_SERVICE}/VoterFormats"  # see `voter_formats.py`
+DISK_SPACE = f"{_SERVICE}/DiskSpace"  # exchanges reports
 DATABASE_SIZE = f"{_SERVICE}/DatabaseSize"
 DEFRAGMENT = f"{_SERVICE}/Defragment"
-TUNNEL = f"{_SERVICE}/Tunnel"  # 0.4.0 lacks this call and the next
+TUNNEL = f"{_SERVICE}/Tunnel"
 IDENTIFY = f"{_SERVICE}/Probe"  # succeeds at the member that the caller means; see `process_in`
 
 CHUNK, END = b"\0", b"\1"  # first byte of the messages in a snapshot's stream
@@ -75,7 +74,7 @@ class Introduction(NamedTuple):
     version: str = ETCD_VERSION
     format: int = FORMAT  # see `actors/cluster/versions.py`
     standing: bytes = b""  # about the sender's log; only streams have it
-    listed_urls: tuple[str, ...] = ()  # of the sender, in its own member list; 0.7 does not say
+    listed_urls: tuple[str, ...] = ()  # of the sender, in its own member list
     host: str = ""  # from which the call has come; the receiver fills it in
     commit: int = 0  # the commit index in `standing`, or 0; the receiver fills it in, too
 
@@ -138,14 +137,17 @@ class ClusterMismatch(Refused):
 
 
 class TooOld(Refused):
-    """The caller runs a release that cannot read this cluster's data."""
+    """The other side runs a release whose members cannot be judged as peers."""
 
-    def __init__(self) -> None:
-        super().__init__(
-            Status.FAILED_PRECONDITION,
-            f"the cluster has quotas, or user or role names of more than {MAX_KEY_BYTES} bytes, "
-            "which this release cannot store: start the member with the release of the others",
-        )
+    text = (
+        "a member that runs trioetcd 0.8 or earlier is refused as a peer: first upgrade all "
+        "members to 0.11.0, or stop all members and upgrade them together"
+    )
+
+    def __init__(self, process: int = 0) -> None:
+        # With another status, an old member would draw conclusions about its data.
+        super().__init__(Status.UNAVAILABLE, self.text)
+        self.process = process  # see `Standing`; 0 if the release does not name it
 
 
 class Removed(Refused):
@@ -216,7 +218,7 @@ class UnlistedURL(Refused):
 class Twin(Refused):
     """The caller is a second process under its member's id."""
 
-    text = "another process runs as this member at its listed peer URL"  # 0.8 begins so, too
+    text = "another process runs as this member at its listed peer URL"
 
     def __init__(self) -> None:
         super().__init__(
@@ -253,7 +255,7 @@ def greeting(process: int) -> bytes:
 
 
 def process_in(greeting: bytes) -> int:
-    """The responder's `Standing.process`.  Releases up to 0.6 send an empty greeting, so 0."""
+    """The responder's `Standing.process`."""
     return int.from_bytes(greeting[:8])
 
 

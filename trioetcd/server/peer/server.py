@@ -12,7 +12,7 @@ from typing import Protocol
 
 import trio
 
-from trioetcd.actors.cluster.versions import FORMAT, Formats
+from trioetcd.actors.cluster.versions import Formats
 from trioetcd.actors.kernel import Executor
 from trioetcd.actors.raft.codec import MalformedMessage
 from trioetcd.actors.raft.types import Message, NodeID
@@ -28,7 +28,6 @@ from trioetcd.server.peer.protocol import (
     ClusterMismatch,
     Introduction,
     Removed,
-    TooOld,
     greeting,
     split_messages,
 )
@@ -110,15 +109,9 @@ class PeerService:
         log: Log,
         traffic: TrafficBook,
         formats: Formats,
-        needed_format: Callable[[], int],
     ) -> None:
-        """`executor` stores snapshots.
-
-        `formats` records the callers' format versions; `needed_format` is the one that a member
-        needs to receive this member's state.
-        """
+        """`executor` stores snapshots, and `formats` records the callers' format versions."""
         self._formats = formats
-        self._needed_format = needed_format
         self._traffic = traffic
         self._own = own
         self._cluster_id = cluster_id
@@ -174,14 +167,6 @@ class PeerService:
         if caller.to != self._own:
             raise ClusterMismatch(f"this peer URL does not belong to member {caller.to:x}")
         self._formats.note(caller.sender, caller.format)
-        if caller.format < FORMAT and caller.format < self._needed_format():
-            refusal = TooOld()
-            self._log.warning(
-                "refused a member of an older release",
-                remote_peer_id=f"{caller.sender:x}",
-                error=str(refusal),
-            )
-            raise refusal
         return caller._replace(commit=commit)
 
     def _checked(self, handler: RPCHandler) -> Callable[[UnaryCall], Awaitable[bytes]]:

@@ -1,7 +1,7 @@
 """The format versions of the voters, including those that are down.
 
-A member may have missed that a voter went back to an earlier release before it went down, so it
-asks the others what they recall.
+A member may have missed that a voter was moved back to etcd before it went down, so it asks the
+others what they recall.
 """
 
 from __future__ import annotations
@@ -39,6 +39,6 @@ async def voter_formats(links: Links, formats: Formats, voters: list[NodeID]) ->
 
 
 async def _recalled(links: Links, peer: NodeID) -> dict[NodeID, int]:
-    """Raises EtcdError or struct.error if the member is down, or runs an earlier release."""
+    """Raises EtcdError or struct.error if the member is down, or runs etcd."""
     response = await links.call(peer, VOTER_FORMATS, b"", links.timeouts.connect)
     return dict(_ROW.iter_unpack(response))

@@ -1,6 +1,6 @@
 """With `--join` or `--founders`, a member has itself added to a running cluster, as a learner.
 
-It makes the calls that an operator would, so the cluster may run etcd or an earlier release.  Each
+It makes the calls that an operator would, so the cluster may run etcd.  Each
 attempt starts from the member list, and so continues after an attempt that ended at any point.
 The only change of the voters is the removal of one that is down.  `entering.py` has the promotion.
 """
@@ -293,7 +293,7 @@ class JoinRequest:
         known = [report.connected for report in reports.values() if report.connected is not None]
         if known:
             is_running = any(member.id in connected for connected in known)
-        else:  # etcd and earlier releases do not tell
+        else:  # etcd does not tell
             is_running = not (await self._calls.ask_reports([member], cluster_id))[member].error
         if is_running:
             raise _Obstacle(
@@ -328,7 +328,7 @@ class JoinRequest:
             added = await self._client.cluster.call(_ADD_REPLICA, request, kind, is_write=True)
         except EtcdError as error:
             if error.status is Status.UNIMPLEMENTED:
-                why = f"{REPLICAS_NEED}, and the member at --join runs etcd or an earlier release"
+                why = f"{REPLICAS_NEED}, and the member at --join runs etcd"
                 raise JoinRefused(why) from error
             is_final = REPLICAS_NEED in str(error) or NAME_TAKEN in str(error)
             if error.status is Status.FAILED_PRECONDITION and is_final:
@@ -361,7 +361,7 @@ class JoinRequest:
         try:
             return (await cluster.add(*urls, learner=True, auto_promote=True)).id
         except EtcdError as error:
-            if error.status is not Status.UNIMPLEMENTED:  # as in etcd and earlier releases
+            if error.status is not Status.UNIMPLEMENTED:  # as in etcd
                 raise
         return (await cluster.add(*urls, learner=True)).id
 

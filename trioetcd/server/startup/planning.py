@@ -32,7 +32,7 @@ from trioetcd.server.healing.standing import Confirmation, Standing
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import ServeLobby, lobby_answers
 from trioetcd.server.peer.direct_calls import NoResponse
-from trioetcd.server.peer.protocol import Introduction
+from trioetcd.server.peer.protocol import Introduction, TooOld
 from trioetcd.server.startup.actions import Situation
 from trioetcd.server.startup.archive_survey import ArchiveSurveyor
 from trioetcd.server.startup.decision.initial_member import depends_on_leader
@@ -179,7 +179,10 @@ class Planner:
         check, theirs = await calls.ask_standing(url, caller, Confirmation().encode())
         if check is None:
             return True  # it has stopped between the two requests, which shows no leader
-        return bool(theirs) and not Standing.decode(theirs).leader
+        try:
+            return bool(theirs) and not Standing.decode(theirs).leader
+        except TooOld:
+            return False  # as a failed request, it would hide the peer's history
 
     def _introduction_to(self, peer: ClusterView) -> Introduction | None:
         """How this member identifies itself to ask for a peer's standing; None if it need not ask.

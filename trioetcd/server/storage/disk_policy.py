@@ -122,7 +122,7 @@ class SpaceLevel(IntEnum):
 class Report(NamedTuple):
     """What a member tells the others.  One that tells nothing is taken to have room.
 
-    That holds for etcd and for earlier releases, which raise an alarm of their own.
+    That holds for etcd, which raises an alarm of its own.
     """
 
     level: SpaceLevel = SpaceLevel.ROOMY
@@ -163,12 +163,9 @@ class DiskPolicy:
         reports[self._own] = self.report
         return {member for member, one in reports.items() if one.level is SpaceLevel.BEHIND}
 
-    def heard(self, peer: NodeID, report: Report | None, written: int) -> None:
-        """Record another member's report; None if it runs a program that makes none."""
-        if report is None:
-            self._reports.pop(peer, None)
-        else:
-            self._reports[peer] = report, written
+    def heard(self, peer: NodeID, report: Report, written: int) -> None:
+        """Record another member's report."""
+        self._reports[peer] = report, written
 
     def asked(self, told: SpaceLevel) -> None:
         """Record that every connected member was told a level, and had the time to respond."""

@@ -66,7 +66,7 @@ class DiskSpace:
             self._on_change()
         return after
 
-    def heard(self, peer: int, report: Report | None) -> None:
+    def heard(self, peer: int, report: Report) -> None:
         self.policy.heard(peer, report, self._wal.written_bytes)
 
     def room(self) -> int:

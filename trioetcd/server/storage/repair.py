@@ -221,8 +221,7 @@ class Repair:
             try:
                 await self._ask(peer)
             except EtcdError as error:
-                is_older = error.status is Status.UNIMPLEMENTED
-                failures[f"{peer:x}"] = "it runs an earlier release" if is_older else str(error)
+                failures[f"{peer:x}"] = str(error)
             else:
                 return
             if not self._core.needs_state:

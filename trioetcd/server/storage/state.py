@@ -13,7 +13,7 @@ from trioetcd.actors.auth.tokens import Tokens
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CLUSTER, LEASE, MEMBERS, MEMBERS_REMOVED, is_quota
 from trioetcd.actors.cluster.membership import DOWNGRADE_KEY, VERSION_KEY, Membership
-from trioetcd.actors.cluster.versions import QUOTAS, is_below
+from trioetcd.actors.cluster.versions import is_below
 from trioetcd.actors.lease.table import LeaseTable, min_ttl
 from trioetcd.actors.mvcc.step_limits import Slices, run_to_end
 from trioetcd.actors.mvcc.store import Store, StoredState, read_state
@@ -66,10 +66,6 @@ class ReplicatedState:
             self.auth,
             AuthLog(self.auth, log).applied,
         )
-
-    def needed_format(self) -> int:
-        """The format version that a member must understand to receive this state."""
-        return QUOTAS if self.quotas.active else self.auth.needed_format()
 
     def prepare(self, rows: Backend) -> Slices[None]:
         """Read the keys of a received database, for the next `restore`."""

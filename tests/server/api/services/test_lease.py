@@ -186,15 +186,13 @@ async def test_a_follower_forwards_renewals_in_one_rpc(autojump_clock, forwarded
 
 
 @pytest.mark.slow
-async def test_a_leader_without_the_batch_rpc_gets_single_ones(
-    autojump_clock, forwarded, monkeypatch
-):
-    monkeypatch.setattr(leases_router, "LEASE_QUERIES", "/trioetcd.Peer/Unknown")
+async def test_a_leader_that_runs_etcd_gets_single_rpcs(autojump_clock, forwarded, monkeypatch):
     async with three_members() as cluster:
-        _, follower = await leader_and_follower(cluster, 2)
-        for _ in range(2):
-            assert await renew(follower.caller, 1, 3, 2) == [(1, 60), (3, 0), (2, 60)]
-        assert forwarded == {"/trioetcd.Peer/Unknown": 1, LEASE_RENEW: 6}
+        leader, follower = await leader_and_follower(cluster, 2)
+        links = type(follower.node.parts.links)
+        monkeypatch.setattr(links, "etcd_members", {leader.node.member_id: "3.5.1"})
+        assert await renew(follower.caller, 1, 3, 2) == [(1, 60), (3, 0), (2, 60)]
+        assert forwarded == {LEASE_RENEW: 3}
 
 
 @pytest.mark.slow

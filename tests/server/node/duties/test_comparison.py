@@ -179,8 +179,8 @@ async def test_a_database_that_etcd_has_compacted_is_the_same_and_is_not_read_ag
 
 
 @pytest.mark.slow
-async def test_earlier_releases_are_not_compared(autojump_clock, monkeypatch):
-    monkeypatch.setattr(comparison, "FINGERPRINT", "/trioetcd.Peer/UnknownToEarlierReleases")
+async def test_members_without_fingerprints_are_not_compared(autojump_clock, monkeypatch):
+    monkeypatch.setattr(comparison, "FINGERPRINT", "/trioetcd.Peer/Unknown")
     async with three_members(**SETTINGS) as cluster:
         leader, _ = await roles(cluster)
         leader.log.lines.clear()

@@ -76,7 +76,10 @@ async def test_a_corrupt_leader_blames_no_healthy_member(check, has_majority, au
 async def test_a_majority_that_cannot_verify_its_data_does_not_outrank_checksums(
     autojump_clock, monkeypatch
 ):
-    monkeypatch.setattr(corruption, "VERIFIED_HASH_KV", "/trioetcd.Peer/UnknownToEarlierReleases")
+    async def as_at_etcd(*_) -> None:
+        return None
+
+    monkeypatch.setattr(corruption.CorruptionChecks, "_verified_hash_of", as_at_etcd)
     async with three_members(corrupt_check_interval=3.0) as cluster:
         leader = await cluster.leader()
         await leader.caller.put(b"key", b"right")

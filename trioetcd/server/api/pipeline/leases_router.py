@@ -5,7 +5,7 @@ have applied and acknowledged a revoke that the leader has yet to apply, and a l
 off or was suspended does not know that its successor has revoked the lease.
 
 A follower forwards the queries of one pass of the event loop in one RPC, without waiting for
-earlier ones.  etcd and trioetcd 0.1 lack that RPC, so such a leader gets one for each query.
+earlier ones.  etcd lacks that RPC, so a leader that runs it gets one for each query.
 Source: etcd server/etcdserver/v3_server.go (LeaseRenew, leaseTimeToLive).
 """
 
@@ -104,7 +104,6 @@ class LeasesRouter:
         self._to_forward: list[_Open] = []
         self._to_retry: list[_Open] = []
         self._calls: dict[trio.CancelScope, NodeID] = {}  # forwarded RPCs, and to which leader
-        self._unbatched_term = 0  # its leader lacks LEASE_QUERIES
         self._single_rpcs = trio.Semaphore(SINGLE_RPCS)
         self._nursery: trio.Nursery | None = None  # while it runs
 
@@ -256,12 +255,9 @@ class LeasesRouter:
 
     async def _forward_waiting(self, nursery: trio.Nursery) -> None:
         queries, self._to_forward = self._to_forward, []
-        status, batched = self._status, []
-        has_batches = (
-            status.term != self._unbatched_term and status.leader not in self._links.etcd_members
-        )
+        batched = []
         for query in queries:
-            if has_batches and query.kind != KEYS:
+            if query.kind != KEYS:
                 batched.append(query)
             else:
                 nursery.start_soon(self._forward_alone, query)
@@ -269,18 +265,18 @@ class LeasesRouter:
             nursery.start_soon(self._forward_batch, batch, nursery)
 
     async def _forward_batch(self, queries: list[_Open], nursery: trio.Nursery) -> None:
-        term = self._status.term
+        if self._status.leader in self._links.etcd_members:
+            for query in queries:
+                nursery.start_soon(self._forward_alone, query)
+            return
         request = b"".join([_QUERY.pack(query.lease_id, query.kind) for query in queries])
         try:
             response = await self._call_leader(LEASE_QUERIES, request)
             if len(response) != len(queries) * _RESULT.size:
                 raise Refused(Status.INTERNAL, "the leader's response about leases is malformed")
         except EtcdError as error:
-            if error.status is not Status.UNIMPLEMENTED:
-                _settle_all(queries, error)
-                return
-            self._unbatched_term = term
-            response = _RESULT.pack(0, _SEND_ALONE) * len(queries)
+            _settle_all(queries, error)
+            return
         for query, (left, granted) in zip(queries, _RESULT.iter_unpack(response), strict=True):
             if granted == _SEND_ALONE:
                 nursery.start_soon(self._forward_alone, query)

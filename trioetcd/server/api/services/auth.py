@@ -28,8 +28,8 @@ from trioetcd.actors.auth.passwords import (
 )
 from trioetcd.actors.auth.simple_tokens import shift_index
 from trioetcd.actors.auth.store import AuthStore
-from trioetcd.actors.backend.buckets import MAX_KEY_BYTES, MAX_NAME_BYTES, is_long
-from trioetcd.actors.cluster.versions import LONG_NAMES, Formats, is_below
+from trioetcd.actors.backend.buckets import MAX_NAME_BYTES
+from trioetcd.actors.cluster.versions import is_below
 from trioetcd.actors.kernel import Executor
 from trioetcd.server.api.pipeline.clients import Client, FairLimiter
 from trioetcd.server.api.pipeline.dispatcher import Batch, ProposalsDispatcher
@@ -53,7 +53,6 @@ from trioetcd.wire.support.log import Log
 
 _SERVICE = "/etcdserverpb.Auth"
 MAX_TRIES = 100  # to issue one token, while users and roles change
-FORMATS_POLL_SECONDS = 0.05  # while other members have not reported their format versions
 # By log entry: its field, and the type of the request.
 _PLAIN: dict[str, tuple[str, type[Message]]] = {
     "AuthEnable": ("auth_enable", etcdserverpb.AuthEnableRequest),
@@ -89,13 +88,10 @@ class AuthService:
         reads: Reads,
         header: Callable[[int], bytes],
         log: Log,
-        others: Callable[[], Collection[int]] = lambda: (),
-        formats: Formats | None = None,
         may_hold_3_4: Callable[[], bool] = lambda: False,
         etcd_releases: Callable[[], Collection[str]] = tuple,
     ) -> None:
-        """`header` makes field 1 of a response for a revision; `others` are the other members'
-        ids, and `formats` knows what they understand.
+        """`header` makes field 1 of a response for a revision.
 
         etcd 3.4 hashes passwords itself and ignores hashes: while `may_hold_3_4`, entries have
         both.
@@ -103,8 +99,6 @@ class AuthService:
         self._dispatcher = dispatcher
         self._may_hold_3_4 = may_hold_3_4
         self._etcd_releases = etcd_releases
-        self._others = others
-        self._formats = formats or Formats()
         self._store = store
         self._tokens = tokens
         self.passwords = passwords
@@ -160,32 +154,15 @@ class AuthService:
 
     async def user_add(self, call: UnaryCall) -> bytes:
         request = parse(etcdserverpb.AuthUserAddRequest, call)
-        await self._check_new_name(request.name.encode())
+        _check_new_name(request.name.encode())
         if not request.options.no_password:
             await self._hash(request, call)
         return await self._propose("auth_user_add", request.SerializeToString(), call)
 
     async def role_add(self, call: UnaryCall) -> bytes:
         request = parse(etcdserverpb.AuthRoleAddRequest, call)
-        await self._check_new_name(request.name.encode())
+        _check_new_name(request.name.encode())
         return await self._propose("auth_role_add", call.payload, call)
-
-    async def _check_new_name(self, name: bytes) -> None:
-        """Raises Refused: etcd, or a member of an older release, could not store this name."""
-        if len(name) > MAX_NAME_BYTES:
-            words = f"etcdserver: the name has {len(name)} bytes; the limit is {MAX_NAME_BYTES}"
-            raise Refused(Status.INVALID_ARGUMENT, words)
-        if not is_long(name):
-            return
-        with trio.move_on_after(self._proposals.timeout / 2):  # connecting can be slow
-            while not self._formats.are_known(self._others()):  # noqa: ASYNC110 - no event for it
-                await trio.sleep(FORMATS_POLL_SECONDS)
-        if self._formats.common(self._others()) < LONG_NAMES:
-            raise Refused(
-                Status.FAILED_PRECONDITION,
-                f"etcdserver: names of more than {MAX_KEY_BYTES} bytes need every member to "
-                "support them, but a member is unreachable or runs an older release",
-            )
 
     async def user_change_password(self, call: UnaryCall) -> bytes:
         request = parse(etcdserverpb.AuthUserChangePasswordRequest, call)
@@ -302,3 +279,10 @@ class Passwords:
             self._waiting[client] -= 1
             if not self._waiting[client]:
                 del self._waiting[client]
+
+
+def _check_new_name(name: bytes) -> None:
+    """Raises Refused: etcd could not store this name."""
+    if len(name) > MAX_NAME_BYTES:
+        words = f"etcdserver: the name has {len(name)} bytes; the limit is {MAX_NAME_BYTES}"
+        raise Refused(Status.INVALID_ARGUMENT, words)

@@ -8,20 +8,18 @@ from __future__ import annotations
 import trio
 
 from trioetcd.actors.apply.quotas import PrefixQuotas, check_quota
-from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.versions import QUOTAS, Formats
-from trioetcd.actors.kernel import ActorStopped
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse
-from trioetcd.server.api.services.auth import FORMATS_POLL_SECONDS
 from trioetcd.server.peer.links import Links
-from trioetcd.wire.errors import Refused, Status, Stopped
+from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.pb import quotapb
 
 _SERVICE = "/quotapb.Quotas"
+FORMATS_POLL_SECONDS = 0.05  # while other members have not reported their format versions
 
 
 class QuotaService:
@@ -34,7 +32,6 @@ class QuotaService:
         membership: Membership,
         links: Links,
         formats: Formats,
-        backend: BackendActor,
     ) -> None:
         self._own = own
         self._quotas = quotas
@@ -43,7 +40,6 @@ class QuotaService:
         self._membership = membership
         self._links = links
         self._formats = formats
-        self._backend = backend
 
     def register(self, registry: Registry) -> None:
         registry.unary(f"{_SERVICE}/Set", self.set)
@@ -58,12 +54,6 @@ class QuotaService:
         await self._require_format()
         payload = request.SerializeToString()
         _, body = await self._proposals.propose("quota_set", payload, call.context)
-        # An older release fails on the quota's row, but would skip its entry in the log.
-        # On a full disk the response cannot wait for the row, and the log has the quota.
-        try:
-            await self._backend.flush_unless_stalled()
-        except ActorStopped:
-            raise Stopped from None
         return body
 
     async def remove(self, call: UnaryCall) -> bytes:
@@ -81,26 +71,25 @@ class QuotaService:
     async def _require_format(self) -> None:
         """Raise Refused unless every member understands quotas.
 
-        Once there are quotas, older members are locked out, so a member may also be down.
+        Once there are quotas, etcd's members are locked out, so a member may also be down.
         """
         is_first = not self._quotas.active
         with trio.move_on_after(self._proposals.timeout / 2):  # a slow link takes time to connect
             while is_first and not self._formats.are_known(self._others()):  # noqa: ASYNC110
                 await trio.sleep(FORMATS_POLL_SECONDS)
         for member in self._others():
-            if member in self._links.etcd_members:
+            is_known = self._formats.are_known([member])
+            if member in self._links.etcd_members or (
+                is_known and self._formats.of(member) < QUOTAS
+            ):
                 obstacle = "runs Go's etcd"
-            elif not self._formats.are_known([member]):
-                if not is_first:
-                    continue
+            elif is_first and not is_known:
                 obstacle = "has not been reached"
-            elif self._formats.of(member) < QUOTAS:
-                obstacle = "runs an older release"
             else:
                 continue
             raise Refused(
                 Status.FAILED_PRECONDITION,
-                "etcdserver: quotas need trioetcd 0.2.0 or later on every member, and member "
+                "etcdserver: quotas need trioetcd on every member, and member "
                 f"{member:x} {obstacle}",
             )
 

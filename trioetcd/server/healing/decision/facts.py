@@ -86,7 +86,7 @@ class Peer:
     objection: Objection | None = None  # with which it has refused this member's stream
     # The process that this member's link has last found at the peer's listed URLs, or 0.
     process_at_urls: int = 0
-    listed_urls: tuple[str, ...] = ()  # in its own member list; releases up to 0.7 do not say
+    listed_urls: tuple[str, ...] = ()  # in its own member list, if that has it
     host: str = ""  # from which it calls
 
     # The answers to each `Question`; None until it has been asked.

@@ -143,8 +143,8 @@ def _is_left_behind(peer: Peer, listed: Member) -> bool:
     """Whether the caller's own member list shows that its member has moved on without it.
 
     An old machine that was stopped before the `member update` still lists the old URL.  One that
-    was stopped afterwards remembers the URL that the update took away, and runs there.  Releases
-    up to 0.7 report neither, so each of their processes at an unlisted URL counts as left behind.
+    was stopped afterwards remembers the URL that the update took away, and runs there.  A
+    process that names no listed URLs cannot show that it belongs here, and counts as left behind.
     """
     is_at_former_url = peer.is_at_former_url or share_address(peer.standing.former_urls, peer.urls)
     return not peer.listed_urls or _lists_itself_elsewhere(peer, listed) or is_at_former_url

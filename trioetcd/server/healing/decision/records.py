@@ -18,7 +18,7 @@ from trioetcd.server.healing.decision.facts import Own, Peer
 from trioetcd.server.healing.decision.verdict import Action, Verdict
 from trioetcd.server.healing.evidence import Evidence, RealCluster
 
-MAX_TWINS = 4  # only those of releases up to 0.8, or with a failing disk, need this record
+MAX_TWINS = 4  # only those with a failing disk need this record
 
 
 def after_verdict(own: Own, peer: Peer, verdict: Verdict) -> Evidence:

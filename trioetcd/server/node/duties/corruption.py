@@ -31,7 +31,7 @@ from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import HASH_KV, VERIFIED_HASH_KV
-from trioetcd.wire.errors import Compacted, EtcdError, MemberDamaged, Status
+from trioetcd.wire.errors import Compacted, EtcdError, MemberDamaged
 from trioetcd.wire.go import show_duration
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.fan_out import ask_all
@@ -329,8 +329,8 @@ class CorruptionChecks:
     def _blame(self, states: Mapping[int, Hashable], verified: Collection[int] = ()) -> list[int]:
         """The members whose state is not the majority's; `NO_MEMBER` if no state has a majority.
 
-        A majority of etcd or of earlier releases, which cannot be asked to verify their data, does
-        not outrank a `verified` member.
+        A majority of etcd's members, which cannot be asked to verify their data, does not outrank a
+        `verified` member.
         """
         members = self._membership.members
         voters = {voter.id for voter in self._membership.voters}
@@ -395,12 +395,7 @@ class CorruptionChecks:
         if other in self._links.etcd_members:
             return None
         seconds = VERIFY_SECONDS + self._timeout
-        try:
-            return await self._hash_of(VERIFIED_HASH_KV, revision, seconds, other)
-        except EtcdError as error:
-            if error.status is not Status.UNIMPLEMENTED:
-                raise
-            return None
+        return await self._hash_of(VERIFIED_HASH_KV, revision, seconds, other)
 
     async def _hash_of(self, path: str, revision: int, seconds: float, other: int) -> Hash:
         """Raises EtcdError: the member is down or damaged, or does not have the revision."""

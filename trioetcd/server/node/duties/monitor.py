@@ -255,8 +255,6 @@ class _Monitor:
             response = await links.call_connected(peer, DISK_SPACE, request)
             self._space.heard(peer, _decode(response)[1])
         except EtcdError as error:  # its last report counts for as long as it is connected
-            if error.status is Status.UNIMPLEMENTED:
-                self._space.heard(peer, None)
             self._log.debug(
                 "failed to get a member's free disk space", peer_id=f"{peer:x}", error=str(error)
             )

@@ -1,7 +1,7 @@
 """A leader's duty: promotes learners that were added with `--auto-promote`, once they caught up.
 
-Each learner has one way.  Since 0.3 it promotes itself (`startup/entering.py`), because its
-leader may run etcd or an earlier release.  This duty is only for learners that run those.
+A trioetcd learner promotes itself (`startup/entering.py`), because its leader may run etcd.  This
+duty is only for learners that run etcd.
 """
 
 from __future__ import annotations
@@ -13,14 +13,13 @@ import trio
 
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import Membership
-from trioetcd.actors.cluster.versions import Formats
+from trioetcd.actors.cluster.versions import ETCD_FORMAT, Formats
 from trioetcd.actors.raft.core.ready import Status
 from trioetcd.server.api.services.cluster.promotion import Promotions
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import VERSION
 from trioetcd.wire.errors import EtcdError
 
-PROMOTES_ITSELF = 3  # the format of the first release that does
 CHECK_SECONDS = 1.0  # between checks; a learner that lags by less has caught up
 IDLE_SECONDS = 10.0  # between looks at the members while there is no such learner
 
@@ -35,7 +34,7 @@ async def promote_learners(
 ) -> None:
     def learners() -> list[Member]:
         marked = [one for one in membership.all if one.is_learner and one.is_auto_promoted]
-        return [one for one in marked if formats.of(one.id) < PROMOTES_ITSELF]
+        return [one for one in marked if formats.of(one.id) <= ETCD_FORMAT]
 
     while True:
         commit = raft_status().commit

@@ -1,7 +1,7 @@
 """A leader's duty with `--auto-reclaim`: keeps old revisions from filling the quota.
 
 Each round asks all members for their sizes and takes one action, so a new leader continues where
-the last one stopped.  Members of earlier releases do not report, and are not defragmented.
+the last one stopped.  Members that run etcd do not report, and are not defragmented.
 The rules are those of `ctl reclaim` (`actors/backend/reclaim.py`).
 """
 
@@ -290,7 +290,7 @@ class Reclaimer:
         return {**states, parts.member_id: await self._own_state()}
 
     async def _state_of(self, member: NodeID) -> MemberState:
-        """Raises EtcdError or struct.error if the member is down, or runs an earlier release."""
+        """Raises EtcdError or struct.error if the member is down, or runs etcd."""
         links = self._parts.links
         response = await links.call_connected(member, DATABASE_SIZE, b"", links.timeouts.request)
         return MemberState(*_STATE.unpack_from(response))

@@ -25,7 +25,7 @@ from trioetcd.server.peer.protocol import (
     UnlistedURL,
     process_in,
 )
-from trioetcd.wire.errors import BadURL, EtcdError, NoAnswer, Status, Unanswered
+from trioetcd.wire.errors import BadURL, EtcdError, NoAnswer, Unanswered
 from trioetcd.wire.grpc.client.errors import NotGRPC, TimedOut, Unreachable
 from trioetcd.wire.net.network import Address, DialStep, LookupFailed, Network, look_up, parse_url
 from trioetcd.wire.support.tasks import background_tasks
@@ -172,11 +172,7 @@ class PeerConnector:
             try:
                 await channel.unary(IDENTIFY, b"", metadata=headers, timeout=seconds)
             except EtcdError as error:
-                # Releases before 0.5.0 have neither this call nor tunnels.  If the member has gone
-                # back to one, channels that wait for an offer can keep `has_tunnel` true for ever.
-                is_older = error.status is Status.UNIMPLEMENTED and not isinstance(error, NotGRPC)
-                if not is_older or self.tunnels.has_offer:
-                    return failure_of_call(error)
+                return failure_of_call(error)
         return None
 
     # -- Tunnels for the other member
@@ -193,38 +189,35 @@ class PeerConnector:
             while True:
                 await self._reached.wait()
                 began = trio.current_time()
-                status = await nursery.start(self._offer)
-                if status is Status.OK:
+                if await nursery.start(self._offer):
                     continue
-                # Earlier releases have no tunnels.  The member is asked again after a reconnection.
-                if status is Status.UNIMPLEMENTED or self.failure is not None:
+                if self.failure is not None:
                     self._reached = trio.Event()
                 failures = (
                     1 if trio.current_time() - began > self._timeouts.request else failures + 1
                 )
                 await trio.sleep(self._settings.pause(failures))
 
-    async def _offer(self, *, task_status: trio.TaskStatus[Status]) -> None:
-        """Make one `Tunnel` call.  Reports OK when the member begins to use it, or why it ended."""
-        settings, timeouts, status = self._settings, self._timeouts, Status.UNAVAILABLE
+    async def _offer(self, *, task_status: trio.TaskStatus[bool]) -> None:
+        """Make one `Tunnel` call.  Reports True when the member begins to use it, or else False."""
+        settings, timeouts, is_used = self._settings, self._timeouts, False
         opening = self._open(settings.network, self._reached_at, timeouts.server, timeouts.stall)
         with trio.CancelScope() as self._idle_offer:
             try:
                 headers = settings.stream_introduction(self._peer)
                 async with opening as channel, channel.stream(TUNNEL, metadata=headers) as call:
                     if (scheme := await call.receive()) is not None:
-                        self._idle_offer, status = trio.CancelScope(), Status.OK
-                        task_status.started(status)
+                        self._idle_offer, is_used = trio.CancelScope(), True
+                        task_status.started(True)
                         await settings.tunnel_listeners.serve(
                             call, scheme, channel.remote_address, is_secure=channel.address.secure
                         )
             except EtcdError as error:
-                status = error.status
                 if str(error).startswith(UnlistedURL.text) and not self._is_unlisted:
                     self._is_unlisted = True
                     settings.log.warning(str(error), remote_peer_id=f"{self._peer:x}")
-        if status is not Status.OK:
-            task_status.started(status)
+        if not is_used:
+            task_status.started(False)
 
 
 async def _connects(channel: Channel) -> bool:

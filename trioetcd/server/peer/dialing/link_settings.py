@@ -54,7 +54,7 @@ class LinkSettings:
     # Gets a member that has refused a stream, its URLs, and its reason.
     objected: Callable[[NodeID, tuple[str, ...], Objection], None]
     formats: Formats  # format versions of the other members
-    needed_format: Callable[[], int]  # the lowest format that can read a snapshot of this member
+    has_quotas: Callable[[], bool]  # then etcd's members get no snapshot
     release: str  # reported to etcd members
     standing: Callable[[], bytes]  # what streams tell about this member's log
     initial_urls: tuple[

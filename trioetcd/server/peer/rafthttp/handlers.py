@@ -14,7 +14,7 @@ import trio
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.cluster.membership import Membership
-from trioetcd.actors.cluster.versions import FORMAT, LONG_NAMES, Formats, parse_version
+from trioetcd.actors.cluster.versions import ETCD_FORMAT, FORMAT, Formats, parse_version
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import Message, NodeID
 from trioetcd.server.peer.protocol import HASH_KV, LEASE_RENEW, LEASE_TIME_TO_LIVE, PROMOTE
@@ -177,7 +177,7 @@ class EtcdHandlers:
         urls = _header(request, b"x-peerurls")
         self._links.note_kind(sender, etcd_release=_header(request, b"x-server-version"))
         self._links.add_caller(sender, tuple(filter(None, urls.split(","))))
-        self._formats.note(sender, LONG_NAMES)  # etcd stores names of any length, but no quotas
+        self._formats.note(sender, ETCD_FORMAT)
 
     async def _stream(self, request: HTTPRequest) -> HTTPResponse:
         sender = self._validate(request)

@@ -15,7 +15,7 @@ from dataclasses import replace
 import trio
 
 from trioetcd.actors.apply.operation import change_quotas
-from trioetcd.actors.cluster.versions import QUOTAS, is_below
+from trioetcd.actors.cluster.versions import is_below
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import DeclineReason, Message, MessageType, NodeID
 from trioetcd.server.peer.dialing.link_settings import LinkSettings
@@ -272,7 +272,7 @@ class EtcdLink(MemberLink):
             self._settings.raft.snapshot_sent(self.peer, arrived=arrived)
 
     async def _send_snapshot(self, message: Message) -> bool:
-        if self._settings.needed_format() >= QUOTAS:
+        if self._settings.has_quotas():
             reason = "the cluster has quotas, which etcd cannot enforce: remove them or the member"
             self._log.warning("failed to send database snapshot", error=reason)
             return False
