@@ -16,7 +16,7 @@ from tests.deploy.api_server import CHART, Release, api_server
 from tests.deploy.commands import PATIENCE, Failed, background
 from tests.interop.misfortunes import until
 from tests.prerequisites import require_program
-from tests.promises.history import unpack
+from tests.promises.history import LAST_RELEASE, unpack
 
 pytestmark = [pytest.mark.realtime, pytest.mark.timeout(900)]
 
@@ -137,8 +137,10 @@ def test_without_a_quorum_all_pods_can_restart_with_new_values(cluster):
 
 
 @pytest.mark.parametrize("server_side", ["true", "false"])  # as in Helm 4, and in Helm 3
-def test_release_0_6_is_upgraded_with_a_sick_pod_and_rolled_back(cluster, server_side, tmp_path):
-    unpack("868cae57", tmp_path, "deploy/helm")
+def test_the_last_release_is_upgraded_with_a_sick_pod_and_rolled_back(
+    cluster, server_side, tmp_path
+):
+    unpack(LAST_RELEASE, tmp_path, "deploy/helm")
     old_chart = tmp_path / "deploy/helm/trioetcd"
     cluster.helm("install", "etcd", old_chart, f"--server-side={server_side}")
     cluster.report(READY, 1, 2)

@@ -39,23 +39,19 @@ Source: Kubernetes pkg/controller/statefulset/stateful_set_control.go (updateSta
 {{- end }}
 
 {{/*
-The update strategies with which the StatefulSet is applied, one on each line.
+The StatefulSet's update strategy.
 
 OnDelete is valid only without the field rollingUpdate, and a server-side apply can remove only
-what it has set itself.  So the chart spells out the default partition.  Release 0.6 did not, and
-its StatefulSet is therefore applied twice: first with a partition that restarts no pod.  Only a
-client-side apply needs the null.  On the server it would keep a default of maxUnavailable in place.
+what it has set itself.  So the chart spells out the default partition.  Only a client-side apply
+needs the null.  On the server it would keep a default of maxUnavailable in place.
 */}}
-{{- define "trioetcd.updateStrategies" -}}
+{{- define "trioetcd.updateStrategy" -}}
 {{- if or (eq (toString .Values.updateStrategy) "OnDelete") (include "trioetcd.pausedFor" .) }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "trioetcd.name" .) }}
 {{- $isServerSide := false }}
 {{- range dig "metadata" "managedFields" list $running }}
 {{- if and (eq .manager "helm") (eq .operation "Apply") }}
 {{- $isServerSide = true }}
-{{- if not (dig "fieldsV1" "f:spec" "f:updateStrategy" "" .) -}}
-{type: RollingUpdate, rollingUpdate: {partition: {{ $.Values.replicaCount }}}}
-{{ end }}
 {{- end }}
 {{- end -}}
 {type: OnDelete{{ if not $isServerSide }}, rollingUpdate: null{{ end }}}

@@ -5,9 +5,6 @@
 {{- $client := .Values.tls.client }}
 {{- $backup := .Values.backup }}
 {{- $selector := include "trioetcd.selector" . | fromYaml }}
-{{- range $strategy := include "trioetcd.updateStrategies" . | splitList "\n" }}
-{{- with $ }}
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "trioetcd.metadata" (list . "") | nindent 2 }}
@@ -17,7 +14,7 @@ spec:
   serviceName: {{ $name }}-headless
   replicas: {{ .Values.replicaCount }}
   podManagementPolicy: Parallel # the initial members are not ready until all of them have started
-  updateStrategy: {{ $strategy }}
+  updateStrategy: {{ include "trioetcd.updateStrategy" . }}
   {{- /* With --reuse-values, a release of chart 0.8 lacks this value. */}}
   minReadySeconds: {{ hasKey .Values "minReadySeconds" | ternary .Values.minReadySeconds 35 }}
   selector:
@@ -155,6 +152,4 @@ spec:
         annotations:
           trioetcd/cluster-domain: {{ quote $.Values.clusterDomain }}
       spec: {{- include "trioetcd.claim" . | nindent 8 }}
-{{- end }}
-{{- end }}
 {{- end }}
