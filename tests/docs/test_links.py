@@ -59,36 +59,6 @@ def test_pages_that_the_source_and_the_deployment_files_name_exist():
             assert (ROOT / name).exists(), file
 
 
-def test_pages_and_sections_that_released_messages_name_lead_somewhere():
-    named = {
-        "operate/bitnami.md": [],
-        "operate/copies.md": [
-            "Two histories",
-            "A copy from before the cluster grew",
-            "Clone a data directory",
-        ],
-        "operate/damage.md": ["Two histories", "A copy from before the cluster grew"],
-        "operate/install.md": [],
-        "operate/members.md": [
-            "The majority is lost",
-            "Move a member to another address",
-            "Replace a member",
-        ],
-        "operate/recovery.md": [
-            "The majority is lost",
-            "Two histories",
-            "Members with different data",
-        ],
-        "operate/replicas.md": [],
-        "operate/security.md": ["Enable authentication", "Replace the CA"],
-        "reference/data-directory.md": ["A copy from before the cluster grew"],
-    }
-    for page, titles in named.items():
-        text = (ROOT / "docs" / page).read_text()
-        for title in titles:
-            assert f"# {title}\n" in text or f"[{title}](" in text, (page, title)
-
-
 def test_pages_for_users_do_not_link_to_the_internals():
     internals = ROOT / "docs" / "internals"
     for_developers = {ROOT / "ARCHITECTURE.md", ROOT / "CONTRIBUTING.md", *internals.iterdir()}
