@@ -31,6 +31,7 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 # Internal names that the tests use and that have changed since, as replacements of text.  Prefer
 # this list to the next one, because the tests keep running.
 RENAMED: dict[str, str] = {
+    '"google", "cronsim"}': '"google", "cronsim", "webencodings"}',
     "trioetcd.aio.Iteration": "trioetcd.aio._proxies.Iteration",
     "connected_peers=frozenset": "probed_peers=frozenset",
     '"mine")\n        real(': '"mine")\n        return real(',  # `restore._fill` has a result
@@ -76,6 +77,8 @@ INTERNAL = {
     "tests/cli/ctl/doctor/advice/test_coverage.py": "compares the source with the tests",
     "tests/client/bridge/test_proxy_decorators.py": "lists the methods with a private decorator",
     "tests/client/contract/test_planted.py": "edits the source",
+    "tests/client/lifecycle/test_fork_guard.py": "logs from the test's threads, not the client's",
+    "tests/client/lifecycle/test_imports.py::test_a_fork_waits": "looks at the guard's sections",
     "tests/client/lifecycle/test_planted.py": "edits the source",
     "tests/client/recipes/queue/exploration": "drives the queue's private state machine",
 }
