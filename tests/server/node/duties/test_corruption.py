@@ -10,7 +10,7 @@ import trio
 from tests.seams import open_cluster
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import Member, three_members
-from trioetcd.server.node.duties import corruption
+from trioetcd.server.node.duties import comparison, corruption
 from trioetcd.server.node.duties.corruption import Inconsistent
 from trioetcd.wire.pb import etcdserverpb
 
@@ -80,6 +80,7 @@ async def test_a_majority_that_cannot_verify_its_data_does_not_outrank_checksums
         return None
 
     monkeypatch.setattr(corruption.CorruptionChecks, "_verified_hash_of", as_at_etcd)
+    monkeypatch.setattr(comparison, "FINGERPRINT", "/trioetcd.Peer/UnknownToEtcd")
     async with three_members(corrupt_check_interval=3.0) as cluster:
         leader = await cluster.leader()
         await leader.caller.put(b"key", b"right")
