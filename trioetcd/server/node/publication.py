@@ -20,7 +20,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.duties.cluster_version import attributes, may_hold_3_4
 from trioetcd.server.node.root_user import RootSetup
 from trioetcd.server.peer.links import Links
-from trioetcd.server.peer.protocol import ClusterMismatch, ForeignHistory
+from trioetcd.server.peer.protocol import Objection
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.log import Log
 
@@ -115,7 +115,11 @@ class Publisher:
     def why_no_leader(self) -> str:
         missing = ", ".join(f"{name} ({error})" for name, error in self._missing())
         remedy = "start the missing voters, or correct the error"
-        if ForeignHistory.text in missing or ClusterMismatch.text in missing:
+        links = (self.links.link(voter.id) for voter in self.membership.voters)
+        objections = {
+            one.reachability.objection for one in links if one and one.active_since is None
+        }
+        if objections & {Objection.OTHER_HISTORY, Objection.OTHER_CLUSTER}:
             remedy = _OTHER_CLUSTER
         return f"{NO_LEADER_YET}; {remedy}: {missing}" if missing else NO_LEADER_YET
 

@@ -22,6 +22,7 @@ from trioetcd.server.peer.protocol import (
     MAX_MESSAGE_BYTES,
     MESSAGES,
     TUNNEL,
+    Objection,
     UnlistedURL,
     process_in,
 )
@@ -233,4 +234,5 @@ def failure_of_call(error: EtcdError) -> DialFailure:
     # A status such as UNAVAILABLE is `Unanswered`, although the server has sent it.
     is_sent = isinstance(error, Unanswered) or not isinstance(error, NoAnswer | TimedOut)
     is_rejected = is_sent and not isinstance(error, NotGRPC)
-    return DialFailure(DialStep.ADMISSION if is_rejected else DialStep.RESPONSE, str(error))
+    step = DialStep.ADMISSION if is_rejected else DialStep.RESPONSE
+    return DialFailure(step, str(error), Objection.of(error))

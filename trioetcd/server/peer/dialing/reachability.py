@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 import trio
 
+from trioetcd.server.peer.protocol import Objection
 from trioetcd.wire.net.network import DialStep
 from trioetcd.wire.support.log import Log
 
@@ -21,6 +22,7 @@ class DialFailure(NamedTuple):
 
     step: DialStep
     error: str
+    objection: Objection | None = None  # with which the other member has refused this one
 
 
 class Reachability:
@@ -36,6 +38,7 @@ class Reachability:
         """Record that the member was reached."""
         self.failing_step: DialStep | None = None  # set once the failures have lasted
         self.error = ""  # of the latest failure, likewise
+        self.objection: Objection | None = None  # likewise
         self._count = 0
         self._since = 0.0
         self._logged: set[DialFailure] = set()
@@ -49,7 +52,7 @@ class Reachability:
         self._count += 1
         if self._count < REPORT_FAILURES and now - self._since < REPORT_SECONDS:
             return
-        self.failing_step, self.error = failure
+        self.failing_step, self.error, self.objection = failure
         if failure not in self._logged and len(self._logged) < MAX_REASONS:
             self._logged.add(failure)
             self._warn("prober detected unhealthy status", failure)
