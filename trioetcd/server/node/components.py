@@ -248,8 +248,10 @@ class Components:
             return NoTokens()
         if isinstance(chosen, JWTSettings):
             # Imported on demand: it is slow to load and rarely used.
-            from trioetcd.actors.auth.jwt_tokens import JWTTokens
+            from trioetcd.actors.auth.jwt_tokens import JWTTokens, doubt_about_secret
 
+            if doubt := doubt_about_secret(chosen):
+                self.log.warning(doubt)
             return JWTTokens(chosen, seams.unix_seconds)
         rows = self.rows
         self.log.warning("simple token is not cryptographically signed")
