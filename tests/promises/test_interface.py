@@ -11,6 +11,7 @@ import pytest
 
 from tests.promises.history import ROOT
 from tests.promises.interface import RECORD, REMOVED, documented, exists, promised
+from trioetcd import open_node
 
 RECORDED = json.loads(RECORD.read_text("utf-8"))
 
@@ -47,6 +48,12 @@ def test_every_call_and_command_accepts_its_documented_arguments(today):
             assert set(before) <= set(today[name]), name
         else:
             assert broken(before, today[name]) == [], name
+
+
+async def test_a_node_has_only_the_documented_attributes(today):
+    async with open_node() as node:
+        public = {f"trioetcd.Node.{name}" for name in dir(node) if not name.startswith("_")}
+    assert public == {name for name in today if name.startswith("trioetcd.Node.")}
 
 
 def broken(before, now):

@@ -111,7 +111,7 @@ async def test_any_method_is_called_by_its_path(program):
 async def test_many_calls_are_under_way_at_once(program):
     async def main(client):
         await asyncio.gather(*(client.put(f"k{number}", "x") for number in range(100)))
-        return await client.count("k")
+        return await client.count_prefix("k")
 
     assert await program(main) == 100
 

@@ -116,7 +116,7 @@ def test_a_refused_call_in_a_finally_clause_does_not_hide_ctrl_c(etcd_client):
 
 def test_a_failed_cache_refuses_the_calls_of_its_block(etcd_client, monkeypatch):
     with pytest.raises(ZeroDivisionError), etcd_client.cache("a"):  # noqa: PT012
-        monkeypatch.setattr(Cache, "take", lambda *_: 1 / 0)
+        monkeypatch.setattr(Cache, "_take", lambda *_: 1 / 0)
         etcd_client.put("a", "")
         next(etcd_client.watch("never"))
 
