@@ -15,6 +15,7 @@ import trio
 
 from trioetcd.cli.ctl.endpoints import alarms_of, status_of
 from trioetcd.cli.ctl.prometheus import Samples, parse
+from trioetcd.cli.ctl.reasons import Cause, Reason
 from trioetcd.cli.ctl.session import TIMED_OUT, Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.errors import EtcdError
@@ -59,7 +60,7 @@ async def unless_stalled(
         async with background_tasks(watch):
             yield watchdog
     if work.cancelled_caught:
-        raise CommandFailed(f"{TIMED_OUT}: {STALLED}")
+        raise CommandFailed(Reason(f"{TIMED_OUT}: {STALLED}", Cause.DEADLINE))
 
 
 class Watchdog:

@@ -17,7 +17,7 @@ from trioetcd.cli.ctl.endpoints import reason_of
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Exit
-from trioetcd.cli.formatting import one_line
+from trioetcd.cli.formatting import one_line, unsupported_format
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.tools.doctor.advice import shell_for
 from trioetcd.cli.tools.doctor.contents import Contents, add_history, contents_of, is_of_kubernetes
@@ -92,8 +92,7 @@ async def reclaim(invocation: Invocation) -> None:
     invocation.no_arguments("reclaim takes no arguments")
     session = invocation.session
     if session.style.format not in ("simple", "json"):
-        text = f"{session.style.format} not supported as output format"
-        raise CommandFailed(text, Exit.BAD_FEATURE)
+        raise unsupported_format(session.style.format)
     report = Report(session)
     report.announce("checking the members and their databases")
     facts = await _ask_all(session)

@@ -1,6 +1,7 @@
 """The records of what is known about a cluster and its members, for `doctor`, `top` and the page.
 
 `gathering.py` fills them in.  A fact belongs to a member only if that member provably gave it.
+The errors are reasons, whose `cause_of` tells what has happened.
 """
 
 from __future__ import annotations
@@ -9,18 +10,15 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
 from trioetcd.cli.ctl.prometheus import GO, Samples
+from trioetcd.cli.ctl.reasons import TIMEOUTS, cause_of
 from trioetcd.cli.ctl.watchdog import disk_stall
 from trioetcd.cli.tools.monitor.client_stats import ClientStats
 from trioetcd.wire.errors import (
-    DeadlineExceeded,
     MemberDiffers,
-    NoLeader,
-    RequestTimeout,
 )
 from trioetcd.wire.pb import etcdserverpb
 
 HUNG_DISK_SECONDS = 5.0  # for one write; by default, a command has given up by then
-TIMEOUTS = DeadlineExceeded.text, RequestTimeout.text, NoLeader.text
 
 
 class Program(Enum):
@@ -102,7 +100,7 @@ class MemberFacts:
 
     @property
     def has_commit_timeout(self) -> bool:
-        return self.commit_error.startswith(TIMEOUTS)
+        return cause_of(self.commit_error) in TIMEOUTS
 
     @property
     def disk_stall(self) -> float | None:

@@ -17,12 +17,12 @@ from trioetcd.cli.ctl.endpoints import alarms_of, reason_of, status_of
 from trioetcd.cli.ctl.long_work import long_call_at
 from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.ctl.prometheus import parse
+from trioetcd.cli.ctl.reasons import TIMEOUTS, Cause, Reason, cause_of
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.tools.monitor.client_stats import clients_of
 from trioetcd.cli.tools.monitor.cluster_facts import (
     HUNG_DISK_SECONDS,
-    TIMEOUTS,
     ClusterFacts,
     MemberFacts,
     of_other_histories,
@@ -39,15 +39,13 @@ from trioetcd.cli.tools.monitor.member_endpoints import (
 from trioetcd.wire.errors import (
     Compacted,
     EtcdError,
-    LogIncomplete,
-    MemberDamaged,
     OtherHistory,
 )
 from trioetcd.wire.pb import etcdserverpb, monitorpb
 from trioetcd.wire.support.fan_out import ask_all
 
 PROBE_KEY = b"\0trioetcd ctl: nobody's key"
-NO_LOGIN = "it has no leader, and a login needs one"
+NO_LOGIN = Reason("it has no leader, and a login needs one", Cause.NO_LOGIN)
 HASH_SECONDS = 120.0  # for a member that is responsive otherwise; the other findings wait for it
 DISK_LOOK_SECONDS = 0.25  # between two looks at a member whose disk probe is under way
 ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
@@ -80,7 +78,7 @@ async def _ask_members(session: Session) -> ClusterFacts:
     facts.members = [asked[one] for one in places]
     facts.replicas = [asked.get(one, one) for one in facts.replicas]
     for one in of_other_histories(facts):
-        one.status, one.error = None, OtherHistory.text
+        one.status, one.error = None, reason_of(OtherHistory())
         one.has_committed, one.commit_error, one.alarms = False, "", []
     facts.alarms = list(dict.fromkeys(alarm for one in facts.members for alarm in one.alarms))
     return facts
@@ -174,9 +172,9 @@ async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
     if isinstance(status, str):
         one.status, one.error = None, status
         is_reachable = not await remembered_unreachable_reason(session, one.endpoint, facts)
-        if one.error in (OtherHistory.text, MemberDamaged.text, LogIncomplete.text):
+        if cause_of(one.error) in (Cause.OTHER_HISTORY, Cause.DAMAGED, Cause.LOG_INCOMPLETE):
             await _ask_metrics(session, one)  # they have its origin and its disks
-        elif one.error in TIMEOUTS and session.access.user and is_reachable:
+        elif cause_of(one.error) in TIMEOUTS and session.access.user and is_reachable:
             await _ask_metrics(session, one)  # they need no login
             if one.metrics is not None and one.metrics.get("etcd_server_has_leader") == 0:
                 one.error = NO_LOGIN  # the status itself needs no leader
