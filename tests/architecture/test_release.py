@@ -61,7 +61,8 @@ def test_the_packaged_chart_names_the_published_image(tmp_path):
     shutil.copytree(ROOT / "deploy/helm", tmp_path / "deploy/helm")
     scripts = [one.get("run", "") for one in steps("release.yml", "image-and-chart")]
     [script] = [one for one in scripts if "helm package" in one]
-    script = f"docker() {{ :; }}\n{script}\nhelm template build/trioetcd-{version}.tgz"
+    render = f"helm template build/trioetcd-{version}.tgz --set tls.client.enabled=true"
+    script = f"docker() {{ :; }}\n{script}\n{render}"
     variables = {"PATH": f"{Path(helm).parent}:{os.defpath}", "REGISTRY": "example.com/team"}
     output = subprocess.check_output(["bash", "-ec", script], cwd=tmp_path, env=variables)
     assert f'image: "example.com/team/trioetcd:{version}"' in output.decode()
