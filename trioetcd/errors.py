@@ -51,6 +51,7 @@ __all__ = [  # noqa: F405, RUF022
     "ChannelClosed",
     "ClientStalled",
     "ClusterIDMismatch",
+    "ClusterUnprotected",
     "ClusterVersionUnavailable",
     "Compacted",
     "Conflict",

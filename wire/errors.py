@@ -277,6 +277,15 @@ class MemberDiffers(MemberDamaged):
     text = "etcdserver: the keys of this member differ from those of the majority"
 
 
+class ClusterUnprotected(MemberDamaged):
+    """The member is set to require a login, and serves no calls while its cluster is open."""
+
+    text = (
+        "etcdserver: this member requires a login, but its cluster has no authentication: its log "
+        "names the remedy"
+    )
+
+
 def damaged_midway() -> EtcdError:
     """Return the error for a call that has met damage after it may have proposed a write."""
     return Unanswered(Status.UNAVAILABLE, f"{MemberDamaged.text}; a write may have been applied")

@@ -1,4 +1,4 @@
-"""A cluster with a root password serves no anonymous client, and an existing one is not changed."""
+"""A member with a root password serves no anonymous client, and changes no existing cluster."""
 
 from __future__ import annotations
 
@@ -11,16 +11,29 @@ import pytest
 import trio
 
 from tests.sim.checks.violations import Violation
+from tests.sim.clients import library
 from tests.sim.cluster import Cluster, at_once, run_cluster, simple_settings, until
 from tests.sim.damage.copies import allow_two_histories
 from tests.sim.damage.healing import damage
-from tests.sim.joining import joining, kill, outcome
+from tests.sim.joining import joining, kill, outcome, roles
 from tests.sim.member import FaultyMember
 from tests.sim.restores import restore_member, snapshot_of
 from trioetcd.server.node.components import Components
-from trioetcd.server.node.root_user import OTHER_PASSWORD, STAYS_OPEN, RootSetup
+from trioetcd.server.node.root_user import (
+    IGNORED_PASSWORD,
+    OTHER_PASSWORD,
+    STAYS_OPEN,
+    RootSetup,
+)
 from trioetcd.testing.trace import Trace
-from trioetcd.wire.errors import AuthFailed, EtcdError, MemberDamaged, UserEmpty
+from trioetcd.wire.errors import (
+    AuthFailed,
+    ClusterUnprotected,
+    EtcdError,
+    MemberDamaged,
+    NoLeader,
+    UserEmpty,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -128,6 +141,7 @@ def crash_during_the_setup(starting: Starting, seed: int) -> None:
     starting.clear()
     log = run(play, *[PASSWORD] * (3 if seed % 3 else 1), seed=seed)
     assert STAYS_OPEN not in log
+    assert IGNORED_PASSWORD not in log
     assert OTHER_PASSWORD not in log
 
 
@@ -185,15 +199,15 @@ def test_members_without_a_password_finish_a_begun_setup(starting):
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_with_a_password_on_one_member_the_cluster_is_secured_or_that_member_warns(seed):
+def test_with_a_password_on_one_member_the_cluster_is_secured_or_that_member_refuses(seed):
     enabled = []
 
     async def play(cluster: Cluster) -> None:
         await cluster.until_serving(20)
         enabled.append(cluster.members[0].node.parts.auth.enabled)
 
-    has_warned = STAYS_OPEN in run(play, PASSWORD, "", "", seed=seed)
-    assert enabled == [not has_warned]
+    has_refused = IGNORED_PASSWORD in run(play, PASSWORD, "", "", seed=seed)
+    assert enabled == [not has_refused]
 
 
 async def restart_with(cluster: Cluster, password: str) -> None:
@@ -207,39 +221,140 @@ async def restart_with(cluster: Cluster, password: str) -> None:
     await cluster.until_serving(30)
 
 
+async def restart(member: FaultyMember, **changes: object) -> None:
+    await kill(member)
+    member.settings = replace(member.settings, **changes)
+    assert await outcome(member) == ""
+
+
+async def assert_refusing(cluster: Cluster, *members: FaultyMember) -> None:
+    for member in members:
+        await member.node.has_entered.wait()
+        assert not member.node.parts.auth.users
+        async with cluster.connect(member) as connection:
+            for method, fields in {"KV/Put": {}, "KV/Range": {"serializable": True}}.items():
+                with pytest.raises(ClusterUnprotected):
+                    await connection.call(method, key=b"a", **fields)
+
+
+async def enable_authentication(cluster: Cluster, member: FaultyMember) -> None:
+    async with cluster.connect(member) as connection:
+        await connection.call("Auth/UserAdd", name="root", password=PASSWORD)
+        await connection.call("Auth/RoleAdd", name="root")
+        await connection.call("Auth/UserGrantRole", user="root", role="root")
+        await connection.call("Auth/AuthEnable")
+    await trio.sleep(1)
+
+
 @pytest.mark.parametrize("members", [1, 3])
-@pytest.mark.parametrize("past", ["empty", "disabled", "restored"])
-def test_an_existing_cluster_stays_open_and_warns(past, members):
+@pytest.mark.parametrize("past", ["empty", "restored"])
+def test_an_open_cluster_refuses_clients_until_one_member_has_taken_the_remedy(past, members):
     async def play(cluster: Cluster) -> None:
         await cluster.until_serving(20)
-        if past == "disabled":
-            async with cluster.connect(cluster.members[0]) as connection:
-                await connection.log_in("root", PASSWORD)
-                await connection.call("Auth/AuthDisable")
-        elif past == "restored":
+        if past == "restored":
             snapshot = await snapshot_of(cluster)
             allow_two_histories(cluster)
             for member in cluster.members:
                 await restore_member(member, snapshot)
         await restart_with(cluster, PASSWORD)
+        await assert_refusing(cluster, *cluster.members)
+        await restart(cluster.members[0], root_password="")
+        await enable_authentication(cluster, cluster.members[0])
+        for member in cluster.members:
+            assert await accepts(cluster, member, PASSWORD)
+            assert member.node.has_entered.is_set()
+
+    assert run(play, *[""] * members, seed=2).count(IGNORED_PASSWORD) == members
+
+
+def test_a_refusing_leader_keeps_its_followers_serving():
+    async def play(cluster: Cluster) -> None:
+        await cluster.until_serving(20)
+        await restart_with(cluster, PASSWORD)
+        [leader] = cluster.leaders
+        follower = next(one for one in cluster.members if one is not leader)
+        await restart(follower, root_password="")
+        async with library(cluster, *cluster.members) as client, client.lease(5) as lease:
+            await client.put("a", "kept", lease=lease)
+            await trio.sleep(30)
+            assert len(await client.get_prefix("a")) == 1
+        assert cluster.leaders == [leader]
+
+    run(play, "", "", "")
+
+
+@pytest.mark.parametrize("members", [1, 3])
+def test_after_auth_disable_a_cluster_serves_and_warns(members):
+    async def play(cluster: Cluster) -> None:
+        await cluster.until_serving(20)
         async with cluster.connect(cluster.members[0]) as connection:
-            users = (await connection.call("Auth/UserList")).users
-        assert users == (["root"] if past == "disabled" else [])
+            await connection.log_in("root", PASSWORD)
+            await connection.call("Auth/AuthDisable")
+        await restart_with(cluster, PASSWORD)
+        async with cluster.connect(cluster.members[0]) as connection:
+            assert (await connection.call("Auth/UserList")).users == ["root"]
 
-    log = run(play, *[PASSWORD if past == "disabled" else ""] * members, seed=2)
-    assert log.count(STAYS_OPEN) == members
+    assert run(play, *[PASSWORD] * members, seed=2).count(STAYS_OPEN) == members
 
 
-def test_members_without_data_do_not_take_an_empty_cluster_for_a_new_one():
+@pytest.mark.parametrize("setting", [{"root_password": PASSWORD}, {"requires_auth": True}])
+def test_a_member_that_has_missed_auth_enable_waits_for_a_quorum_and_serves(setting):
+    async def play(cluster: Cluster) -> None:
+        late, *others = cluster.members
+        await cluster.until_serving(20)
+        await kill(late)
+        await trio.sleep(5)
+        await enable_authentication(cluster, others[0])
+        for member in others:
+            await kill(member)
+        late.settings = replace(late.settings, **setting)
+        async with anonymous_clients(cluster):
+            late.boot()
+            await trio.sleep(30)
+            for member in others:
+                member.boot()
+        assert await accepts(cluster, late, PASSWORD)
+
+    assert "refuses clients" not in run(play, "", "", "")
+
+
+@pytest.mark.parametrize("setting", [{"root_password": PASSWORD}, {"requires_auth": True}])
+def test_members_without_data_enter_an_open_cluster_and_refuse_clients(setting):
     async def play(cluster: Cluster) -> None:
         await cluster.until_serving(20)
         lost = cluster.members[2]
         await damage(lost, "volume")
-        lost.settings = replace(lost.settings, root_password=PASSWORD)
+        lost.settings = replace(lost.settings, **setting)
         login = {"join_user": "root", "join_password": PASSWORD}
-        for member in (lost, cluster.add(joining("new", root_password=PASSWORD, **login))):
+        voter = cluster.add(joining("new", **setting, **login))
+        replica = cluster.add(joining("replica", replica=True, data_dir="data", **setting))
+        for member in (lost, voter, replica):
             assert await outcome(member) == ""
-            await member.node.has_entered.wait()
-            assert not member.node.parts.auth.users
+            await assert_refusing(cluster, member)
+        assert "new" in await roles(cluster)
+        await enable_authentication(cluster, cluster.members[0])
+        for member in (lost, voter, replica):
+            assert await accepts(cluster, member, PASSWORD)
 
-    assert run(play, "", "", "").count(STAYS_OPEN) == 2
+    run(play, "", "", "")
+
+
+def test_a_member_whose_ports_open_before_it_has_a_quorum_does_not_serve_an_open_cluster(starting):
+    async def play(cluster: Cluster) -> None:
+        first = cluster.members[0]
+        await cluster.until_serving(20)
+        for member in cluster.members:
+            await kill(member)
+        starting.clear()
+        first.settings = replace(first.settings, root_password=PASSWORD)
+        first.boot()
+        await until(lambda: first.name in starting)
+        await trio.sleep(1)
+        starting[first.name].gate.set_damage("damaged", MemberDamaged)
+        await until(lambda: first.node)
+        first.node.parts.gate.set_damage("", MemberDamaged)
+        async with cluster.connect(first) as connection:
+            with pytest.raises(NoLeader):
+                await connection.call("KV/Range", key=b"a", serializable=True)
+
+    run(play, "", "", "", seed=2)

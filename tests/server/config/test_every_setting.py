@@ -50,6 +50,7 @@ ONLY_SHOWN = {
     "ServerConfig.gates",
     "ServerConfig.remarks",
 }
+ONLY_FOR_THE_IMAGE = {"ServerConfig.names_data_dir"}  # see deploy/entrypoint.py
 # A read has no effect if it happens during one of these functions, which validate or copy.
 WITHOUT_EFFECT = {"__post_init__", "__repr__", "__eq__", "replace"}
 WITHOUT_EFFECT |= {"configured", "log_doubtful_settings", "warn_of_certificates"}
@@ -141,7 +142,7 @@ def test_every_setting_is_read(monkeypatch, tmp_path):
     trio.run(run_server, tmp_path)
     for run in (run_embedded_members, try_discovery):
         trio.run(run, clock=trio.testing.MockClock(autojump_threshold=0))
-    assert sorted(unread - ONLY_SHOWN) == [], "no member has read these settings"
+    assert sorted(unread - ONLY_SHOWN - ONLY_FOR_THE_IMAGE) == [], "no member has read these"
 
 
 def test_validating_copying_and_logging_do_not_count_as_reading(monkeypatch):

@@ -94,11 +94,31 @@ def test_white_space_is_kept_and_an_empty_variable_is_no_password_but_both_warn(
     ],
 )
 def test_no_cluster_is_bootstrapped_without_an_expected_password(variables):
+    def start(*flags: str, **more: str) -> None:
+        check_may_bootstrap(configured(*flags, **variables | more).node, variables | more)
+
     with pytest.raises(ConfigError, match="would be open"):
-        check_may_bootstrap(NodeSettings(), variables)
-    check_may_bootstrap(NodeSettings(), variables | {"ALLOW_NONE_AUTHENTICATION": "yes"})
-    check_may_bootstrap(NodeSettings(root_password="a"), variables)
-    check_may_bootstrap(NodeSettings(join=("http://a:2379",)), variables)
+        start()
+    start(ALLOW_NONE_AUTHENTICATION="yes")
+    start(FLAG)
+    start("--join=http://a:2379")
+
+
+@pytest.mark.parametrize(
+    ("urls", "ca", "requires_auth"),
+    [
+        ("https://0.0.0.0:1", "ca.pem", False),
+        ("https://0.0.0.0:1,http://127.0.0.1:2", "ca.pem", False),
+        ("https://0.0.0.0:1,http://0.0.0.0:1", "ca.pem", True),
+        ("https://0.0.0.0:1", "", True),
+        ("http://127.0.0.1:1", "ca.pem", True),
+    ],
+)
+def test_client_certificates_take_the_place_of_authentication(urls, ca, requires_auth):
+    flags = f"--listen-client-urls={urls}", "--advertise-client-urls=http://a:1", "--auto-tls"
+    config = configured(*flags, f"--trusted-ca-file={ca}", ALLOW_NONE_AUTHENTICATION="no")
+    assert config.node.requires_auth == requires_auth
+    assert not configured(*flags).node.requires_auth
 
 
 def test_a_member_joins_as_root_unless_it_has_another_login():

@@ -293,8 +293,11 @@ class NodeSettings:
     )
 
     # A new cluster creates the user `root` with this password, and enables authentication before it
-    # serves clients.  Give it to all initial members.  An existing cluster is not changed.
+    # serves clients.  Give it to all initial members.  An existing cluster is not changed, and if
+    # it has no user `root`, this member refuses clients.
     root_password: str = field(default="", repr=False)
+    # Without a `root_password`, refuse clients if authentication is off when the member starts.
+    requires_auth: bool = False
     # The kind of token that a login returns.  With None, logins with a password fail.
     tokens: SimpleTokenSettings | JWTSettings | None = field(default_factory=SimpleTokenSettings)
     bcrypt_cost: int = set_by(flag.count("bcrypt-cost", DEFAULT_COST, "Cost of hashing passwords."))

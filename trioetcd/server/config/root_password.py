@@ -1,4 +1,4 @@
-"""Finds the root password of a new cluster, in a file or in the environment.
+"""Finds the root password of a new cluster, and decides whether a member may do without one.
 
 The password has no flag, which would show it in the process list, and no message contains it.
 """
@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 
 from trioetcd.server.config.flag import variable
 from trioetcd.server.config.node_settings import NodeSettings, check_root_password
+from trioetcd.server.config.server_settings import ListenSettings
 from trioetcd.server.config.sources import ROOT_PASSWORD, ConfigError, Given, Remark
 
 FILE_FLAG = "root-password-file"
@@ -41,20 +42,37 @@ def find_root_password(
     return password
 
 
+def requires_auth(listen: ListenSettings, environment: Mapping[str, str]) -> bool:
+    """Whether ALLOW_OPEN forbids anonymous clients, and certificates do not keep them out."""
+    has_certificates = listen.client_tls.requires_client_certificate
+    is_protected = has_certificates and not listen.is_open_to_network
+    return bool(environment.get(ALLOW_OPEN)) and not (_allows_open(environment) or is_protected)
+
+
 def check_may_bootstrap(settings: NodeSettings, environment: Mapping[str, str]) -> None:
     """Raise ConfigError if a member without data could begin an open cluster by mistake."""
-    is_joining = settings.join or settings.joins or settings.replica
-    if _expects_password(environment) and not (settings.root_password or is_joining):
+    if settings.root_password or settings.join or settings.joins or settings.replica:
+        return
+    remedy = (
+        f"set {ROOT_PASSWORD} or {variable(FILE_FLAG)}, or allow an open cluster with "
+        f"{ALLOW_OPEN}=yes"
+    )
+    if _expects_password(environment):
+        raise ConfigError(f"the root password is empty, so a new cluster would be open: {remedy}")
+    if settings.requires_auth:
         raise ConfigError(
-            f"the root password is empty, so a new cluster would be open: set {ROOT_PASSWORD} or "
-            f"{variable(FILE_FLAG)}, or allow an open cluster with {ALLOW_OPEN}=yes"
+            "without a root password or client certificates, a new cluster would be open to "
+            f"anyone who reaches it: {remedy}"
         )
 
 
 def _expects_password(environment: Mapping[str, str]) -> bool:
-    if choice := environment.get(ALLOW_OPEN):
-        return choice.lower() not in ("yes", "true", "1")
-    return ROOT_PASSWORD in environment or variable(FILE_FLAG) in environment
+    has_variable = ROOT_PASSWORD in environment or variable(FILE_FLAG) in environment
+    return has_variable and not _allows_open(environment)
+
+
+def _allows_open(environment: Mapping[str, str]) -> bool:
+    return environment.get(ALLOW_OPEN, "").lower() in ("yes", "true", "1")
 
 
 def _only_line(contents: str | bytes) -> str:

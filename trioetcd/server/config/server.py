@@ -8,7 +8,7 @@ Source: etcd server/embed/config.go, server/etcdmain/etcd.go.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain
 from pathlib import Path
 from typing import Any
@@ -28,7 +28,7 @@ from trioetcd.server.config.node_settings import (
     certs_in,
     require_tls_urls,
 )
-from trioetcd.server.config.root_password import FILE_FLAG, find_root_password
+from trioetcd.server.config.root_password import FILE_FLAG, find_root_password, requires_auth
 from trioetcd.server.config.server_settings import (
     AuthSettings,
     ClusterSettings,
@@ -63,6 +63,7 @@ class ServerConfig:
     log: LogSettings
     gates: Mapping[str, bool]
     remarks: tuple[Remark, ...] = ()
+    names_data_dir: bool = True  # False: `node.data_dir` is the default
 
 
 def load(
@@ -98,7 +99,10 @@ def load(
     checks.check_supported(given)
     checks.check_v2_deprecation(given, command_line)
     given.remarks += checks.deprecation_remarks(given) + checks.without_effect(given)
-    return build(given, find_root_password(given, environment, read_contents))
+    config = build(given, find_root_password(given, environment, read_contents))
+    if requires_auth(config.listen, environment):
+        return replace(config, node=replace(config.node, requires_auth=True))
+    return config
 
 
 def _is_on(name: str, text: str) -> bool:
@@ -154,6 +158,7 @@ def build(given: Given, root_password: str = "") -> ServerConfig:
         log=log_settings(given),
         gates=chosen,
         remarks=tuple(remarks),
+        names_data_dir=bool(given.get("data-dir")),
     )
 
 

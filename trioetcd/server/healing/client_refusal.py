@@ -15,7 +15,7 @@ import trio
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.decision.histories import why_to_refuse_clients
 from trioetcd.server.healing.decision.records import why_not_to_serve
-from trioetcd.wire.errors import LogIncomplete, MemberDamaged, OtherHistory
+from trioetcd.wire.errors import ClusterUnprotected, LogIncomplete, MemberDamaged, OtherHistory
 
 if TYPE_CHECKING:
     from trioetcd.actors.raft.status import RaftStatus
@@ -46,7 +46,7 @@ class ClientRefusal:
         self.rivals: dict[NodeID, Verdict] = {}
         self._met_at: dict[NodeID, float] = {}  # a running rival connects twice a second
         self._has_rival = trio.Event()
-        self._log_problem = self._database_damage = ""
+        self._log_problem = self._database_damage = self._open_cluster = ""
         self._is_database_suspect = False
         self.note_evidence()
 
@@ -62,6 +62,11 @@ class ClientRefusal:
     def note_log(self, problem: str) -> None:
         """Record why the log cannot be trusted; an empty text means that it can."""
         self._log_problem = problem
+        self._update_gate()
+
+    def note_open_cluster(self, problem: str) -> None:
+        """Record which protection the cluster lacks; an empty text means that it lacks none."""
+        self._open_cluster = problem
         self._update_gate()
 
     def note_rival(self, peer: NodeID, verdict: Verdict) -> None:
@@ -101,6 +106,7 @@ class ClientRefusal:
             (self._because_of_rivals(), OtherHistory),
             (self._log_problem, LogIncomplete),
             (self._database_damage, MemberDamaged),
+            (self._open_cluster, ClusterUnprotected),
         ):
             if reason:
                 self._gate.set_damage(reason, error)

@@ -7,6 +7,10 @@ cluster is therefore still new, and any member continues where the setup has sto
 The setup consists of the ordinary entries of `user add`, `role add`, `user grant-role` and
 `auth enable`.  Members may propose them concurrently: a repeated entry changes nothing, and since
 the entries have no user, they are refused once authentication is enabled.
+
+An existing cluster is never changed, because its clients have no login.  If it is open, a member
+that was told to require a login refuses clients instead.  It keeps voting, so that the other
+members go on serving, and one of them can take the commands that enable authentication.
 """
 
 from __future__ import annotations
@@ -14,11 +18,14 @@ from __future__ import annotations
 from base64 import b64encode
 from contextlib import suppress
 
+import trio
 from google.protobuf.message import Message
 
 from trioetcd.actors.auth.passwords import SALT_BYTES, effective_cost, hash_password, matches_hash
 from trioetcd.actors.auth.store import ROOT
+from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.mvcc.rows import FIRST_REVISION
+from trioetcd.server.config.root_password import ALLOW_OPEN
 from trioetcd.server.node.components import Components
 from trioetcd.server.node.duties.cluster_version import may_hold_3_4
 from trioetcd.wire.errors import RoleAlreadyExists, UserAlreadyExists, UserEmpty
@@ -29,10 +36,21 @@ from trioetcd.wire.pb import etcdserverpb
 LAST_SETUP_REVISION = 4
 ENABLED = "authentication is enabled in this new cluster, with the user root"
 STAYS_OPEN = (
-    "authentication is not enabled, so any client can read and write all keys: the root password "
-    "applies only to a new cluster whose initial members all have it"
+    "authentication is not enabled, so any client can read and write all keys: the cluster "
+    "already has the user root, so the root password changes nothing"
 )
-HOW_TO_ENABLE = "run `trioetcd ctl user add root`, and then `trioetcd ctl auth enable`"
+HOW_TO_ENABLE = "run `trioetcd ctl auth enable`"
+IGNORED_PASSWORD = (
+    "the root password cannot protect this cluster, which began without authentication: start a "
+    "member without the password, and there run `trioetcd ctl user add root` and "
+    "`trioetcd ctl auth enable`"
+)
+WITHOUT_PASSWORD = f"; that member also needs {ALLOW_OPEN}=yes"
+NO_PROTECTION = (
+    "this member needs authentication or client certificates, but its cluster is open: start a "
+    f"member with {ALLOW_OPEN}=yes, and to close the cluster, there run "
+    "`trioetcd ctl user add root` and `trioetcd ctl auth enable`"
+)
 OTHER_PASSWORD = "the user root has another password than this member's settings, and keeps it"
 
 
@@ -43,8 +61,9 @@ class RootSetup:
         self._parts = parts
         self._auth = parts.auth
         self._password = parts.settings.root_password
+        self._has_refused = trio.Event()
         # A member that is damaged or low on disk space opens its ports before it has published.
-        parts.gate.awaits_auth = self._is_due()
+        parts.gate.awaits_auth = self._is_due() or bool(self._why_to_refuse())
 
     async def secure_new_cluster(self) -> None:
         """Enable authentication if the cluster is new.  After an EtcdError, call this again."""
@@ -52,11 +71,40 @@ class RootSetup:
             await self._parts.reads.current()  # a member that is behind sees any cluster as new
         if self._is_due():
             await self._set_up()
+        self._parts.gate.awaits_auth = bool(self._why_to_refuse())
+
+    def refuse_if_open(self) -> None:
+        """Refuse clients if the cluster lacks the protection that the settings ask for.
+
+        Call this after the publication, which shows that this member's users are up to date.
+        """
+        if reason := self._why_to_refuse():
+            self._parts.log.error("this member refuses clients", reason=reason)
+            self._parts.client_refusal.note_open_cluster(reason)
+            self._has_refused.set()
         self._parts.gate.awaits_auth = False
+
+    async def serve_once_protected(self) -> None:
+        """End that refusal, if there is one, when the operator has used another member."""
+        parts = self._parts
+        await self._has_refused.wait()
+        with suppress(ActorStopped):  # the member is exiting, and its supervisor reports why
+            while self._why_to_refuse():
+                await parts.mvcc.wait_applied(parts.rows.applied_index + 1)
+            parts.client_refusal.note_open_cluster("")
+
+    def _why_to_refuse(self) -> str:
+        """A user root without authentication is what a deliberate `auth disable` leaves."""
+        requires_auth = self._parts.settings.requires_auth
+        if self._auth.enabled or (self._password and ROOT in self._auth.users):
+            return ""
+        if self._password:
+            return IGNORED_PASSWORD + (WITHOUT_PASSWORD if requires_auth else "")
+        return NO_PROTECTION if requires_auth else ""
 
     async def warn_if_unused(self) -> None:
         """Warn if this member has a root password that does not protect its cluster."""
-        if not self._password:
+        if not self._password or self._why_to_refuse():
             return
         log, executor = self._parts.log, self._parts.seams.password_executor
         if not self._auth.enabled:

@@ -66,6 +66,7 @@ class Entrance:
         if node.stopped.is_set():
             raise StartError(node.why_removed)
         node.parts.begin_revision_times()  # it has caught up
+        node.publisher.root_setup.refuse_if_open()
         node.has_entered.set()
 
     async def try_to_enter(self, *, serves_cut_off: bool) -> bool:

@@ -202,6 +202,7 @@ async def start_node(
                 await hooks.serve_early(node, nursery)
             hooks.why_waiting = entrance.why_waiting
             await nursery.start(node.run)
+            nursery.start_soon(node.publisher.root_setup.serve_once_protected)
             if not await entrance.try_to_enter(serves_cut_off=hooks.serve_early is not None):
                 nursery.start_soon(entrance.enter)
             async with node.handing_over():

@@ -169,7 +169,15 @@ def test_errors_of_members_and_of_the_client(error, expected):
 
 def test_only_these_responses_of_a_member_allow_a_write_to_be_repeated():
     found = {one.__name__ for one in BY_TEXT.values() if classify(one()).may_repeat(is_write=True)}
-    assert found == {"NoLeader", "MemberDamaged", "MemberDiskFull", "LogIncomplete", "OtherHistory"}
+    assert found == {
+        "NoLeader",
+        "MemberDamaged",
+        "MemberDiskFull",
+        "LogIncomplete",
+        "OtherHistory",
+        "MemberDiffers",
+        "ClusterUnprotected",
+    }
 
 
 def test_a_write_of_a_closed_client_is_not_transient():

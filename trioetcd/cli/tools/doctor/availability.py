@@ -25,6 +25,7 @@ from trioetcd.cli.tools.monitor.gathering import NO_LOGIN
 from trioetcd.cli.tools.monitor.member_endpoints import HIDDEN_BY_PROXY, OTHER_MEMBER
 from trioetcd.wire.errors import (
     AuthFailed,
+    ClusterUnprotected,
     InvalidAuthToken,
     LogIncomplete,
     MemberDamaged,
@@ -50,7 +51,10 @@ _IF_QUORUM_IS_LOST = (
     "see trioetcd manual recovery 'The majority is lost'"
 )
 # Errors with which a member refuses clients.  Other modules report them.
-_REFUSALS = {error.text for error in (MemberDamaged, LogIncomplete, OtherHistory, MemberDiskFull)}
+_REFUSALS = {
+    error.text
+    for error in (MemberDamaged, LogIncomplete, OtherHistory, MemberDiskFull, ClusterUnprotected)
+}
 _LOGIN_ERRORS = {
     error.text for error in (UserEmpty, AuthFailed, PermissionDenied, InvalidAuthToken)
 }
@@ -89,7 +93,7 @@ def _lacks_leader(one: MemberFacts) -> bool:
 
 def _is_majority_absent(facts: ClusterFacts) -> bool:
     """Whether too few voters are left that may vote.  One with a damaged database still votes."""
-    voting = ("", MemberDamaged.text, MemberDiskFull.text, OTHER_MEMBER)
+    voting = ("", MemberDamaged.text, MemberDiskFull.text, ClusterUnprotected.text, OTHER_MEMBER)
     listed = [one for one in facts.members if one.member_id or facts.list_error]
     absent = sum(one.error not in voting and not one.is_learner for one in listed)
     return 2 * (absent + len(facts.unstarted_voters)) >= facts.voter_count > 0

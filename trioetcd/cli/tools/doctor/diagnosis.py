@@ -35,6 +35,7 @@ from trioetcd.cli.tools.monitor.cluster_facts import (
     MemberFacts,
 )
 from trioetcd.wire.errors import (
+    ClusterUnprotected,
     MemberDamaged,
 )
 
@@ -345,6 +346,14 @@ def _lacks_tls(one: MemberFacts) -> bool:
 
 
 def _access(facts: ClusterFacts) -> Iterator[Finding]:
+    for one in facts.members:
+        if one.error == ClusterUnprotected.text:
+            yield Finding.about(
+                Severity.CRITICAL,
+                ("clients are refused by ", name_of(one), ""),
+                "the settings require a login, but the cluster has no authentication",
+                ("# see trioetcd manual authentication 'A cluster that began open'",),
+            )
     if facts.auth_enabled is not False:
         return
     is_open = [

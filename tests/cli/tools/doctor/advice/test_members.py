@@ -275,3 +275,24 @@ def test_passwords_are_required_and_then_given():
         await operator.expect_health()
 
     operate(play)
+
+
+def test_members_with_a_late_root_password_serve_once_authentication_is_enabled():
+    async def play(operator: Operator) -> None:
+        operator.patience_seconds = 30
+        await operator.stop("m1", "m2", "m3")
+        operator.start("m1", "m2", "m3", root_password="s3cret")
+        operator.use("m1", "m2", "m3")
+        await operator.expect(
+            "clients are refused by http://m1:2379, http://m2:2379, http://m3:2379",
+            advice=["'A cluster that began open'"],
+        )
+        await operator.restart("m1", root_password="")
+        operator.use("m1")
+        await operator.expect("clients are refused by")
+        await operator.ctl("user add root:s3cret")
+        await operator.ctl("auth enable")
+        operator.flags += ("--user=root:s3cret",)
+        await operator.expect_health()
+
+    operate(play)
