@@ -20,6 +20,7 @@ x-member: &member
     start_period: 30s
 
 x-settings: &settings
+  ALLOW_NONE_AUTHENTICATION: "yes" # The ports are published only on the host's loopback address.
   # With --founders, a member that has lost its volume recovers its data from the others.
   ETCD_FOUNDERS: etcd1=http://etcd1:2380,etcd2=http://etcd2:2380,etcd3=http://etcd3:2380
   ETCD_DATA_DIR: /var/lib/etcd/data

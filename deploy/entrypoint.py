@@ -3,6 +3,9 @@
 Compose files that were written for etcd assume root: their volumes and keys often belong to root.
 So the container starts as root, gives the data directory to an ordinary user, and becomes that
 user.  If the member needs something that only root can use, it stays root and logs the reason.
+
+The entry point also finds the data of earlier containers, and keeps a container without arguments
+from being open to the network.
 """
 
 # ruff: noqa: E402 - the container may be stopped during the imports
@@ -27,6 +30,7 @@ from trioetcd.cli.log_output import LineLog
 from trioetcd.cli.serve.startup import EXPECTED, KEPT
 from trioetcd.cli.text_lines import read_configuration
 from trioetcd.server.config.log import STREAMS
+from trioetcd.server.config.root_password import ALLOW_OPEN
 from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import (
     ConfigError,
@@ -38,7 +42,8 @@ from trioetcd.server.config.sources import (
 
 IMAGE_USER = 10001  # the id of the user etcd and of its group, as in the Containerfile
 FIRST_UNPRIVILEGED_PORT = 1024
-NOT_FOUND = 127  # exit status, as in a shell
+FATAL, NOT_FOUND = 1, 127  # exit statuses, as of `serve` and of a shell
+IMAGE_DATA_DIR = "data"  # in the working directory, like etcd's NAME.etcd
 CLIENT_URLS = {
     "ETCD_LISTEN_CLIENT_URLS": "http://0.0.0.0:2379",
     "ETCD_ADVERTISE_CLIENT_URLS": "http://localhost:2379",
@@ -56,11 +61,20 @@ class NeedsRoot(Exception):
 
 def main(arguments: list[str]) -> int:
     """Replace this process with the command.  Flags without a command are flags of `etcd`."""
-    if not arguments:
-        set_defaults()
     command = arguments if arguments and not arguments[0].startswith("-") else ["etcd", *arguments]
-    config = member_config(command) if os.geteuid() == 0 else None
-    if config is not None:
+    has_defaults = not (arguments or os.environ.get("ETCD_CONFIG_FILE"))
+    if has_defaults and not any(map(os.environ.get, CLIENT_URLS)):
+        os.environ.update(CLIENT_URLS)
+    config = member_config(command)
+    if config is not None and not config.names_data_dir:
+        try:
+            config = with_data_dir(config, command, has_defaults=has_defaults)
+        except ConfigError as error:
+            LineLog([sys.stderr]).fatal("failed to start etcd", error=str(error))
+            return FATAL
+    if config is not None and not arguments and config.listen.is_open_to_network:
+        os.environ[ALLOW_OPEN] = os.environ.get(ALLOW_OPEN) or "no"
+    if config is not None and os.geteuid() == 0:
         try:
             user = prepare(config, command)
         except (NeedsRoot, OSError) as error:
@@ -78,14 +92,34 @@ def main(arguments: list[str]) -> int:
         return NOT_FOUND
 
 
-def set_defaults() -> None:
-    """Make a container without arguments reachable, unless its variables say otherwise."""
-    if os.environ.get("ETCD_CONFIG_FILE"):
-        return
-    if not os.environ.get("ETCD_DATA_DIR"):
-        os.environ["ETCD_DATA_DIR"] = os.path.abspath("data")
-    if not any(map(os.environ.get, CLIENT_URLS)):
-        os.environ.update(CLIENT_URLS)
+def with_data_dir(
+    config: ServerConfig, command: Sequence[str], *, has_defaults: bool
+) -> ServerConfig:
+    """Choose between the image's default directory and etcd's, for a member that names none.
+
+    The default depends on the arguments, which may have changed since the data were written.
+
+    Raises:
+        ConfigError: both have data, or the member cannot be told to use the right one.
+    """
+    ours, etcds = (Path(path or "").absolute() for path in (IMAGE_DATA_DIR, config.node.data_dir))
+    remedy = "name the right one with --data-dir, ETCD_DATA_DIR, or data-dir in the config file"
+    if has_data(ours) and has_data(etcds):
+        raise ConfigError(f"both directories {ours} and {etcds} have a member's data: {remedy}")
+    if has_data(etcds) or not (has_defaults or os.path.lexists(ours / "member")):
+        return config
+    os.environ["ETCD_DATA_DIR"] = str(ours)
+    changed = member_config(command)
+    if changed is None or not changed.names_data_dir:  # a configuration file overrides variables
+        raise ConfigError(f"the data are in the directory {ours}, and not in {etcds}: {remedy}")
+    return changed
+
+
+def has_data(data_dir: Path) -> bool:
+    """Whether the directory has any file of a member, or cannot be searched for one."""
+    errors: list[OSError] = []
+    has_file = any(files for _, _, files in os.walk(data_dir / "member", onerror=errors.append))
+    return has_file or not all(isinstance(error, FileNotFoundError) for error in errors)
 
 
 def member_flags(command: Sequence[str]) -> Sequence[str] | None:

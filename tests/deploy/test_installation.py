@@ -13,6 +13,7 @@ import os
 import re
 import shutil
 from contextlib import ExitStack
+from dataclasses import replace
 from itertools import count
 from pathlib import Path
 
@@ -95,6 +96,28 @@ def test_the_image_runs_a_secured_member_as_an_ordinary_user(image, runtime, tmp
     assert run("ps", "-o", "uid=,args=", runtime.process_id("etcd")).split() == ["10001", "etcd"]
     runtime.stop("etcd")
     assert "s3cret" not in (tmp_path / "etcd.log").read_text()
+
+
+def test_the_image_is_open_only_on_request(image, runtime, tmp_path):
+    (tmp_path / "volume").mkdir()
+    mounts = [(tmp_path / "volume", "/var/lib/etcd", False)]
+    usual = Container("etcd", image.config["Entrypoint"], {}, mounts)
+    with pytest.raises(Failed, match="would be open"):
+        run(*runtime.command_line(usual))
+
+    def health(container: Container, expected: str, *commands: str) -> None:
+        runtime.start(container)
+        curl = runtime.client("curl", "-s", "http://etcd:2379/health")
+        runtime.until(expected, lambda: expected in run(*curl))
+        for command in commands:
+            run(*runtime.command_line(Container("etcd", ["etcdctl", *command.split()])))
+        runtime.stop("etcd")
+
+    allowed = replace(usual, variables={"ALLOW_NONE_AUTHENTICATION": "yes"})
+    health(allowed, '"true"')
+    health(usual, "ALLOW_NONE_AUTHENTICATION=yes")
+    health(allowed, '"true"', "user add root:a", "auth enable")
+    health(usual, '"true"')
 
 
 def test_the_image_has_the_manual(runtime):
@@ -241,6 +264,37 @@ def test_a_snapshot_of_etcd_becomes_one_member_with_tls_which_grows_to_three(rel
     other = authority.issue("other", common_name="other")
     with pytest.raises(Failed):
         call_peer_port(other.cert_file, other.key_file)
+
+
+def test_an_open_clusters_snapshot_serves_no_client_until_the_notes_are_followed(release, runtime):
+    kubelet = Kubelet(release, runtime)
+    snapshot, anonymous = kubelet.volume_of("snapshots") / "etcd.db", Client(kubelet, "http")
+    with running("etcd-3.5.1", runtime.home / "etcd") as old:
+        old.etcdctl("put", "a", "kept")
+        old.etcdctl("snapshot", "save", str(snapshot))
+    snapshot.chmod(0o644)
+    release.set(
+        "auth.rootPassword=new",
+        "restore.enabled=true,restore.existingClaim=snapshots,restore.snapshot=etcd.db",
+    )
+    kubelet.run_job("etcd-restore")
+    assert "auth.enabled=false" in release.set("restore.enabled=false")
+    kubelet.start(0, 1, 2)
+    for number in range(3):
+        url = f"http://{kubelet.host(number)}:2379/v3/kv/range"
+        read = runtime.client("curl", "-s", url, "-d", '{"key": "YQ==", "serializable": true}')
+        runtime.until("a refusal", lambda read=read: "has no authentication" in run(*read))
+        assert kubelet.probe(number, "liveness")
+        with pytest.raises(Failed, match="503"):
+            kubelet.probe(number, "readiness")
+    release.set("auth.enabled=false,auth.rootPassword=,auth.existingSecret=")
+    kubelet.restart(0)  # the others still refuse, and make its quorum
+    assert (len(anonymous.voters()), anonymous(0, "get", "a")) == (3, "a\nkept\n")
+    for command in ("user add root:new", "auth enable"):
+        kubelet.exec(0, "etcdctl", "--command-timeout=60s", *command.split())
+    release.set("auth.enabled=true,auth.rootPassword=new,auth.alreadyEnabled=true")
+    kubelet.until_ready(0, 1, 2)
+    assert Client(kubelet, "http", "--user=root:new")(2, "get", "a") == "a\nkept\n"
 
 
 def test_generated_secrets_survive_upgrades_a_reinstallation_and_helm_template(release):

@@ -23,7 +23,9 @@ pytestmark = pytest.mark.realtime
 ENTRYPOINT = [sys.executable, str(ROOT / "deploy" / "entrypoint.py")]
 USER = 10001
 # Stands in for the member, and reports how it was started.
-REPORTER = '#!/bin/sh\necho "uid=$(id -u)"; echo "flags=$*"; env | grep ^ETCD_; exit 0\n'
+REPORTER = (
+    '#!/bin/sh\necho "uid=$(id -u)"; echo "flags=$*"; env | grep -E ^ETCD_\\|^ALLOW_; exit 0\n'
+)
 
 
 @pytest.fixture
@@ -51,12 +53,72 @@ def test_defaults_apply_only_to_what_is_not_configured(home):
         "log": "",
         "uid": str(USER),
         "flags": "",
+        "ALLOW_NONE_AUTHENTICATION": "no",
         "ETCD_DATA_DIR": f"{home}/data",
         "ETCD_LISTEN_CLIENT_URLS": "http://0.0.0.0:2379",
         "ETCD_ADVERTISE_CLIENT_URLS": "http://localhost:2379",
     }
     own = {"ETCD_DATA_DIR": "own", "ETCD_ADVERTISE_CLIENT_URLS": "http://a:2379"}
     assert start(home, **own) == {"log": "", "uid": str(USER), "flags": "", **own}
+
+
+TLS = {"ETCD_AUTO_TLS": "true", "ETCD_ADVERTISE_CLIENT_URLS": "https://a:1"}
+CERTIFICATES = {**TLS, "ETCD_TRUSTED_CA_FILE": "ca.pem"}
+
+
+@pytest.mark.parametrize(
+    ("urls", "variables", "allows_open"),
+    [
+        ("https://10.0.0.1:2379", TLS, "no"),
+        ("https://[::]:2379,http://[::]:2379", CERTIFICATES, "no"),
+        ("https://[::]:2379,http://[::1]:2378,unix://a:1", CERTIFICATES, None),
+        ("", {"ALLOW_NONE_AUTHENTICATION": ""}, "no"),
+        ("", {"ALLOW_NONE_AUTHENTICATION": "yes"}, "yes"),
+    ],
+)
+def test_a_member_that_anyone_could_reach_may_not_be_open(home, urls, variables, allows_open):
+    started = start(home, ETCD_LISTEN_CLIENT_URLS=urls, **variables)
+    assert started.get("ALLOW_NONE_AUTHENTICATION") == allows_open
+
+
+def with_data(home: Path, *directories: str) -> None:
+    for directory in ("data", "default.etcd"):
+        (home / directory / "member/snap").mkdir(parents=True)
+    for directory in directories:
+        (home / directory / "member/snap/db").touch()
+
+
+@pytest.mark.parametrize(
+    ("full", "arguments", "chosen"),
+    [
+        ("data", ["--auto-reclaim"], "data"),
+        ("data", ["trioetcd", "serve", "--name=a"], "data"),
+        ("data", ["--data-dir=default.etcd"], None),
+        ("default.etcd", ["--auto-reclaim"], None),
+        ("default.etcd", [], None),
+    ],
+)
+def test_other_arguments_hide_no_data(home, full, arguments, chosen):
+    with_data(home, full)
+    (home / "trioetcd").symlink_to("etcd")
+    assert start(home, *arguments).get("ETCD_DATA_DIR") == (chosen and str(home / chosen))
+
+
+@pytest.mark.parametrize(
+    ("full", "arguments", "remedy"),
+    [
+        (["data", "default.etcd"], [], "--data-dir=default.etcd"),
+        (["data", "default.etcd"], ["--auto-reclaim"], "--data-dir=data"),
+        (["data"], ["--config-file=without.yaml"], "--config-file=with.yaml"),
+    ],
+)
+def test_no_member_starts_in_a_directory_that_may_be_the_wrong_one(home, full, arguments, remedy):
+    with_data(home, *full)
+    (home / "without.yaml").write_text("auto-reclaim: true")
+    (home / "with.yaml").write_text("data-dir: data")
+    with pytest.raises(AssertionError, match="name the right one"):
+        start(home, *arguments)
+    assert start(home, *arguments, remedy)["uid"] == str(USER)
 
 
 @pytest.mark.parametrize("command", [[], ["etcd"], ["./etcd"]])
