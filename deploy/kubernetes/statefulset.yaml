@@ -1,5 +1,6 @@
-# Three members without TLS, which clients in the namespace reach at http://etcd-client:2379.
-# Replace the image with yours.  Before you lower `replicas`, see `trioetcd manual kubernetes`.
+# Three members, which clients in the namespace reach at http://etcd-client:2379 with a password.
+# Replace the image with yours, and create the Secrets etcd-root and etcd-peer-tls.  For that, and
+# before you lower `replicas`, see `trioetcd manual kubernetes 'Without Helm'`.
 apiVersion: v1
 kind: Service
 metadata:
@@ -70,16 +71,29 @@ spec:
             - name: NAMESPACE
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
+            - name: ETCD_ROOT_PASSWORD
+              valueFrom:
+                secretKeyRef: {name: etcd-root, key: password, optional: true}
+            # With "yes" and without that Secret, any pod may read and write all keys.
+            - {name: ALLOW_NONE_AUTHENTICATION, value: "no"}
           command:
             - etcd
             - --name=$(POD)
             - --data-dir=/var/lib/etcd/data
-            - --founders=etcd-0=http://etcd-0.etcd:2380,etcd-1=http://etcd-1.etcd:2380,etcd-2=http://etcd-2.etcd:2380
-            - --initial-advertise-peer-urls=http://$(POD).etcd:2380
+            - --founders=etcd-0=https://etcd-0.etcd:2380,etcd-1=https://etcd-1.etcd:2380,etcd-2=https://etcd-2.etcd:2380
+            - --initial-advertise-peer-urls=https://$(POD).etcd:2380
             - --advertise-client-urls=http://$(POD).etcd.$(NAMESPACE).svc:2379
-            - --listen-peer-urls=http://0.0.0.0:2380
+            - --listen-peer-urls=https://0.0.0.0:2380
             - --listen-client-urls=http://0.0.0.0:2379
             - --listen-metrics-urls=http://0.0.0.0:2381
+            - --peer-cert-file=/etc/etcd/peer/tls.crt
+            - --peer-key-file=/etc/etcd/peer/tls.key
+            - --peer-trusted-ca-file=/etc/etcd/peer/ca.crt
+            - --peer-client-cert-auth
+            # Members share a certificate, and recognize it by this name even if its CA issues
+            # others.  The caller's address is not checked, because DNS lags behind a new pod.
+            - --peer-cert-allowed-hostname=etcd-0.etcd
+            - --peer-skip-client-san-verification
             - --auto-compaction-retention=24h
             - --auto-reclaim
           ports:
@@ -109,6 +123,10 @@ spec:
             timeoutSeconds: 5
           volumeMounts:
             - {name: data, mountPath: /var/lib/etcd}
+            - {name: peer-tls, mountPath: /etc/etcd/peer, readOnly: true}
+      volumes:
+        - name: peer-tls
+          secret: {secretName: etcd-peer-tls}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

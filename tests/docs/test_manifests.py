@@ -21,6 +21,9 @@ import yaml
 from tests.architecture.source import ROOT
 from tests.free_port import free_port
 from tests.interop.processes import READY, clean_environment
+from tests.polling import wait_until
+from tests.prerequisites import require_program
+from tests.promises.history import unpack
 from tests.wire.ca_files import Authority
 from trioetcd.cli.main import main
 
@@ -28,6 +31,7 @@ pytestmark = pytest.mark.realtime
 
 DEPLOY = ROOT / "deploy"
 PROBES = ("startupProbe", "livenessProbe", "readinessProbe")
+LOGIN = "--user=root:s3cret"
 
 
 def manifest(name: str, kind: str) -> dict:
@@ -41,6 +45,7 @@ class Kubelet:
     def __init__(self, home: Path, stack: ExitStack) -> None:
         self.home = home
         self.ports: dict[tuple[str, int], int] = defaultdict(free_port)
+        self.secrets: dict[str, dict[str, str]] = {}
         self._stack = stack
         # The image's own command creates the links.
         [line] = re.findall(r"trioetcd (util link \S+)", (DEPLOY / "Containerfile").read_text())
@@ -57,16 +62,30 @@ class Kubelet:
             return f"127.0.0.1:{self.ports[owner, port]}"
 
         text = "\n".join(container["command"][1:])
-        for variable in container.get("env", ()):
-            fields = {"metadata.name": pod, "metadata.namespace": "default"}
-            value = fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
-            text = text.replace(f"$({variable['name']})", value)
+        variables = self._variables(container, pod)
+        text = re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], text)
         text = re.sub(r"(?<=//)([\w.-]+):(\d+)", local, text)
         for mount in container["volumeMounts"]:
-            text = text.replace(f"={mount['mountPath']}", f"={self.home / pod / mount['name']}")
+            shared = self.home / mount["name"]
+            volume = shared if shared.exists() else self.home / pod / mount["name"]
+            text = text.replace(f"={mount['mountPath']}", f"={volume}")
         assert text.count("=/") == text.count(f"={self.home}"), "a path is on no volume"
         command = [self.bin / container["command"][0], *text.split("\n")]
-        return self._run(command, clean_environment())
+        return self._run(command, clean_environment(**variables))
+
+    def _variables(self, container: dict, pod: str) -> dict[str, str]:
+        fields, variables = {"metadata.name": pod, "metadata.namespace": "default"}, {}
+        for one in container.get("env", ()):
+            match one.get("valueFrom"):
+                case None:
+                    variables[one["name"]] = one["value"]
+                case {"fieldRef": {"fieldPath": path}}:
+                    variables[one["name"]] = fields[path]
+                case {"secretKeyRef": source} if source["name"] in self.secrets:
+                    variables[one["name"]] = self.secrets[source["name"]][source["key"]]
+                case missing:
+                    assert missing["secretKeyRef"]["optional"]
+        return variables
 
     def compose_up(self, name: str, service: dict) -> subprocess.Popen[str]:
         """Run a service of a Compose file with its variables."""
@@ -138,10 +157,24 @@ def test_kubeadms_static_pod_serves_and_passes_its_probes(kubelet):
     assert "is healthy" in kubelet.etcdctl("control-1", *tls, "endpoint", "--cluster", "health")
 
 
-def test_the_statefulset_is_live_without_a_quorum_and_ready_with_one(kubelet):
+@pytest.fixture
+def container(kubelet) -> dict:
+    """The container of statefulset.yaml, whose Secrets exist."""
+    (volume := kubelet.home / "peer-tls").mkdir()
+    page = (ROOT / "docs/operate/kubernetes.md").read_text("utf-8").replace("\\\n", "")
+    [command] = re.findall(r"^openssl req .*", page, re.MULTILINE)
+    words = shlex.split(command.replace("DNS:", "IP:127.0.0.1,DNS:"))
+    subprocess.run([require_program("openssl"), *words[1:]], cwd=volume, check=True)
+    for key, file in re.findall(r"--from-file=(\S+)=(peer\S+)", page):
+        shutil.copy(volume / file, volume / key)
+    kubelet.secrets["etcd-root"] = {"password": "s3cret"}
+    [found] = manifest("statefulset.yaml", "StatefulSet")["spec"]["template"]["spec"]["containers"]
+    return found
+
+
+def test_the_statefulset_is_live_without_a_quorum_and_ready_and_closed_with_one(kubelet, container):
     found = manifest("statefulset.yaml", "StatefulSet")
     spec = found["spec"]
-    [container] = spec["template"]["spec"]["containers"]
     pods = [f"{found['metadata']['name']}-{number}" for number in range(spec["replicas"])]
     hosts = {f"{pod}.{spec['serviceName']}": pod for pod in pods}
     first = kubelet.start(container, pods[0], hosts)
@@ -149,20 +182,70 @@ def test_the_statefulset_is_live_without_a_quorum_and_ready_with_one(kubelet):
     assert [kubelet.probe(container, pods[0], name) for name in PROBES] == [200, 200, 503]
     for process in [first, *[kubelet.start(container, pod, hosts) for pod in pods[1:]]]:
         wait_for(process, READY)
-    assert kubelet.etcdctl(pods[0], "endpoint", "--cluster", "health").count("is healthy") == 3
+    report = kubelet.etcdctl(pods[0], LOGIN, "endpoint", "--cluster", "health")
+    assert report.count("is healthy") == 3
     assert {kubelet.probe(container, pod, name) for pod in pods for name in PROBES} == {200}
+    assert_closed(kubelet, pods[0])
 
 
-def test_replicas_of_the_statefulset_join_heal_and_are_removed(kubelet):
-    [container] = manifest("statefulset.yaml", "StatefulSet")["spec"]["template"]["spec"][
-        "containers"
-    ]
+def assert_closed(kubelet: Kubelet, pod: str) -> None:
+    with pytest.raises(subprocess.CalledProcessError):
+        kubelet.etcdctl(pod, "get", "a")
+
+    def may_call_peer_port(scheme: str, *flags: str) -> bool:
+        url = f"{scheme}://127.0.0.1:{kubelet.ports[pod, 2380]}/members"
+        return subprocess.run([require_program("curl"), "-fsk", *flags, url]).returncode == 0
+
+    own = f"--cert {kubelet.home}/peer-tls/tls.crt --key {kubelet.home}/peer-tls/tls.key"
+    assert may_call_peer_port("https", *own.split())
+    assert not may_call_peer_port("https")
+    assert not may_call_peer_port("http")
+
+
+def test_the_statefulset_begins_no_cluster_without_its_password(kubelet, container):
+    kubelet.secrets.clear()
+    process = kubelet.start(container, "etcd-0", {})
+    wait_for(process, "ALLOW_NONE_AUTHENTICATION=yes")
+    assert process.wait() == 1
+
+
+@pytest.mark.timeout(300)
+def test_an_open_statefulset_of_0_11_is_closed_by_the_steps_in_the_changelog(kubelet, container):
+    unpack("4502566f", kubelet.home, "deploy/kubernetes")
+    *_, old = yaml.safe_load_all((kubelet.home / "deploy/kubernetes/statefulset.yaml").read_text())
+    [open_container] = old["spec"]["template"]["spec"]["containers"]
+    hosts = {f"etcd-{number}.etcd": f"etcd-{number}" for number in range(3)}
+    pods = {pod: kubelet.start(open_container, pod, hosts) for pod in hosts.values()}
+    for process in pods.values():
+        wait_for(process, READY)
+
+    def roll_out(new: dict) -> None:
+        for pod in reversed(hosts.values()):
+            pods[pod].terminate()
+            pods[pod].communicate()
+            pods[pod] = kubelet.start(new, pod, hosts)
+            wait_for(pods[pod], READY)
+            wait_until(lambda pod=pod: kubelet.probe(new, pod, PROBES[-1]) == 200, 60, pod)
+
+    for command in ("put a kept", "user add root:s3cret", "auth enable"):
+        kubelet.etcdctl("etcd-0", *command.split())
+    [script] = re.findall(r"sed '(.*)' .*statefulset.yaml", (ROOT / "CHANGELOG.md").read_text())
+    edited = subprocess.check_output(["sed", script], input=yaml.safe_dump(container), text=True)
+    roll_out(yaml.safe_load(edited))
+    for pod in pods:
+        url = f"--peer-urls=https://127.0.0.1:{kubelet.ports[pod, 2380]}"
+        kubelet.etcdctl("etcd-0", LOGIN, "member", "update", pod, url)
+    roll_out(container)
+    assert kubelet.etcdctl("etcd-2", LOGIN, "get", "a") == "a\nkept\n"
+    assert_closed(kubelet, "etcd-2")
+
+
+def test_replicas_of_the_statefulset_join_heal_and_are_removed(kubelet, container):
     hosts = {f"etcd-{number}.etcd": f"etcd-{number}" for number in range(4)}
 
     def members():
-        rows = [
-            line.split(", ") for line in kubelet.etcdctl("etcd-1", "member", "list").splitlines()
-        ]
+        lines = kubelet.etcdctl("etcd-1", LOGIN, "member", "list").splitlines()
+        rows = [line.split(", ") for line in lines]
         return {row[2]: row[0] for row in rows if row[-1] == "false"}
 
     pods = {pod: kubelet.start(container, pod, hosts) for pod in hosts.values()}
@@ -170,15 +253,15 @@ def test_replicas_of_the_statefulset_join_heal_and_are_removed(kubelet):
         wait_for(process, READY)
     before = members()
     assert before.keys() == pods.keys()
-    kubelet.etcdctl("etcd-0", "put", "a", "kept")
+    kubelet.etcdctl("etcd-0", LOGIN, "put", "a", "kept")
     pods["etcd-0"].kill()
     pods["etcd-0"].wait()
     shutil.rmtree(kubelet.home / "etcd-0")
     wait_for(kubelet.start(container, "etcd-0", hosts), READY)
-    assert (kubelet.etcdctl("etcd-0", "get", "a"), members()) == ("a\nkept\n", before)
+    assert (kubelet.etcdctl("etcd-0", LOGIN, "get", "a"), members()) == ("a\nkept\n", before)
     pods["etcd-3"].kill()  # so that no member has to be connected for five seconds
     pods["etcd-3"].wait()
-    kubelet.etcdctl("etcd-1", "member", "remove", before.pop("etcd-3"))
+    kubelet.etcdctl("etcd-1", LOGIN, "member", "remove", before.pop("etcd-3"))
     assert members() == before
     wait_for(kubelet.start(container, "etcd-3", hosts), "delete its data directory")
 
