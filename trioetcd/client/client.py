@@ -8,7 +8,7 @@ from functools import cached_property, partial
 from math import inf
 from typing import TYPE_CHECKING, TypeVar
 
-from trioetcd.client.background.work import BackgroundJob, time_limit_seconds
+from trioetcd.client.background.work import DEFAULT_GRACE, BackgroundJob, time_limit_seconds
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import shown
 from trioetcd.client.lease import lease_seconds
@@ -41,7 +41,6 @@ if TYPE_CHECKING:  # loaded on first use
     from trioetcd.client.recipes.schedule.runs import Run, Schedule
 
 PRESENCE_TTL = 10  # seconds
-LEADER_GRACE = 5  # seconds, as for a queue's worker
 T = TypeVar("T")
 
 
@@ -268,7 +267,7 @@ class Client(BaseClient):
         *,
         value: Value = b"",
         ttl: float | timedelta = PRESENCE_TTL,
-        grace: float | timedelta = LEADER_GRACE,
+        grace: float | timedelta = DEFAULT_GRACE,
     ) -> BackgroundJob:
         """Campaign in the background, and run a function whenever this process leads.
 
@@ -375,7 +374,7 @@ class Client(BaseClient):
         ttl: float | timedelta = PRESENCE_TTL,
         clock: Callable[[], float] | None = None,
         max_lateness: float | timedelta | None = None,
-        grace: float | timedelta = 0,
+        grace: float | timedelta = DEFAULT_GRACE,
         time_limit: float | timedelta | None = None,
     ) -> ScheduledJob:
         """Run a function on a `schedule` in the background, until the client closes.

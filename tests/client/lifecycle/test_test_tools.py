@@ -112,7 +112,7 @@ async def check(client, kind):
             await asyncio.Future()
 
     plain = lambda: loop.call_soon_threadsafe(ran.set)
-    client.run_on_schedule("job", locals()[kind], every=0.01)
+    client.run_on_schedule("job", locals()[kind], every=0.01, grace=0)
     await asyncio.wait_for(ran.wait(), 20)
 
 pytestmark = pytest.mark.parametrize("kind", ["short", "endless", "plain"])

@@ -21,7 +21,9 @@ pytestmark = pytest.mark.realtime
 def test_a_claim_is_renewed_after_close_until_its_function_returns(server):
     begun, released = threading.Event(), threading.Event()
     with blocking.open_client(server.url) as client:
-        client.run_on_schedule("job", lambda: begun.set() or released.wait(), every=1e9, ttl=2)
+        client.run_on_schedule(
+            "job", lambda: begun.set() or released.wait(), every=1e9, ttl=2, grace=0
+        )
         assert_in_time(begun.wait(PATIENCE_SECONDS), "the job has not begun")
     time.sleep(2.5)
     assert server.client.get("job/running")

@@ -127,7 +127,7 @@ async def test_a_run_that_is_cancelled_after_its_end_has_succeeded(local, contro
 async def test_a_run_that_a_shutdown_cuts_off_is_interrupted(autojump_clock):
     async with open_node() as node, node.client() as observer:
         async with node.client() as worker:
-            worker.run_on_schedule("job", trio.sleep_forever, every=100)
+            worker.run_on_schedule("job", trio.sleep_forever, every=100, grace=0)
             await trio.sleep(1)
         [run] = (await observer.schedule_control("job").status()).runs
     assert (run.outcome, run.duration) == ("interrupted", 1)
@@ -174,10 +174,10 @@ async def test_a_nightly_job_that_is_moved_at_noon_does_not_run_again(
 
     await one_run(local, **at(3, "0 3 * * *"))
     await assert_no_run(local, **at(12, "0 4 * * *"))
-    assert await outcomes(control) == [(3 * HOUR, "succeeded"), (4 * HOUR, "skipped")]
+    assert await outcomes(control) == [(3 * HOUR, "succeeded")]
     assert (await control.status()).next_run == 28 * HOUR
     run = await one_run(local, **at(28.9, "0 4 * * *"))
-    assert (run.due, run.missed, run.previous_finished) == (28 * HOUR, 1, True)
+    assert (run.due, run.missed, run.previous_finished) == (28 * HOUR, 0, True)
 
 
 @pytest.mark.slow

@@ -30,6 +30,7 @@ from trioetcd.wire.support.tasks import background_tasks
 if TYPE_CHECKING:
     from datetime import timedelta
 
+DEFAULT_GRACE = 5  # seconds; Docker kills a process 10 s after SIGTERM
 PROMPT_SECONDS = 0.1  # for a function that was cut off to end, before the work prepares for an exit
 UNWIND_SECONDS = 0.5  # for a function that was cut off to end, before it counts as overrunning
 SETTLE_SECONDS = 5.0  # to record results after the grace period; otherwise the claims expire

@@ -47,7 +47,7 @@ async def async_main(library, open_client):
     has_begun = library.Event()
     async with open_client(URL) as client, client.lock("lock"):
         signal.signal(signal.SIGPROF, handler)  # later than the client has opened
-        client.run_on_schedule(f"job{number}", job, every=1e9)
+        client.run_on_schedule(f"job{number}", job, every=1e9, grace=0)
         await has_begun.wait()
         signal.setitimer(signal.ITIMER_PROF, random.uniform(0.001, 0.01))
         deadline = time.monotonic() + 10

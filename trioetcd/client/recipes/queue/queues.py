@@ -24,7 +24,7 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, ClassVar
 
-from trioetcd.client.background.work import Work, time_limit_seconds
+from trioetcd.client.background.work import DEFAULT_GRACE, Work, time_limit_seconds
 from trioetcd.client.base import BaseClient
 from trioetcd.client.durations import duration_seconds
 from trioetcd.client.errors import shown
@@ -55,7 +55,6 @@ if TYPE_CHECKING:
     from uuid import UUID
 
 DEFAULT_TTL = 30  # seconds after which a crashed worker's item goes to another worker
-DEFAULT_GRACE = 5  # seconds; Docker kills a process 10 s after SIGTERM
 
 
 class _Queue:

@@ -125,7 +125,7 @@ def _status(state: ScheduleState, now: float) -> ScheduleStatus:
             runs.append(latest)
             success = Timestamp(latest.due) if latest.outcome == SUCCEEDED else success
     with suppress(ValueError, OverflowError):
-        overdue = _overdue(times, decode(Timestamp, state.get(keys.first_due)), success, now)
+        overdue = _overdue(state, times, success, now)
         next_run = None if state.is_set(keys.paused) else _next_run(state, times, now)
     return ScheduleStatus(
         shown(keys.name),
@@ -140,21 +140,23 @@ def _status(state: ScheduleState, now: float) -> ScheduleStatus:
 
 
 def _next_run(state: ScheduleState, times: Times, now: float) -> float:
-    table, last = times.timetable(), state.last_period()
-    due = table.latest(int(now * MILLISECONDS))
-    if last is not None and last.due_ms >= due:
-        due = table.following(last.due_ms)
+    table = times.timetable()
+    due, done = table.latest(int(now * MILLISECONDS)), state.done_until(table)
+    if done is not None and done >= due:
+        due = table.following(done)
     elif times.is_too_late(now - due / MILLISECONDS):
         due = table.following(due)
     return due / MILLISECONDS
 
 
-def _overdue(
-    times: Times, first_due: Timestamp | None, success: Timestamp | None, now: float
-) -> float:
+def _overdue(state: ScheduleState, times: Times, success: Timestamp | None, now: float) -> float:
     """The seconds since the first due time that no success has followed."""
-    table = times.timetable()
+    table, first_due = times.timetable(), decode(Timestamp, state.get(state.keys.first_due))
     expected = [] if first_due is None else [first_due.time]
     if success is not None:
         expected.append(table.following(round(success.time * MILLISECONDS)) / MILLISECONDS)
+    with suppress(ValueError):  # the key is damaged
+        last, done = state.last_period(), state.done_until(table)
+        if last and last.finished and done and done > last.due_ms:  # the times have changed
+            expected.append(table.following(done) / MILLISECONDS)
     return max(0.0, now - max(expected, default=now))

@@ -253,8 +253,8 @@ class Schedule:
 
     def _is_open(self, state: ScheduleState, due: int) -> bool:
         """Whether this period still needs a run."""
-        last = state.last_period()
-        return (last is None or last.due_ms < due) and not state.is_set(self._keys.paused)
+        done = state.done_until(self._timetable)
+        return (done is None or done < due) and not state.is_set(self._keys.paused)
 
     async def _read(self, has_meta: bool) -> ScheduleState:
         read = partial(read_state, self._client, self._keys, has_meta=has_meta)
@@ -346,7 +346,8 @@ class Schedule:
         before = state.last_period() or LastPeriod(period - 1, finished=True, has_run=False)
         if self._is_open(state, period):
             due, last_period = period, period
-            missed = before.missed + self._timetable.count_between(before.due_ms, period)
+            done = state.done_until(self._timetable) or before.due_ms
+            missed = before.missed + self._timetable.count_between(done, period)
         else:  # an extra run, which uses up no period
             due, last_period, missed = now, before.due_ms, before.missed
         record = RunRecord(

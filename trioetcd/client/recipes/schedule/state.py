@@ -29,10 +29,12 @@ from trioetcd.client.recipes.schedule.records import (
     FAILED,
     INTERRUPTED,
     RUNNING,
+    SKIPPED,
     SUCCEEDED,
     RunRecord,
     decode,
 )
+from trioetcd.client.recipes.schedule.timetable import Cron, Interval
 from trioetcd.client.txn import Condition, Operation, Txn, get, get_prefix, key
 from trioetcd.client.values import KeyValue
 from trioetcd.wire.errors import PermissionDenied
@@ -96,6 +98,29 @@ class ScheduleState:
     def last_period(self) -> LastPeriod | None:
         """Raises ValueError if the key holds something else."""
         return None if (kv := self.get(self.keys.last)) is None else LastPeriod.decode(kv)
+
+    def done_until(self, times: Interval | Cron) -> int | None:
+        """The time up to which periods need no run, or None for a new schedule.
+
+        After a change of times, the last run lies between two periods, and counts for the nearer
+        one.  A job that moves from 03:00 to 04:00 thus runs once that day, and so does a job that
+        moves from 04:00 to 03:00.  Raises ValueError.
+        """
+        if (last := self.last_period()) is None:
+            return None
+        ran = last.due_ms if last.has_run else self._last_recorded_period()
+        if ran is None:
+            return last.due_ms
+        before, after = times.latest(ran), times.following(ran)
+        # A requested run of a new schedule stores the moment before the period that it leaves open.
+        is_nearer = 1 < after - ran < ran - before
+        return max(last.due_ms, after) if is_nearer else last.due_ms
+
+    def _last_recorded_period(self) -> int | None:
+        runs = [one for one in self.recorded_runs() if one.outcome != SKIPPED]
+        return max(
+            (round(one.due * MILLISECONDS) for one in runs if not one.is_requested), default=None
+        )
 
     def run_numbers(self) -> list[int]:
         """The numbers of the recorded runs, in ascending order."""
