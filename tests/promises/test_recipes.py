@@ -115,6 +115,25 @@ def test_an_old_worker_respects_the_decisions_of_jobs(old, etcd, kind, serial):
     assert (numbers if serial else sorted(numbers)) == list(range(10))
 
 
+@both_kinds
+def test_plain_puts_that_an_old_worker_has_begun_are_finished(old, etcd, kind):
+    client, theirs = etcd.client, f"client.{kind}('jobs', retry_delay=0)"
+    client.put("jobs/a", "crashed")
+    lease_id = old(f"(held := {theirs}.take()).__enter__().lease.id")
+    client.put("jobs/b", "moved")
+    assert old(f"attempt(client.{kind}('jobs', retry_delay=2), True)") == ["moved", 1]
+    client.put("jobs/c", "kept its place")
+    assert old(f"attempt(client.{kind}('jobs', ordered=True), True)") == ["kept its place", 1]
+    client.put("jobs/d", "untouched")
+    client.revoke_lease(lease_id)
+    ours, done = getattr(client, kind)("jobs", retry_delay=0), set()
+    for _ in range(ours.length()):
+        with ours.take(wait=30) as job:
+            done.add((job.key, job.attempt))
+    assert done == {(b"jobs/a", 2), (b"jobs/b", 2), (b"jobs/c", 2)}
+    assert [kv.text for kv in client.get_prefix("jobs/")] == ["untouched"]
+
+
 def test_both_releases_share_a_schedule_and_its_records(old, etcd):
     control, theirs = etcd.client.schedule_control("job"), "client.schedule_control('job')"
     assert old("run_at(70)") == [60, 0, True]

@@ -579,7 +579,7 @@ class Client(BaseClient):
                 print(await client.queue(name).status())
 
         The call reads only keys that begin with `__`, in this client's namespace.  If a queue's
-        items all come from plain puts or older releases, it is found only while it has workers.
+        items all come from Go's recipe or old releases, it is found only while it has workers.
         """
         with delaying_forks():
             from trioetcd.client.recipes.queue.status import queue_names

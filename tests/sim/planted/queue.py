@@ -14,7 +14,7 @@ BUGS = [
     Bug(
         "queue-drops-a-failed-item",
         violations.LostJob,
-        _edit("protocol/settlement", "put(new, kv.value, lease_id=kv.lease_id), ", ""),
+        _edit("protocol/settlement", "put(new, kv.value), ", ""),
         FOCUS,
     ),
     Bug(

@@ -19,6 +19,11 @@ async def local():
         yield client
 
 
+def go_key(number: int, name: str = "jobs") -> str:
+    """A key as Go's recipe gives it to an item."""
+    return f"{name}/{1_700_000_000_000_000_000 + number}"
+
+
 async def finish(queue, **options):
     async with queue.take(**options) as job:
         return job

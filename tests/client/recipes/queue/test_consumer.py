@@ -36,7 +36,8 @@ from trioetcd.wire.errors import Status
 GET, TAKE, WORKER = Kind
 KEYS = QueueKeys(b"q", has_priorities=False)
 START, WALL, RIVAL = 10.0, 1000.0, 99  # the two clocks, and another worker's lease
-FIRST = b"q/~seq-00"
+ITEM = b"q/~seq-%016x-00000000"
+FIRST, NEW = ITEM % 0, ITEM % 999
 NO_ANSWER, FULL = errors.MaybeApplied(Status.UNAVAILABLE, "lost"), errors.QuotaExceeded("full")
 DENIED = errors.PermissionDenied()
 RESERVE = keep_reserve(KEYS)
@@ -56,7 +57,7 @@ class Run:
         )
         self.store, self.action = Store().grant(RIVAL), None
         self._leases = iter(range(1, RIVAL))
-        self.write(*(op.put(b"q/~seq-%02d" % n, b"%d" % n) for n in range(items)), *writes)
+        self.write(*(op.put(ITEM % n, b"%d" % n) for n in range(items)), *writes)
 
     def write(self, *then, when=()):
         self.store, result = self.store.apply(decision_of(when, then, ()).request({}))
@@ -146,10 +147,12 @@ def test_a_consumer_waits_with_a_ticket_and_gives_it_up_for_an_item(kind, steps)
     later = op.put(KEYS.retry_key(FIRST, 0, 1, WALL + 5), b"")
     run = Run(kind, 0, later, deadline=50).until("LOOKING").expect("JOINING LOOKING WAITING")
     line = run.memory.line
-    assert run.action == actions.WatchQueue(run.store.revision, WALL + 5, line.lease_id, 50)
+    assert run.action == actions.WatchQueue(
+        run.store.revision, WALL + 5, line.lease_id, 50, run.store.revision
+    )
     assert (run.values(KEYS.tickets), line.renewed_at) == ([b"1"], START)
     assert not run.consumer.needs_reply
-    run.write(op.put(b"q/new", b""))
+    run.write(op.put(NEW, b""))
     assert run.expect(f"LOOKING {steps}").values(KEYS.tickets) == []
     run.tell("stop").expect("DONE" if kind is GET else "BUSY")
 
@@ -182,10 +185,10 @@ def test_a_delayed_item_is_claimed_under_its_original_key():
 
 
 def test_many_plain_items_take_a_search_that_begins_again_after_a_compaction():
-    run = Run(GET, 0, *(op.put(b"q/%d" % n, b"%d" % n) for n in range(9)))
+    run = Run(GET, 0, *(op.put(b"q/%016x" % n, b"%d" % n) for n in range(9)))
     run.expect("LOOKING SEARCHING").expect("LOOKING SEARCHING", after=errors.Compacted())
     assert (run.action.view.length, run.action.needed) == (9, 1)
-    assert run.expect("REMOVING Deliver", Heads(run.store.keys[7:], (), ())).action.value == b"7"
+    assert run.expect("REMOVING Deliver", Heads(run.store.keys[7:], (), (), 2)).action.value == b"7"
 
 
 @pytest.mark.parametrize(("slots", "steps"), [(5, "CLAIMING"), (6, "LOOKING CLAIMING")])
@@ -196,9 +199,11 @@ def test_a_view_is_read_again_only_if_it_shows_too_few_items(slots, steps):
     )
 
 
-def test_a_key_of_another_recipe_is_taken_with_a_warning():
-    [notice] = Run(GET, 0, op.put(b"q/nightly/last", b"")).until("Deliver").consumer.notices
-    assert "q/nightly" in notice.text
+def test_a_worker_reports_other_keys_once_and_leaves_them():
+    run = Run(WORKER, 2, op.put(b"q/nightly/last", b"x"))
+    run.until("BUSY").end().until("BUSY").end().until("WAITING")
+    [notice] = run.consumer.notices
+    assert ("q/nightly/last" in notice.text, run.values(b"q/")) == (True, [b"x"])
 
 
 def test_without_contention_no_ticket_is_written_and_leaving_reads_no_values():
@@ -296,21 +301,21 @@ def test_items_are_left_to_the_worker_ahead_until_the_deadline(items, is_ordered
     run = Run(GET, 0, RIVALS_TICKET, deadline=50, is_ordered=is_ordered).expect(
         "LOOKING LOOKING WAITING"
     )
-    run.write(*(op.put(b"q/%d" % n, b"") for n in range(items)))
+    run.write(*(op.put(ITEM % n, b"") for n in range(items)))
     run.expect("LOOKING WAITING").at(50).expect("LOOKING REMOVING")
 
 
 def test_at_its_deadline_a_consumer_still_prefers_its_own_share():
     run = Run(GET, 0, RIVALS_TICKET, deadline=50).until("WAITING").at(50)
     run.memory.line.has_rivals = True
-    run.write(op.put(b"q/1", b"1"), op.put(b"q/2", b"2"))
+    run.write(op.put(ITEM % 1, b"1"), op.put(ITEM % 2, b"2"))
     assert run.until("Deliver").action.value == b"2"
 
 
 def test_a_worker_that_sees_the_line_advance_renews_it():
     run = Run(GET, 0, RIVALS_TICKET).until("WAITING")
     run.memory.line.checked = 0, START
-    run.write(op.put(b"q/1", b""), op.put(b"q/2", b""))
+    run.write(op.put(ITEM % 1, b""), op.put(ITEM % 2, b""))
     assert run.expect("LOOKING RENEWING").action == actions.RenewLine(RIVAL)
     run.expect("REMOVING")
 
@@ -435,7 +440,7 @@ def test_an_abandoned_consumer_owes_nothing():
 
 def test_a_worker_replaces_its_lease_before_it_waits_and_may_then_owe_for_both():
     run = Run(WORKER, 1, slots=2).until("WAITING").expect("LOOKING").tell("lose_lease")
-    run.expect("LEASING").write(op.put(b"q/new", b""))
+    run.expect("LEASING").write(op.put(NEW, b""))
     consumer = run.until("CLAIMING").end(Ending.CUT_OFF).consumer
     assert [consumer.owes(lease) for lease in (1, consumer.lease_id)] == [True, True]
 

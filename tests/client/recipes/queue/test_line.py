@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from tests.client.conftest import cut_off, restored_store
-from tests.client.recipes.queue.conftest import drain, finish
+from tests.client.recipes.queue.conftest import drain, finish, go_key
 from tests.seams import open_node
 from trioetcd import MaybeApplied, op
 from trioetcd.client import NoAnswer
@@ -110,7 +110,7 @@ async def test_the_line_of_a_backlog_lasts_until_a_worker_dies(
 
     async with open_node() as node, node.client() as client, background_tasks() as nursery:
         for number in range(600):
-            await client.put(f"jobs/~seq-{number:03}", "")
+            await client.put(f"jobs/~seq-{number:016x}-00000000", "")
         for _ in range(4):
             nursery.start_soon(work, node)
         await trio.sleep(2 * LINE_TTL)
@@ -180,7 +180,7 @@ async def test_an_idle_worker_waits_through_an_outage(autojump_clock, way, begin
         if begins_in_outage:
             nursery.start_soon(consume, queue, way, done)
         await trio.sleep(100)
-        await direct.compact((await direct.put("jobs/x", "after")).revision)
+        await direct.compact((await direct.put(go_key(1), "after")).revision)
         async with served():
             await trio.sleep(10)
         assert done == ["after"]
@@ -207,7 +207,9 @@ async def test_tickets_and_records_that_no_worker_wrote_are_ignored(local, autoj
     async with background_tasks() as nursery:
         nursery.start_soon(consume, local.queue("jobs"), "take", done)
         await trio.sleep(1)
-        await local.txn(then=[op.put("jobs/x", "a"), op.put("__claims/jobs/x~attempt", value)])
+        await local.txn(
+            then=[op.put(go_key(1), "a"), op.put(f"__claims/{go_key(1)}~attempt", value)]
+        )
         await trio.sleep(0.1)
     assert done == ["a"]
 

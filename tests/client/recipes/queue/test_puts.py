@@ -9,7 +9,15 @@ from uuid import UUID
 import pytest
 import trio
 
-from tests.client.recipes.queue.conftest import both_kinds, cancel, crash, drain, fail, finish
+from tests.client.recipes.queue.conftest import (
+    both_kinds,
+    cancel,
+    crash,
+    drain,
+    fail,
+    finish,
+    go_key,
+)
 from trioetcd import op
 from trioetcd.client import NotAcquired
 from trioetcd.client.recipes.queue import status
@@ -186,7 +194,7 @@ async def test_the_age_is_that_of_the_item_that_has_waited_longest(local, autoju
     for _ in range(8):
         await queue.put("urgent", 1)
     assert (await local.queue("jobs").status()).oldest_age == pytest.approx(2, abs=0.05)
-    written = await local.put("plain/x", "")
+    written = await local.put(go_key(1, "plain"), "")
     found = await local.queue("plain").status()
     assert (found.waiting, found.oldest_age, found.oldest_revision) == (1, None, written.revision)
 

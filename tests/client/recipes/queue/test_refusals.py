@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager, suppress
 import pytest
 import trio
 
-from tests.client.recipes.queue.conftest import both_kinds, crash, drain, fail, finish
+from tests.client.recipes.queue.conftest import both_kinds, crash, drain, fail, finish, go_key
 from trioetcd import LeaseLost, NodeSettings, open_client, open_node
 from trioetcd.errors import NoSpace, PermissionDenied, QuotaExceeded
 from trioetcd.wire.support.tasks import background_tasks
@@ -85,7 +85,7 @@ async def test_a_full_quota_without_a_reserve_names_a_way_out_that_works(local, 
     queue = local.namespace("app/").queue("jobs")
     await local.maintenance.set_quota("app/", max_keys=len(ITEMS))
     for item in ITEMS:
-        await local.put(f"app/jobs/{item}", item)
+        await local.put(go_key(int(item), "app/jobs"), item)
     with pytest.raises(QuotaExceeded) as caught:
         await finish(queue)
     assert "`get`" in str(caught.value)

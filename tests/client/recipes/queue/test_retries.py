@@ -9,7 +9,7 @@ from itertools import pairwise
 import pytest
 import trio
 
-from tests.client.recipes.queue.conftest import both_kinds, cancel, crash, fail, finish
+from tests.client.recipes.queue.conftest import both_kinds, cancel, crash, fail, finish, go_key
 from trioetcd import LeaseLost, MaybeApplied, op
 from trioetcd.actors.mvcc.index import KeyIndex
 from trioetcd.client import NotAcquired
@@ -134,9 +134,9 @@ async def test_competing_workers_make_each_attempt_once(local, autojump_clock):
 
 async def test_a_retry_does_not_overwrite_a_new_item_with_its_key(local, autojump_clock):
     queue = local.queue("jobs", retry_delay=0)
-    await local.put("jobs/x", "old")
+    await local.put(go_key(1), "old")
     await fail(queue)
-    await local.put("jobs/x", "new")
+    await local.put(go_key(1), "new")
     jobs = [await fail(queue), await finish(queue), await finish(queue)]
     assert [(job.text, job.attempt) for job in jobs] == [("old", 2), ("new", 1), ("old", 3)]
 
@@ -144,10 +144,10 @@ async def test_a_retry_does_not_overwrite_a_new_item_with_its_key(local, autojum
 @pytest.mark.slow
 async def test_a_new_item_does_not_inherit_the_attempts_of_a_deleted_one(local, autojump_clock):
     queue = local.queue("jobs", max_attempts=1)
-    await local.put("jobs/x", "old")
+    await local.put(go_key(1), "old")
     await crash(queue)
-    await local.delete("jobs/x")
-    await local.put("jobs/x", "new")
+    await local.delete(go_key(1))
+    await local.put(go_key(1), "new")
     assert (await finish(queue, wait=0)).attempt == 1
     assert await local.count("") == 0
 
@@ -182,13 +182,13 @@ async def test_the_largest_item_that_fits_is_retried_and_blocks_no_other(local, 
 
 
 @pytest.mark.slow
-async def test_items_with_arbitrary_keys_are_taken_by_age(local, autojump_clock, monkeypatch):
+async def test_items_with_unordered_keys_are_taken_by_age(local, autojump_clock, monkeypatch):
     monkeypatch.setattr(search, "SORTED_KEYS", 4)
     queue = local.queue("jobs")
     for number in range(12):
-        await (local.put(f"jobs/{99 - number}", number) if number % 4 else queue.put(number))
+        await (local.put(go_key(99 - number), number) if number % 4 else queue.put(number))
     async with queue.take() as first, queue.take() as second:
-        await local.put("jobs/97", 12)  # item 2 is written again, so it is the youngest
+        await local.put(go_key(97), 12)  # item 2 is written again, so it is the youngest
         rest = [int(await queue.get()) for _ in range(10)]
     assert [int(first.text), int(second.text), *rest] == [0, 1, *range(3, 13)]
 
@@ -197,7 +197,7 @@ async def test_items_with_arbitrary_keys_are_taken_by_age(local, autojump_clock,
 @pytest.mark.parametrize(
     ("kind", "pattern"),
     [
-        ("queue", "~seq-{:016x}-0"),
+        ("queue", "~seq-{:016x}-00000000"),
         ("queue", "{:016x}"),
         ("queue", "~retry-00000-99999999999999-1-{}"),
         ("queue", "~retry-00000-00000000000000-1-{}"),
@@ -222,11 +222,11 @@ async def test_the_server_examines_few_keys_of_a_long_queue(
 
 
 @pytest.mark.slow
-async def test_a_longer_queue_of_arbitrary_keys_is_not_sorted_more_often(
+async def test_a_longer_queue_of_unordered_keys_is_not_sorted_more_often(
     local, autojump_clock, monkeypatch
 ):
     monkeypatch.setattr(search, "SORTED_KEYS", 2)
-    await local.txn(then=[op.put(f"jobs/{number}", "") for number in range(128)])
+    await local.txn(then=[op.put(go_key(number), "") for number in range(128)])
     send, orders = local.range, []
 
     def recorded(*arguments, **named):

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from tests.client.conftest import cut_off
-from tests.client.recipes.queue.conftest import both_kinds, drain, fail, finish
+from tests.client.recipes.queue.conftest import both_kinds, drain, fail, finish, go_key
 from tests.seams import open_node
 from trioetcd import aio, blocking
 
@@ -30,7 +30,7 @@ async def test_workers_finish_each_item_once_whatever_its_size_and_origin(client
     queue, done, all_done = client.queue("jobs", retry_delay=0), [], trio.Event()
     values = [b"%d" % number * (800_000 if number < 4 else 1) for number in range(150)]
     for number, value in enumerate(values):
-        await (queue.put(value) if number % 3 else client.put(f"jobs/{-number}", value))
+        await (queue.put(value) if number % 3 else client.put(go_key(-number), value))
 
     async def work(job):
         if job.attempt == 1 and job.value in values[:30]:

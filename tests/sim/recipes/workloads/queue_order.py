@@ -1,4 +1,7 @@
-"""A single consumer gets a queue's items by priority, and equal priorities in the order of puts."""
+"""A single consumer gets a queue's items by priority, and equal priorities in the order of puts.
+
+The queue may share its prefix with other keys, which it must leave alone, and with Go's recipe.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,11 @@ from tests.sim.recipes.program import Program
 from tests.sim.recipes.violations import WrongJob
 from tests.sim.recipes.workloads.base import Workload
 from tests.sim.recipes.world import TTL, World
+from trioetcd import op
 from trioetcd.errors import MaybeApplied, NoAnswer, NotAcquired
+
+OTHER = b"not an item"
+OTHER_KEYS = 12  # in one transaction, which is more than a view shows
 
 
 @dataclass
@@ -33,21 +40,29 @@ class QueueOrder(Workload):
     def __init__(self, world: World, name: str) -> None:
         super().__init__(world, name)
         self._has_priorities = self.rng.random() < 0.5
+        self._has_neighbours = self.rng.random() < 0.5
         self._puts: dict[bytes, Put] = {}
 
     async def run(self, program: Program) -> None:
         client = program.client
         queue = (client.priority_queue if self._has_priorities else client.queue)(self.name)
-        tasks = [partial(self.in_bursts, program, partial(self._produce, queue))]
+        tasks = [partial(self.in_bursts, program, partial(self._produce, client, queue))]
         if program is self.world.programs[-1]:
             tasks.append(partial(self.in_bursts, program, partial(self._consume, queue), 1))
         await program.together(*tasks)
 
-    async def _produce(self, queue) -> None:
+    async def _produce(self, client, queue) -> None:
+        if self._has_neighbours:
+            numbers = self.rng.sample(range(100), OTHER_KEYS)
+            with suppress(MaybeApplied):
+                await client.txn(then=[op.put(f"{self.name}/{one}", OTHER) for one in numbers])
         value, priority = self.unique(), self.rng.choice((0, 2, 10)) * self._has_priorities
         put = self._puts[value] = Put(priority)
         with suppress(MaybeApplied):
-            await queue.put(value, *[priority] * self._has_priorities)
+            if self._has_neighbours and not self._has_priorities and self.rng.random() < 0.5:
+                await client.put(f"{self.name}/{self.rng.randrange(10**18, 2 * 10**18)}", value)
+            else:
+                await queue.put(value, *[priority] * self._has_priorities)
             put.returned = trio.current_time()
 
     async def _consume(self, queue) -> None:
@@ -63,9 +78,12 @@ class QueueOrder(Workload):
     def _check_is_next(self, value: bytes, asked_at: float) -> None:
         """An item that was ever claimed may have lost its place."""
         self.uses += 1
+        if value == OTHER:
+            raise WrongJob("queue: a key that is not an item was taken")
         taken = self._puts[value]
         for event in self.store.now(self.name.encode() + b"/").values():
-            other = self._puts[event.value]
+            if (other := self._puts.get(event.value)) is None:
+                continue
             was_waiting = other.returned < asked_at and not self._was_claimed(event.value)
             if was_waiting and other.precedes(taken):
                 raise WrongJob(f"queue: {taken} has overtaken {other}")

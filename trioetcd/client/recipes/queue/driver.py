@@ -82,12 +82,14 @@ class Driver:
         match action:
             case actions.Send(when, then):
                 return await client.txn(when, then, ())
-            case actions.Search(view, needed):
-                return await QueueSearch(client, keys, memory).heads(view, needed)
+            case actions.Search(view, needed, can_wait):
+                return await QueueSearch(client, keys, memory).heads(
+                    view, needed, can_wait=can_wait
+                )
             case actions.Sleep():
                 await trio.sleep_forever()
             case actions.WatchQueue():
-                await watching.watch_queue(client, keys, memory.line, action)
+                await watching.watch_queue(client, keys, memory, action)
             case actions.WatchTicket(key, revision):
                 await watching.until_changed(client, WatchRange(key), revision)
             case actions.GrantLine():

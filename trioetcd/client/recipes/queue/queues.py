@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
     AbstractContextManager,
+    suppress,
 )
 from functools import partial
 from math import inf
@@ -32,6 +33,7 @@ from trioetcd.client.lease import lease_seconds
 from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import Locks, until
+from trioetcd.client.recipes.queue.census import count_letters, current_items
 from trioetcd.client.recipes.queue.emptiness import until_empty
 from trioetcd.client.recipes.queue.ids import cancel_item, digest_of
 from trioetcd.client.recipes.queue.producer import NewItem, Producer, new_item
@@ -48,7 +50,7 @@ from trioetcd.client.recipes.queue.worker import JobRunner, Worker
 from trioetcd.client.txn import Operation
 from trioetcd.client.value_stream import Progress, ValueStream, open_values
 from trioetcd.client.values import Data, Value, prefix_end, to_bytes, to_seconds
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import Compacted, EtcdError
 
 if TYPE_CHECKING:
     from datetime import timedelta
@@ -79,7 +81,7 @@ class _Queue:
 
     async def length(self) -> int:
         """Return the number of items, including those that are claimed or delayed."""
-        return await self._client.count_prefix(self._keys.items)
+        return (await current_items(self._client, self._keys)).count
 
     async def status(self) -> QueueStatus:
         """Count the waiting, running, delayed and dead items, and find the age of the oldest.
@@ -87,7 +89,7 @@ class _Queue:
         The result is also right for a priority queue that was opened with `Client.queue`.
         """
         with self._explained():
-            return await read_status(self._client, self._keys, self._memory)
+            return await read_status(self._client, self._keys)
 
     async def wait_until_empty(self, timeout: float | timedelta | None = None) -> None:  # noqa: ASYNC109
         """Wait until the queue has no waiting, running or delayed item.  Dead letters do not count.
@@ -205,14 +207,20 @@ class _Queue:
         `after` for the next.
         """
         start = self._keys.dead if after is None else self._dead_key(after) + b"\0"
-        with self._explained():
-            found = await self._client.range(start, prefix_end(self._keys.dead), limit=limit)
-        return [decode_letter(self._keys, kv) for kv in found]
+        letters: list[DeadLetter] = []
+        while True:
+            with self._explained():
+                page = await self._client.range(start, prefix_end(self._keys.dead), limit=limit)
+            letters += (decode_letter(self._keys, kv) for kv in page if self._keys.is_letter(kv))
+            if not page.more or len(letters) >= limit:
+                return letters[: limit if limit > 0 else None]
+            start = page[-1].key + b"\0"
 
     async def dead_count(self) -> int:
         """Return the number of dead letters."""
-        with self._explained():
-            return await self._client.count_prefix(self._keys.dead)
+        while True:
+            with self._explained(), suppress(Compacted):
+                return await count_letters(self._client, self._keys)
 
     async def requeue(self, letter: DeadLetter | str) -> bool:
         """Move a dead letter back to the end of the queue.  You can also pass the letter's id.
@@ -239,7 +247,7 @@ class _Queue:
         with self._explained():
             keys = {self._dead_key(letter) for letter in letters}
             for kv in await self._client.range(min(keys), max(keys) + b"\0"):
-                if kv.key in keys:
+                if kv.key in keys and self._keys.is_letter(kv):
                     found = decode_letter(self._keys, kv)
                     ids[NewItem(found.value, found.priority, letter=kv)] = found.id
             try:

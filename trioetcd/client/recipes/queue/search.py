@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from itertools import islice
 from operator import attrgetter
 
 from trioetcd.client.base import BaseClient
 from trioetcd.client.recipes.clock import wall_clock
+from trioetcd.client.recipes.queue.census import CHECKED_KEYS, MAX_PAGE_KEYS, read_keys
 from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
 from trioetcd.client.recipes.queue.protocol.memory import QueueMemory
 from trioetcd.client.recipes.queue.protocol.selection import SPARE_KEYS
+from trioetcd.client.recipes.queue.protocol.survey import Survey
 from trioetcd.client.recipes.queue.protocol.view import Heads, View
-from trioetcd.client.txn import get_range
 from trioetcd.client.values import KeyValue, prefix_end
 
-SORTED_KEYS = 256  # that a client remembers at least, after the server has sorted a queue by age
-SORTS_PER_QUEUE = 32  # it remembers this share of a longer queue, so the cost per item is constant
-CHECKED_KEYS = 128  # of the remembered keys, read again in one transaction; etcd's limit
+SORTED_KEYS = 256  # that a client reads at least, when the server sorts the mixed range by age
+SORTS_PER_QUEUE = 32  # it reads this share of a longer range, so the cost per key is constant
+BUMPED_REVISIONS = 100_000_000  # a step that indicates a restore with `--bump-revision`
 
 
 class QueueSearch:
@@ -27,15 +27,21 @@ class QueueSearch:
         self._keys = keys
         self._memory = memory
 
-    async def heads(self, view: View, needed: int) -> Heads:
-        plain, sequenced = view.heads.plain, view.heads.sequenced
-        aged = plain.items if self._keys.has_priorities else await self.by_age(view, needed)
-        return Heads(aged, sequenced.items, await self._first_delayed(view, needed, wall_clock()))
+    async def heads(self, view: View, needed: int, *, can_wait: bool) -> Heads:
+        """If the caller `can_wait`, its watch will find the items that are the only free ones."""
+        plain, revision = view.plain, view.revision
+        if not view.shows_plain_items(needed):
+            plain, revision = await self._surveyed(view, needed, can_wait=can_wait)
+        marked = await read_keys(self._client, view.marked_failures, view.revision)
+        order = attrgetter("key" if self._keys.has_priorities else "mod_revision")
+        plain = sorted([*plain, *filter(view.is_item, marked)], key=order)
+        delayed = await self._first_delayed(view, needed, wall_clock())
+        return Heads(plain, view.sequenced, delayed, revision)
 
     async def _first_delayed(self, view: View, needed: int, now: float) -> list[KeyValue]:
         """Read the first delayed items of one priority after another, until enough are due."""
-        keys, plain, page = self._keys, view.heads.plain, view.heads.delayed
-        found = list(page)
+        keys, plain, page = self._keys, view.plain, view.heads.delayed
+        found = list(view.delayed)
         while page.more and keys.has_priorities:
             priority = keys.parse(page[-1]).priority
             is_behind_enough = len(plain) >= needed and priority >= keys.parse(plain[-1]).priority
@@ -43,59 +49,84 @@ class QueueSearch:
                 break
             page = await self._client.range(
                 max(prefix_end(keys.retries_of(priority)), page[-1].key + b"\0"),
-                prefix_end(keys.retries),
+                keys.retries + b":",
                 limit=needed,
                 revision=view.revision,
                 keys_only=True,
             )
-            found += page
+            found += filter(keys.is_item, page)
         return found
 
-    async def by_age(self, view: View, needed: int) -> list[KeyValue]:
-        """Return the oldest items with arbitrary keys, of which the view has the first by key.
+    async def _surveyed(
+        self, view: View, needed: int, *, can_wait: bool
+    ) -> tuple[list[KeyValue], int]:
+        """Return the first items of the mixed range, and the revision up to which none is missing.
 
-        The server has to sort all of them for that, so the client remembers the result.  It stays
-        valid apart from deletions, because whatever is written later is younger.
+        Whatever the survey lacks is younger than all that it has.  So the server has to pass over
+        the range only if a younger item could come before one that may be claimed now.
         """
-        keys, head = self._keys, view.heads.plain
-        if not head.more:
-            self._memory.oldest = {}
-            return sorted(head, key=attrgetter("mod_revision"))
-        if len(remaining := await self._first_unchanged(view, needed)) >= needed:
-            return remaining
-        found = await self._client.range(
-            keys.items,
-            keys.retries,
-            limit=needed + max(SORTED_KEYS, head.count // SORTS_PER_QUEUE),
-            revision=view.revision,
-            keys_only=True,
-            order_by="mod",
-        )
-        self._memory.oldest = {kv.key.removeprefix(keys.items): kv for kv in found}
-        return list(found[:needed])
+        survey, has_priorities = await self._valid_survey(view), self._keys.has_priorities
+        while True:
+            revision = min(survey.revision, view.revision)
+            found = await self._first_unchanged(survey, view, needed)
+            free = [
+                kv for kv in (*found, *view.sequenced, *view.delayed) if kv.key not in view.held
+            ]
+            if has_priorities:
+                is_enough, is_in_order = False, not free
+            else:
+                is_enough = sum(kv.mod_revision <= revision + 1 for kv in found) >= needed
+                is_in_order = all(kv.mod_revision <= revision for kv in free)
+            if is_enough or revision == view.revision:
+                return found, view.revision
+            if is_in_order and can_wait and survey.can_be_watched(view.revision):
+                return found, revision
+            await self._extend(survey, view)
 
-    async def _first_unchanged(self, view: View, needed: int) -> list[KeyValue]:
-        """Return the first remembered items, and forget those that have left the queue."""
-        prefix, known = self._keys.items, self._memory.oldest
-        size = min(2 * (needed + SPARE_KEYS), CHECKED_KEYS)
-        unchanged: dict[bytes, KeyValue] = {}
-        while len(unchanged) < needed:
-            unchecked = (
-                (name, kv)
-                for name, kv in known.items()
-                if name not in unchanged and kv.mod_revision <= view.revision
+    async def _valid_survey(self, view: View) -> Survey:
+        """A restore can bring items back that the survey has passed."""
+        known, current = self._memory.survey.revision, view.revision
+        if current < known:  # another consumer may only have a newer view
+            current = (await self._client.range(self._keys.items, b"", keys_only=True)).revision
+        if not known <= current < known + BUMPED_REVISIONS:
+            self._memory.survey = Survey()
+        return self._memory.survey
+
+    async def _extend(self, survey: Survey, view: View) -> None:
+        """Add the oldest items that the survey lacks, or all of them if priorities order them."""
+        keys, limit = self._keys, max(SORTED_KEYS, view.heads.plain.count // SORTS_PER_QUEUE)
+        while (since := survey.revision) < view.revision:
+            page = await self._client.range(
+                *keys.mixed,
+                limit=limit,
+                revision=view.revision,
+                keys_only=True,
+                order_by="mod",
+                min_mod_revision=since + 1,
             )
-            if not (batch := dict(islice(unchecked, size))):
-                break
-            read = await self._client.txn(
-                then=[
-                    get_range(prefix + name, b"", revision=view.revision, keys_only=True)
-                    for name in batch
-                ]
-            )
-            for (name, before), found in zip(batch.items(), read.listings, strict=True):
-                if found and found[0].mod_revision == before.mod_revision:
-                    unchanged[name] = found[0]
+            # The page may end among the keys of one transaction.
+            until = page[-1].mod_revision - 1 if page.more else view.revision
+            survey.add(keys, page, since, until)
+            survey.has_caught_up = not page.more
+            if until > since and not keys.has_priorities and any(map(keys.is_item, page)):
+                return
+            if limit < MAX_PAGE_KEYS or until == since:
+                limit *= 4
+
+    async def _first_unchanged(self, survey: Survey, view: View, needed: int) -> list[KeyValue]:
+        """Return the first known items, and forget those that have left the queue."""
+        keys, size = self._keys, needed + SPARE_KEYS
+        known = survey.in_order(view.revision, has_priorities=keys.has_priorities)
+        unchanged: list[KeyValue] = []
+        while known and len(unchanged) < needed:
+            size = min(2 * size, CHECKED_KEYS)
+            batch, known = known[:size], known[size:]
+            names = [keys.items + name for name, _ in batch]
+            found = {kv.key: kv for kv in await read_keys(self._client, names, view.revision)}
+            for name, mod_revision in batch:
+                kv = found.get(keys.items + name)
+                if kv and kv.mod_revision == mod_revision and keys.is_item(kv):
+                    unchanged.append(kv)
                 else:
-                    known.pop(name, None)
-        return list(unchanged.values())
+                    survey.discard(name, mod_revision)
+        return unchanged

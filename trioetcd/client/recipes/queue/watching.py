@@ -14,31 +14,55 @@ from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
 from trioetcd.client.recipes.queue.protocol.actions import WatchQueue
 from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
 from trioetcd.client.recipes.queue.protocol.line import LINE_TTL, RENEW_SECONDS, Line
+from trioetcd.client.recipes.queue.protocol.memory import QueueMemory
+from trioetcd.client.recipes.queue.protocol.survey import Survey
 from trioetcd.client.values import prefix_range
 from trioetcd.client.watch import Watch, WatchRange
 
 CLOCK_CHECK_SECONDS = 60.0  # between readings of the wall clock, which may be set during a delay
 
 
-async def watch_queue(client: BaseClient, keys: QueueKeys, line: Line, wait: WatchQueue) -> None:
-    new_items = client.watch(
-        prefix=keys.items, start_revision=wait.revision + 1, deletes=False, relist=True
-    )
+async def watch_queue(
+    client: BaseClient, keys: QueueKeys, memory: QueueMemory, wait: WatchQueue
+) -> None:
     releases = WatchRange(*prefix_range(keys.claims), puts=False)
     await _first_of(
-        new_items.once,
-        partial(until_changed, client, releases, wait.revision),
+        partial(_until_put, client, keys, memory, wait),
+        partial(until_changed, client, releases, wait.revision, keys.nested_queue),
         partial(_sleep_until, wait.next_due),
-        partial(_keep_line_alive, client, line, wait.line_lease),
+        partial(_keep_line_alive, client, memory.line, wait.line_lease),
     )
 
 
-async def until_changed(client: BaseClient, wanted: WatchRange, revision: int) -> None:
+async def _until_put(
+    client: BaseClient, keys: QueueKeys, memory: QueueMemory, wait: WatchQueue
+) -> None:
+    """Wait for an item that the consumer has not seen.  The events also continue the survey."""
+    survey, start = memory.survey, wait.surveyed + 1
+    puts = WatchRange(*prefix_range(keys.items), start_revision=start, deletes=False, relist=True)
+    async with Watch(client._endpoints, puts, is_patient=True) as batches:
+        async for batch in batches:
+            if batch.listing is not None:  # after a compaction, or a restore
+                memory.survey = Survey()
+                return
+            items = [event.kv for event in batch if keys.is_item(event.kv)]
+            survey.add(keys, items, wait.surveyed, batch.revision)
+            if any(batch.revision > wait.revision or keys.is_mixed(kv.key) for kv in items):
+                return
+
+
+async def until_changed(
+    client: BaseClient,
+    wanted: WatchRange,
+    revision: int,
+    is_ignored: Callable[[bytes], object] = lambda _: False,
+) -> None:
     """The watch starts one revision early, for the reason given at `until_deleted`."""
     wanted = wanted._replace(start_revision=revision, relist=True, starts_in_past=True)
     async with Watch(client._endpoints, wanted, is_patient=True) as batches:
         async for batch in batches:
-            if batch.revision > revision or batch.listing is not None:
+            is_news = batch.revision > revision and not all(is_ignored(one.key) for one in batch)
+            if is_news or batch.listing is not None:
                 return
 
 

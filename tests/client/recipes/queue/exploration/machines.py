@@ -26,7 +26,7 @@ def _constant(value: object) -> property:
 
 
 class SmallQueueExperience(Experience):
-    """Every view shows all three items, and all of them fit into a request."""
+    """Every view shows all keys, and all of them fit into a request."""
 
     head_keys = delayed_bytes = _constant(1)
 

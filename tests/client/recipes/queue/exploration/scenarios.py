@@ -22,6 +22,7 @@ TESTED = {
     "endings": Scenario((WORKER, WORKER), ("shutdown", "outage"), max_attempts=1),
     "serial": Scenario((WORKER, WORKER), ("crash", "failed job"), order="serial"),
     "get": Scenario((TAKE, GET), ("late request",), delayed=b"b"),
+    "neighbours": Scenario((WORKER, TAKE), ("failed job",), order="serial", has_neighbours=True),
     "sole-worker": Scenario((WORKER,), max_faults=2, order="ordered", job_seconds=0),
 }
 SCENARIOS = TESTED | {

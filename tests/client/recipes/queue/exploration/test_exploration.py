@@ -13,6 +13,7 @@ from tests.client.recipes.queue.exploration.scenarios import TESTED
 from tests.client.recipes.queue.exploration.world import Exploration, Violation
 from trioetcd.client.recipes.queue.protocol.choice import Choice
 from trioetcd.client.recipes.queue.protocol.consumer import Consumer
+from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
 from trioetcd.client.recipes.queue.protocol.outcomes import Acknowledgement, HandBack, Withdrawal
 from trioetcd.client.recipes.queue.protocol.selection import Selection
 
@@ -45,6 +46,10 @@ BUGS = {
     "a worker overtakes its own lost claim": (
         *(Selection._blocks, "lease_id in self._experience.lost_leases", "False"),
         *("sole-worker", "overtakes"),
+    ),
+    "a serial queue waits for the claim of a nested queue": (
+        *(QueueKeys.nested_queue, "if found else", "if False else"),
+        *("neighbours", "items are stuck|another program's key"),
     ),
     "a serial queue ignores a claim": (
         *(Selection._blocks, "self._policy.is_serial", "False"),

@@ -7,6 +7,7 @@ The consumers are the real state machines.  In every run:
 - A job that has succeeded is not repeated, and only jobs count as attempts.  A lease that expires
   before its consumer has written its outcomes excuses both.
 - A serial queue runs one item at a time, in order.  So does the sole worker of an ordered queue.
+- Other keys below the queue's prefixes stay as they are.
 - The queue becomes empty, although a consumer wakes only for what it has asked to watch.
 """
 
@@ -43,6 +44,18 @@ from trioetcd.wire.pb import etcdserverpb
 
 KEYS = QueueKeys(b"q", has_priorities=False)
 ITEMS = b"a", b"b", b"c"
+SEQUENCED = b"q/~seq-%016x-0000000" % 1  # the key of an item is this, followed by its value
+NESTED, NEIGHBOURS_LEASE = SEQUENCED.replace(b"q/", b"q/urgent/"), 2
+# A program's key, a lock, and a nested queue with a running and a crashed job, with their leases.
+NEIGHBOURS = {
+    b"q/17": 0,
+    b"q/%016x" % NEIGHBOURS_LEASE: NEIGHBOURS_LEASE,
+    NESTED + b"0": 0,
+    NESTED + b"1": 0,
+    b"__claims/%b0" % NESTED: NEIGHBOURS_LEASE,
+    b"__claims/%b0~attempt" % NESTED: 0,
+    b"__claims/%b1~attempt" % NESTED: 0,
+}
 NETWORK = "lost response", "late request"  # a lost request is a late one that never arrives
 FAULTS = (*NETWORK, "failed job", "shutdown", "outage", "partition", "crash")
 NO_ANSWER, NO_LEASE = MaybeApplied(Status.UNAVAILABLE, "lost"), LeaseNotFound()
@@ -65,6 +78,7 @@ class Scenario:
     has_stale_ticket: bool = False
     max_attempts: int | None = None
     delayed: bytes = b""  # the items that were put with a delay, which has passed
+    has_neighbours: bool = False
 
 
 class World(NamedTuple):
@@ -102,7 +116,7 @@ class Exploration:
     def _first_world(self) -> World:
         scenario, keys, machines = self._scenario, [], []
         for revision, item in enumerate(ITEMS, FIRST_REVISION):
-            key = b"q/~seq-" + item
+            key = SEQUENCED + item
             key = KEYS.retry_key(key, 0, 0, 1.0) if item in scenario.delayed else key
             keys.append(KeyValue(key, item, revision, revision, 1, 0))
         order = scenario.order
@@ -117,6 +131,8 @@ class Exploration:
         revision = FIRST_REVISION + len(ITEMS)
         if scenario.has_stale_ticket:
             keys.append(KeyValue(KEYS.tickets + b"dead", b"1", revision, revision, 1, LINE_LEASE))
+        for key, lease in NEIGHBOURS.items() if scenario.has_neighbours else ():
+            keys.append(KeyValue(key, b'{"number": 1, "started": 0}', revision, revision, 1, lease))
         store = Store(revision, tuple(sorted(keys)), frozenset({kv.lease_id for kv in keys} - {0}))
         world = World(store, tuple(machines), scenario.max_faults)
         for who, machine in enumerate(machines):
@@ -132,7 +148,7 @@ class Exploration:
             return
         is_short = world.store.revision < FIRST_REVISION + MAX_REVISIONS
         self._require(is_short and len(self._path) < MAX_STEPS, "the run does not end")
-        if not world.store.below(b"q/") and not self._running(world):
+        if not _items(world.store) and not self._running(world):
             return
         steps = list(self._certain_steps(world)) or list(self._line_expires(world))
         self._require(steps or not any(world.machines), "items are stuck")
@@ -293,6 +309,9 @@ class Exploration:
     def _write(self, world: World, store: Store) -> World:
         gone, dead, wakes = self._changes(world.store.keys, store.keys)
         claims = self._claims(store.keys)
+        if self._scenario.has_neighbours:
+            changed = {kv.key for kv in set(world.store.keys) ^ set(store.keys)}
+            self._require(changed.isdisjoint(NEIGHBOURS), "another program's key has changed")
         self._require(None not in claims.values(), "a claim has no item")
         for machine in filter(None, world.machines):
             for claim in machine.consumer.running:
@@ -315,7 +334,7 @@ class Exploration:
             self._require(claim.attempt.number == attempts + 1, "an attempt is miscounted")
         order = self._scenario.order
         if order == "serial" or (order and len(world.machines) == 1):
-            first = min(kv.value for kv in world.store.below(b"q/"))
+            first = min(kv.value for kv in _items(world.store))
             self._require(item == first and not others, "an item overtakes another")
         return world._replace(attempts=tuple(sorted((*world.attempts, item))))
 
@@ -327,6 +346,10 @@ class Exploration:
     def _running(self, world: World) -> list[bytes]:
         consumers = (one.consumer for one in world.machines if one)
         return [claim.item_key[-1:] for consumer in consumers for claim in consumer.running]
+
+
+def _items(store: Store) -> list[KeyValue]:
+    return [kv for kv in store.below(b"q/") if kv.key not in NEIGHBOURS]
 
 
 def _apply(store: Store, request: bytes):

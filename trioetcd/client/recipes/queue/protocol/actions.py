@@ -36,6 +36,7 @@ class Search:
 
     view: View
     needed: int
+    can_wait: bool  # the consumer's watch will find items that the reply lacks
 
 
 @dataclass(slots=True)
@@ -75,6 +76,7 @@ class WatchQueue:
     next_due: float  # on the wall clock; the wait also ends then
     line_lease: int  # to keep alive meanwhile, or 0
     until: float  # monotonic
+    surveyed: int  # items of the mixed range that were put after this revision also end the wait
 
 
 @dataclass(slots=True)

@@ -27,6 +27,8 @@ from trioetcd.client.recipes.queue.protocol.view import View, is_unclaimed
 from trioetcd.client.txn import Condition, Key, Operation, Txn
 from trioetcd.client.values import KeyValue, prefix_end
 
+NESTED_QUEUES = 64  # that an ordered queue's claim can disregard; each costs a condition
+
 
 class Choice:
     """Items in the order of their delivery, with the view that has shown them as free."""
@@ -49,10 +51,15 @@ class Choice:
             when += self._is_free(item)
         if is_ordered:
             when += self._no_job_has_begun_or_failed()
-        if priority := self.items[-1].priority:
+        if (priority := self.items[-1].priority) and not self._follows_other_keys():
             more_urgent = Key(self.keys.items, self.keys.items + b"%05d" % priority)
             when.append(self._is_unwritten_since_view(more_urgent))
         return when
+
+    def _follows_other_keys(self) -> bool:
+        """Whether other keys precede the items, so that their writes could void every claim."""
+        bound = self.keys.items + b"%05d" % self.items[-1].priority
+        return any(other < bound for other in self.view.others)
 
     def _is_free(self, item: Item) -> list[Condition]:
         """The item is unchanged and unclaimed, and nothing is in the way of its move."""
@@ -64,10 +71,14 @@ class Choice:
         return when
 
     def _no_job_has_begun_or_failed(self) -> list[Condition]:
-        """No claim or attempt record was written.  The tickets between them may have changed."""
-        before_tickets = Key(self.keys.claims, self.keys.tickets)
-        after_tickets = Key(prefix_end(self.keys.tickets), prefix_end(self.keys.claims))
-        return [self._is_unwritten_since_view(one) for one in (before_tickets, after_tickets)]
+        """No claim or attempt record was written, apart from tickets and nested queues' claims."""
+        start, ranges = self.keys.claims, []
+        for prefix in sorted([*sorted(self.view.nested)[:NESTED_QUEUES], self.keys.tickets]):
+            if start < prefix:
+                ranges.append(Key(start, prefix))
+            start = max(start, prefix_end(prefix))
+        ranges.append(Key(start, prefix_end(self.keys.claims)))
+        return [self._is_unwritten_since_view(one) for one in ranges]
 
     def _is_unwritten_since_view(self, key_range: Key) -> Condition:
         return key_range.mod_revision < self.view.revision + 1
@@ -107,6 +118,7 @@ class Choice:
             and item.last_attempt is None
             and item.original_key not in self.view.held
             and not item.original_key.startswith(self.keys.unclaimable)
+            and not self.keys.nested_queue(claim_key(item.original_key))
         ]
 
     # -- Deleting items

@@ -65,7 +65,7 @@ class ClaimRequest:
         for item, claim in zip(self._choice.items, self.claims, strict=True):
             if (moved := self._choice.moves.get(item.key)) is not None:
                 writes += self._choice.deletions(item)
-                writes.append(op.put(item.original_key, moved.value, lease_id=moved.lease_id))
+                writes.append(op.put(item.original_key, moved.value))
             writes += claim.writes(record=encode(claim.attempt))
         return writes
 

@@ -39,19 +39,13 @@ from enum import Enum, auto
 from math import inf
 
 from trioetcd.client import op
-from trioetcd.client.errors import LeaseLost, NotAcquired
+from trioetcd.client.errors import LeaseLost, NotAcquired, shown
 from trioetcd.client.recipes.queue.protocol import actions
 from trioetcd.client.recipes.queue.protocol.actions import Action, Now, Reply, Send, Silence
 from trioetcd.client.recipes.queue.protocol.choice import Choice
 from trioetcd.client.recipes.queue.protocol.claim_request import ClaimRequest
 from trioetcd.client.recipes.queue.protocol.claims import Claim
-from trioetcd.client.recipes.queue.protocol.keys import (
-    Attempt,
-    Item,
-    QueueKeys,
-    claim_key,
-    overlap_warning,
-)
+from trioetcd.client.recipes.queue.protocol.keys import Attempt, Item, QueueKeys, claim_key
 from trioetcd.client.recipes.queue.protocol.line import Ticket
 from trioetcd.client.recipes.queue.protocol.memory import QueueMemory
 from trioetcd.client.recipes.queue.protocol.outbox import Outbox
@@ -69,6 +63,7 @@ from trioetcd.client.recipes.queue.protocol.refusals import (
 )
 from trioetcd.client.recipes.queue.protocol.selection import Selection
 from trioetcd.client.recipes.queue.protocol.settlement import Settlement
+from trioetcd.client.recipes.queue.protocol.survey import Survey
 from trioetcd.client.recipes.queue.protocol.view import Heads, View
 from trioetcd.client.txn import Txn
 from trioetcd.wire.errors import (
@@ -181,6 +176,7 @@ class Consumer:
         self._failed_rounds = 0  # since a server has last responded
         self._cleanup: list[Action] = []  # what remains of TIDYING
         self._refusal: EtcdError | None = None  # the reason for CHECKING
+        self._reports_others = kind is Kind.WORKER  # until it has done so once
 
     # -- Events, which may come at any time.  The driver then ends a wait.
 
@@ -338,6 +334,14 @@ class Consumer:
         self._view = view
         self._ticket.on_view(view)
         self._outbox.restores_reserve = not view.has_reserve and view.length > 1
+        if self._reports_others and (others := view.others):
+            self._reports_others = False
+            text = (
+                f"the queue {shown(self.keys.name)!r} leaves alone the keys under its prefix that "
+                f"are not its items, such as {shown(others[0])!r}.  If they are meant as items, "
+                "add them with the queue's `put` or with `trioetcd ctl queue put`"
+            )
+            self.notices.append(Notice(text))
 
     def _examine(self) -> Action:
         """Make sure that the view shows no unsettled crash, and enough items."""
@@ -352,8 +356,9 @@ class Consumer:
         needed = self._selection.keys_needed(view, self._ticket.items_ahead + self._wanted)
         if any(head.more and len(head) < needed for head in view.heads):
             return self._begin()
-        if (heads := self._selection.heads(view)) is None:
-            return self._enter(State.SEARCHING, actions.Search(view, needed))
+        if (heads := self._selection.heads(view, self._ticket.items_ahead + 1)) is None:
+            can_wait = self._now.monotonic < self._deadline
+            return self._enter(State.SEARCHING, actions.Search(view, needed, can_wait))
         return self._choose(heads)
 
     def _is_outdated(self) -> bool:
@@ -381,7 +386,7 @@ class Consumer:
                 return self._begin(lines_up=True)
             return self._enter(State.JOINING, actions.GrantLine())
         if not items:
-            return self._wait(next_due)
+            return self._wait(heads.revision, next_due)
         self._choice = Choice(self.keys, view, items)
         if ticket.should_renew(view, now):
             return self._enter(State.RENEWING, actions.RenewLine(self.memory.line.lease_id))
@@ -400,16 +405,18 @@ class Consumer:
             return ticket.is_needed(now) and not ticket.asks_for(self._wanted)
         return now < self._deadline and not ticket.is_current(self._wanted)
 
-    def _wait(self, next_due: float, *, for_space: bool = False) -> Action:
+    def _wait(self, surveyed: int, next_due: float, *, for_space: bool = False) -> Action:
         if self._outbox or self._is_outdated():
             return self._begin()
         if self._now.monotonic >= self._deadline:
+            if surveyed < self._view.revision:  # the search has relied on a wait
+                return self._begin()
             return self._fail(NotAcquired(self.keys.name, "the queue has no available items"))
         if not for_space:  # that wait is short, and the removal of a ticket would wake the others
             if self._kind is Kind.TAKE and self.lease_id:  # an idle `take` renews no lease
                 return self._drop_lease()
             self._thrift = Thrift.NONE
-        wait = self._ticket.wait(self._view.revision, next_due, self._deadline)
+        wait = self._ticket.wait(self._view.revision, surveyed, next_due, self._deadline)
         return self._enter(State.WAITING, wait)
 
     def _drop_lease(self) -> Action:
@@ -473,8 +480,6 @@ class Consumer:
         self._ticket.on_removed()
         for item in self._choice.items:
             self.memory.experience.unrecorded.pop(item.key.removeprefix(self.keys.items), None)
-            if text := overlap_warning(self.keys.name, item):
-                self.notices.append(Notice(text))
 
     def _gather(self) -> Action:
         """Use the claim's view or leave the line promptly, because others leave items for us."""
@@ -572,6 +577,8 @@ class Consumer:
             if self.state is State.REMOVING:  # nothing would show who has removed the item
                 return self._fail(error)
         self._outbox.on_not_applied()
+        if failure.is_transient:
+            self.memory.survey = Survey()  # the cluster may come back from a snapshot
         if failure.is_transient and self._waits_for_servers():
             self._failed_rounds += 1
             return self._enter(State.READY, actions.BackOff(self._failed_rounds - 1))
@@ -619,7 +626,7 @@ class Consumer:
         assert self._refusal is not None
         if not any(view.held or view.line for view in (self._view, after)):
             return self._fail(self._refusal)
-        return self._wait(self._now.wall + FULL_QUOTA_SECONDS, for_space=True)
+        return self._wait(self._view.revision, self._now.wall + FULL_QUOTA_SECONDS, for_space=True)
 
     def _fail(self, error: EtcdError) -> Action:
         return self._enter(State.READY, actions.Fail(error))

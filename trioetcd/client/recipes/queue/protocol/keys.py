@@ -2,7 +2,7 @@
 
     NAME/~seq-REVISION-STAMP                an item of `Queue.put`
     NAME/PRIORITY/NUMBER-STAMP/NUMBER       an item of `PriorityQueue.put`
-    NAME/ANYTHING                           an item of an older release, Go's recipe, or a plain put
+    NAME/NANOSECONDS, NAME/PRIORITY/NUMBER  the items of Go's recipes; old releases have more forms
     NAME/~retry-PRIORITY-DUE-ATTEMPTS-ITEM  the item NAME/ITEM, while it is delayed
     __claims/NAME/ITEM                      a worker's claim, under the worker's lease
     __claims/NAME/ITEM~attempt              the claim's attempt record, which outlives a crash
@@ -15,9 +15,10 @@
 
 A STAMP is TIME-RANDOM, or TIME-RANDOM-DIGEST for an item with an id.
 
-Every key below `NAME/` is an item with its unchanged value, so Go's recipe and release 0.4 find all
-items, and nothing else.  The keys with `~` are in the order in which workers need them, so that
-the server reads only the first few, however long the queue is.
+An item's value is stored unchanged, and the queue keeps nothing else below `NAME/`, because Go's
+recipe and releases up to 0.11 take every key there.  `is_item` tells items from other keys.  The
+keys with `~` are in the order in which workers need them, so that the server reads only the first
+few, however long the queue is.
 """
 
 from __future__ import annotations
@@ -27,9 +28,8 @@ import re
 from contextlib import suppress
 from typing import NamedTuple
 
-from trioetcd.client.errors import shown
 from trioetcd.client.recipes.clock import MILLISECONDS
-from trioetcd.client.values import KeyValue
+from trioetcd.client.values import KeyValue, prefix_end
 
 CLAIMS = b"__claims/"
 ATTEMPT = b"~attempt"
@@ -42,6 +42,25 @@ MALFORMED = KeyError, OverflowError, RecursionError, TypeError, ValueError
 _RETRY = re.compile(rb"~retry-\d{5}-(\d{1,20})-(\d{1,20})-(.*)", re.DOTALL)
 _PRIORITY = re.compile(rb"(\d{5})/")
 _STAMP = re.compile(rb"-(?P<time>\d{16})-[0-9a-f]{8}(?:-(?P<digest>[0-9a-f]{32}))?(?:/\d+)?\Z")
+_ANY_STAMP = rb"\d{16,}-[0-9a-f]{8}(?:-[0-9a-f]{32})?"
+_ANY_PRIORITY = rb"(?:[0-5]\d{4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5])"  # up to LOWEST
+# What follows `NAME/` in the key of an item.
+# Source: etcd client/v3/experimental/recipes/key.go (newUniqueKV, newSequentialKV).
+_FORMS = b"|".join(
+    [
+        rb"~seq-[0-9a-f]{16}-" + _ANY_STAMP,  # `Queue.put` since 0.6
+        rb"~seq-[0-9a-f]{16}-[0-9a-f]{8}",  # 0.5
+        rb"[0-9a-f]{16}",  # up to 0.4
+        rb"[1-9]\d{18}",  # Go's queue: the nanoseconds since 1970
+        _ANY_PRIORITY + rb"/\d{16,}-" + _ANY_STAMP + rb"/\d+",  # `PriorityQueue.put` since 0.6
+        _ANY_PRIORITY + rb"/\d{16}",  # up to 0.5, and Go's priority queue
+        _RETRY.pattern,  # any key that a worker has delayed
+    ]
+)
+_ITEM = re.compile(_FORMS, re.DOTALL)
+_NESTED_CLAIM = re.compile(rb"(.*?/)(?:%b|~ticket-[0-9a-f]{16}|~reserve-\d)" % _FORMS, re.DOTALL)
+_NESTED_PRIVATE = re.compile(rb"(?:.*/)?(?:\d{5}|(?:dead|ids|used)/[0-9a-f-]{16,})", re.DOTALL)
+_RUN = re.compile(rb"~seq-0|~retry-\d{5}-|\d{5}/0000|000000")
 
 
 class Item(NamedTuple):
@@ -54,7 +73,6 @@ class Item(NamedTuple):
     place: int  # a revision, which orders items of equal priority
     attempts: int  # that have failed
     due: float  # the earliest time of the next attempt, in seconds since 1970
-    lease_id: int
     last_attempt: Attempt | None = None  # if it has ended with the item under this key
 
     @property
@@ -111,6 +129,8 @@ class QueueKeys:
         self.has_priorities = has_priorities
         self.items = name + b"/"
         self.retries = self.items + b"~retry-"
+        self.sequence = self.items + SEQUENCE
+        self.mixed = self.items + b"0", self.items + b"g"  # has the forms that begin without `~`
         self.claims = CLAIMS + self.items
         self.tickets = self.claims + b"~ticket-"
         self.reserve = self.claims + b"~reserve-"
@@ -121,15 +141,57 @@ class QueueKeys:
         self.ids = self.private + b"ids/"
         self.used_ids = self.private + b"used/"
 
+    def is_item(self, kv: KeyValue, marked: int = 0) -> bool:
+        """Whether this key below `NAME/` is an item of the queue.
+
+        A key with a lease never is, because a lock's key looks like an item of release 0.4.  A key
+        of another form is an item only if a worker has already taken it for one, as releases up to
+        0.11 do.  `marked` is then the revision of its claim or attempt record.
+        """
+        return not kv.lease_id and (self.has_form(kv.key) or 0 < kv.create_revision <= marked)
+
+    def has_form(self, key: bytes) -> bool:
+        """Whether a release or Go's recipe gives such a key to an item of this very queue."""
+        return _ITEM.fullmatch(key, len(self.items)) is not None
+
+    def is_mixed(self, key: bytes) -> bool:
+        return self.mixed[0] <= key < self.mixed[1]
+
+    def may_be_lock(self, item_key: bytes) -> bool:
+        """Whether only the lack of a lease tells this item from a key of a lock or a barrier."""
+        return item_key[len(self.items) :].isalnum()
+
+    def next_form(self, key: bytes) -> bytes:
+        """The first key from this one on at which the form of an item can begin."""
+        ranges = (
+            self.mixed,
+            (self.retries, self.retries + b":"),
+            (self.sequence, self.sequence + b"g"),
+        )
+        return next((max(key, start) for start, end in ranges if key < end), prefix_end(self.items))
+
+    def run_of(self, key: bytes) -> bytes:
+        """The prefix that this item or dead letter shares with those put after it, or nothing."""
+        found = _RUN.match(key, len(self.dead if key.startswith(self.dead) else self.items))
+        return key[: found.end()] if found else b""
+
+    def nested_queue(self, claim: bytes) -> bytes:
+        """The prefix of the claims of a queue such as `NAME/urgent`, if this key is among them."""
+        name = claim.removeprefix(self.claims).removesuffix(ATTEMPT)
+        found = b"/" in name and not _ITEM.fullmatch(name) and _NESTED_CLAIM.fullmatch(name)
+        return self.claims + found[1] if found else b""
+
+    def is_letter(self, kv: KeyValue) -> bool:
+        """Whether a key among the dead letters is not a private key of the queue `NAME/dead`."""
+        return not _NESTED_PRIVATE.fullmatch(kv.key, len(self.dead))
+
     def parse(self, kv: KeyValue) -> Item:
         name, attempts, due = kv.key.removeprefix(self.items), 0, 0.0
         if retry := _RETRY.fullmatch(name):
             name, attempts, due = retry[3], int(retry[2]), int(retry[1]) / MILLISECONDS
         found = _PRIORITY.match(name) if self.has_priorities else None
         priority, revision = int(found[1]) if found else 0, kv.mod_revision
-        return Item(
-            kv.key, revision, self.items + name, priority, revision, attempts, due, kv.lease_id
-        )
+        return Item(kv.key, revision, self.items + name, priority, revision, attempts, due)
 
     def original_key(self, item_key: bytes) -> bytes:
         """The key that an item has while it is not delayed."""
@@ -173,20 +235,3 @@ def claim_key(item_key: bytes) -> bytes:
 
 def attempt_key(item_key: bytes) -> bytes:
     return CLAIMS + item_key + ATTEMPT
-
-
-def overlap_warning(queue: bytes, item: Item) -> str:
-    """A warning if the item's key seems to belong to another recipe, or else nothing."""
-    folder, _, name = item.original_key.rpartition(b"/")
-    if name.startswith(SEQUENCE) and folder != queue:
-        what = "an item of the queue"
-    elif name in (b"last", b"running"):
-        what = "a key of the schedule"
-    elif name == b"%x" % item.lease_id and item.lease_id:
-        what = "a key of the lock"
-    else:
-        return ""
-    return (
-        f"the queue {shown(queue)!r} has taken {what} {shown(folder)!r}, because every key under a "
-        "queue's prefix counts as an item: choose names that do not overlap"
-    )

@@ -142,8 +142,11 @@ class Ticket:
             line.checked = view.revision, now
         return has_advanced and is_recent and now >= line.renewed_at + RENEW_SECONDS
 
-    def wait(self, revision: int, next_due: float, until: float) -> WatchTicket | WatchQueue:
+    def wait(
+        self, revision: int, surveyed: int, next_due: float, until: float
+    ) -> WatchTicket | WatchQueue:
         """The wait for anything after this revision that may give this worker items."""
         if self._ahead:
             return WatchTicket(self._ahead[-1].key, revision, until)
-        return WatchQueue(revision, next_due, self._stored.lease_id if self._stored else 0, until)
+        lease_id = self._stored.lease_id if self._stored else 0
+        return WatchQueue(revision, next_due, lease_id, until, surveyed)

@@ -11,7 +11,7 @@ from typing import TypeAlias
 
 from trioetcd.client.recipes.queue.protocol.line import Line
 from trioetcd.client.recipes.queue.protocol.selection import Experience
-from trioetcd.client.values import KeyValue
+from trioetcd.client.recipes.queue.protocol.survey import Survey
 
 REMEMBERED_QUEUES = 1024  # by one client, which forgets the least recently used
 
@@ -32,7 +32,7 @@ class QueueMemory:
     puts: PutMemory = field(default_factory=PutMemory)
     line: Line = field(default_factory=Line)
     experience: Experience = field(default_factory=Experience)
-    oldest: dict[bytes, KeyValue] = field(default_factory=dict)  # see `QueueSearch.by_age`
+    survey: Survey = field(default_factory=Survey)
 
 
 QueueMemories: TypeAlias = dict[bytes, QueueMemory]  # by the queue's name with its namespace

@@ -145,14 +145,16 @@ class HandBack(Outcome):
     def operation(self) -> Operation:
         """The minimal form only deletes, so a full database accepts it.
 
-        It keeps a record that also counts earlier attempts, so the attempt then looks like a crash.
+        It keeps a record that also counts earlier attempts, or without which the key would not be
+        an item.  The attempt then looks like a crash.
         """
         item_key, attempt, _ = self.claim
         # The record stays even after a first attempt, so that a withdrawn claim remains void.
         previous = attempt._replace(number=attempt.number - 1, is_settled=True, lease_id=0)
         undo = [put(attempt_key(item_key), previous.encode())]
         if self.is_minimal:
-            undo = [] if previous.number or self.keeps_claim else [delete(attempt_key(item_key))]
+            is_needed = previous.number or self.keeps_claim or not self.keys.has_form(item_key)
+            undo = [] if is_needed else [delete(attempt_key(item_key))]
         uncount = txn([self.claim.is_recorded()], undo)
         release = txn([self.claim.is_held()], [delete(claim_key(item_key))])
         return uncount if self.keeps_claim else txn(then=[uncount, release])

@@ -74,17 +74,20 @@ class Selection:
     def keys_needed(self, view: View, count: int) -> int:
         """How many keys of each kind hold `count` free items.  Later views read that many."""
         before = self._experience.head_keys
-        needed = len(view.held) + len(self._failures(view)) + len(view.unclaimable) + count
+        # Obstacles count twice, so that a few views get past any number of them.
+        needed = len(view.held) + len(self._failures(view)) + 2 * view.obstacles + count
         self._experience.head_keys = max(needed, before - 1)
         return needed
 
-    def heads(self, view: View) -> Heads | None:
-        """The view's items, or None if their order is not that of the keys and takes a search."""
-        plain, delayed, sequenced = view.heads
-        if self._keys.has_priorities:
-            return None if delayed.more else Heads(plain.items, sequenced.items, delayed.items)
-        by_age = sorted(plain, key=attrgetter("mod_revision"))
-        return None if plain.more else Heads(by_age, sequenced.items, delayed.items)
+    def heads(self, view: View, count: int) -> Heads | None:
+        """The view's items, or None if it takes a search to find the first `count` free ones."""
+        has_priorities = self._keys.has_priorities
+        if view.marked_failures or (has_priorities and view.heads.delayed.more):
+            return None
+        if not view.shows_plain_items(len(view.held) + len(self._failures(view)) + count):
+            return None
+        plain = view.plain if has_priorities else sorted(view.plain, key=attrgetter("mod_revision"))
+        return Heads(plain, view.sequenced, view.delayed, view.revision)
 
     def available(
         self, view: View, heads: Heads, finished: Collection[bytes], now: float
@@ -140,7 +143,7 @@ class Selection:
         """
         ready: list[list[Item]] = []
         failed, later = [], []
-        for run in heads:
+        for run in heads.plain, heads.sequenced, heads.delayed:
             ready.append([])
             for kv in run:
                 if kv.key in view.held or kv.key in view.unclaimable:

@@ -48,7 +48,7 @@ class Place(Enum):
     RECORD = auto()  # the item stays under its key
     MEMORY = auto()  # the same, but only this client knows of the failure
     LATER = auto()  # only the claim ends, so the attempt is settled later like a crash
-    NOWHERE = auto()  # another program, such as etcdctl, has removed the item
+    NOWHERE = auto()  # another program, such as etcdctl, has removed the item, or it is none
 
 
 @dataclass(eq=False)
@@ -88,7 +88,7 @@ class Settlement(Outcome):
 
     def _forms(self, kv: KeyValue) -> list[tuple[Place, Reserve]]:
         is_gone, was_replaced = not kv.create_revision, 0 < self.claim.token < kv.create_revision
-        if is_gone or was_replaced:
+        if is_gone or was_replaced or not self.keys.is_item(kv, self.claim.token):
             return [(Place.NOWHERE, Reserve.IGNORE)]
         forms = [(Place.RECORD, Reserve.RESTORE)]
         if self.ended.fatal_error:
@@ -99,6 +99,8 @@ class Settlement(Outcome):
             if self.keys.id_keys(kv.key):
                 forms.insert(0, (Place.RETRY_KEY_ONLY, Reserve.RESTORE))
             forms.insert(0, (Place.RETRY_KEY, Reserve.RESTORE))
+        if not self.keys.has_form(kv.key):  # without its record, the key would not be an item
+            return [*forms, (Place.RECORD, Reserve.IGNORE)]
         return [*forms, (Place.MEMORY, Reserve.RESTORE), (Place.MEMORY, Reserve.IGNORE)]
 
 
@@ -153,7 +155,7 @@ class Placement(Outcome):
                 return [put(self._letter_key, letter), *map(delete, (kv.key, record, *ids))]
             case Place.RETRY_KEY | Place.RETRY_KEY_ONLY:
                 new = keys.retry_key(item.original_key, item.priority, attempt.number, attempt.due)
-                move = [put(new, kv.value, lease_id=kv.lease_id), delete(kv.key), delete(record)]
+                move = [put(new, kv.value), delete(kv.key), delete(record)]
                 if self._place is Place.RETRY_KEY:
                     move += [put(one, new.removeprefix(keys.items)) for one in ids]
                 return move

@@ -35,10 +35,11 @@ class Heads(NamedTuple):
     plain: Sequence[KeyValue]
     sequenced: Sequence[KeyValue]
     delayed: Sequence[KeyValue]
+    revision: int  # an item that was put later may be missing, so a wait has to begin here
 
 
 class HeadListings(NamedTuple):
-    """The first items with each kind of key, in the order of their keys."""
+    """The first keys of each kind's range, including those that are not items."""
 
     plain: Listing
     delayed: Listing
@@ -56,6 +57,17 @@ def view_reads(keys: QueueKeys, limit: int) -> list[Operation]:
     ]
 
 
+def marks_of(keys: QueueKeys, claims: Iterable[KeyValue]) -> dict[bytes, int]:
+    """The keys that only a claim or a record can make items, with the revision of the latter."""
+    return {
+        item_key: kv.mod_revision
+        for kv in claims
+        if not keys.has_form(item_key := kv.key.removeprefix(CLAIMS).removesuffix(ATTEMPT))
+        and not item_key.startswith(keys.unclaimable)
+        and not keys.nested_queue(kv.key)
+    }
+
+
 class View:
     """The claims, the line and the first item keys of a queue, at one revision."""
 
@@ -63,17 +75,25 @@ class View:
         claims, *heads = listings
         self.heads = HeadListings(*heads)
         self.revision = revision
-        self.length = sum(head.count for head in self.heads)
+        self.length = sum(head.count for head in self.heads)  # including keys that are not items
+        self.plain, self.delayed, self.sequenced = (
+            list(filter(keys.is_item, one)) for one in heads
+        )
+        self.nested: set[bytes] = set()  # the prefixes of other queues' claims among this queue's
         self.held: dict[bytes, int] = {}  # the leases of the claims, by the keys of their items
         self.records: dict[bytes, KeyValue] = {}  # the attempt records, by the keys of their items
         self.line: list[KeyValue] = []  # the tickets, in the order in which they were written
         self.has_reserve = False
+        self._keys = keys
+        self._marks = marks_of(keys, claims)
         for kv in claims:
             if kv.key.startswith(keys.tickets):
                 if kv.lease_id and _WANTED.fullmatch(kv.value):  # or no worker has written it
                     self.line.append(kv)
             elif kv.key.startswith(keys.reserve):
                 self.has_reserve = True
+            elif prefix := keys.nested_queue(kv.key):
+                self.nested.add(prefix)
             elif kv.lease_id or not kv.key.endswith(ATTEMPT):
                 self.held[kv.key.removeprefix(CLAIMS)] = kv.lease_id
             else:
@@ -85,14 +105,45 @@ class View:
             for item_key, record in self.records.items()
             if item_key not in self.held
         }
-        # Foreign items whose claim or record would need a key that has another meaning.
-        taken = {item_key + ATTEMPT for item_key in self.records}
-        taken.update(one.removesuffix(ATTEMPT) for one in self.held if one.endswith(ATTEMPT))
-        self.unclaimable = {
-            kv.key
-            for kv in chain(*self.heads)
-            if kv.key in taken or kv.key.startswith(keys.unclaimable)
-        }
+        # Items whose claim or record would need a key that has another meaning.
+        self.unclaimable = {item_key + ATTEMPT for item_key in self.records}
+        self.unclaimable.update(one[: -len(ATTEMPT)] for one in self.held if one.endswith(ATTEMPT))
+
+    def is_item(self, kv: KeyValue) -> bool:
+        return self._keys.is_item(kv, self._marks.get(kv.key, 0))
+
+    @property
+    def others(self) -> list[bytes]:
+        """The keys in the view that are not items."""
+        return [kv.key for kv in chain(*self.heads) if not self.is_item(kv)]
+
+    @property
+    def marked_failures(self) -> list[bytes]:
+        """The free keys that only their records make items.  They can be anywhere in the queue."""
+        return [item_key for item_key in self._marks if item_key in self.failures]
+
+    @property
+    def obstacles(self) -> int:
+        """How many keys in the view are not items, although items may follow them.
+
+        The keys of the mixed range do not count, because a survey deals with those.
+        """
+        keys = self._keys
+        ends = keys.retries + b":", keys.sequence + b"g"
+        return sum(
+            kv.key < last and not keys.is_item(kv)
+            for head, last in zip(self.heads[1:], ends, strict=True)
+            for kv in head
+        )
+
+    def shows_plain_items(self, needed: int) -> bool:
+        """Whether `plain` has the first `needed` items of the mixed range, or all of them."""
+        keys, head = self._keys, self.heads.plain
+        if any(keys.may_be_lock(kv.key) for kv in self.plain):
+            return False
+        if not head.more or head[-1].key >= keys.mixed[1]:
+            return True
+        return keys.has_priorities and len(self.plain) >= needed
 
     def shows_free(self, item_key: bytes) -> bool:
         """Whether the item is among the first of the queue, and has no claim."""
