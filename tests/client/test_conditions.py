@@ -22,10 +22,9 @@ async def test_a_transaction_is_true_if_it_succeeded(client):
     "compare",
     [lambda v: v > 9, lambda v: v < 9.5, lambda v: 9 < v],  # noqa: SIM300
 )
-def test_ordering_a_value_by_a_number_warns_at_the_callers_line(compare):
-    with pytest.warns(RuntimeWarning, match="as bytes") as warned:
+def test_ordering_a_value_by_a_number_is_refused(compare):
+    with pytest.raises(TypeError, match="as bytes"):
         compare(op.key("stock").value)
-    assert warned[0].filename == __file__
 
 
 def test_other_comparisons_do_not_warn():

@@ -294,7 +294,8 @@ class Client(BaseClient):
         function is treated as that of `run_on_schedule` is when its client closes.
 
         Raises:
-            ValueError: `ttl` or `grace` is invalid.
+            ValueError: `ttl` or `grace` is invalid, or the client runs another function under this
+                name.
             TypeError: the function cannot be called as described above.
         """
         terms = Terms(self._endpoints, self._locks, name, value_bytes(value), lease_seconds(ttl))
@@ -399,7 +400,8 @@ class Client(BaseClient):
         `time_limit`.  The job stays with this process, and does not run in a forked child.
 
         Raises:
-            ValueError: the times or the time zone are invalid.
+            ValueError: the times or the time zone are invalid, or the client runs another function
+                under this name.
             TypeError: the function cannot be called as described above.
         """
         limit = time_limit_seconds(time_limit)

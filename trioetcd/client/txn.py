@@ -14,7 +14,6 @@ Source: etcd api/etcdserverpb/rpc.proto (Compare, RequestOp).
 
 from __future__ import annotations
 
-import warnings
 from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
@@ -171,20 +170,18 @@ class Subject:
         return self._condition(etcdserverpb.Compare.NOT_EQUAL, operand)
 
     def __lt__(self, operand: Value) -> Condition:
-        self._warn_of_number(operand)
+        self._refuse_number(operand)
         return self._condition(etcdserverpb.Compare.LESS, operand)
 
     def __gt__(self, operand: Value) -> Condition:
-        self._warn_of_number(operand)
+        self._refuse_number(operand)
         return self._condition(etcdserverpb.Compare.GREATER, operand)
 
-    def _warn_of_number(self, operand: Value) -> None:
+    def _refuse_number(self, operand: Value) -> None:
         if self._field == "value" and isinstance(operand, int | float):
-            warnings.warn(
+            raise TypeError(
                 'etcd compares values as bytes, not as numbers, so "10" < "9": use `client.stm`, '
-                'or store and compare text of a fixed width, such as f"{number:010d}"',
-                RuntimeWarning,
-                stacklevel=3,
+                'or store and compare text of a fixed width, such as f"{number:010d}"'
             )
 
     __hash__ = None  # type: ignore[assignment]

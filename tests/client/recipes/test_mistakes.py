@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import gc
-from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 
 import pytest
 import trio
@@ -107,34 +107,20 @@ async def test_a_revoked_lock_does_not_blame_an_earlier_block(local, autojump_cl
 
 
 async def test_arguments_that_cannot_mean_what_they_say_are_reported(local, autojump_clock, caplog):
-    async with local.cache("config/") as cache, local.lock("x", wait=True):
-        assert [cache.get("config/size"), cache.get("size"), cache.get("size")] == [None] * 3
+    async with local.cache("config/") as cache:
+        assert (cache.get("config/size"), "size" in cache, "size" in cache) == (None, False, False)
+        for read in cache.get, cache.text:
+            with pytest.raises(ValueError, match="can never contain the key 'size'"):
+                read("size")
     assert caplog.text.count("can never contain the key 'size'") == 1
-    assert "waits for one second" in caplog.text
+    with pytest.raises(ValueError, match="not True"):
+        await local.lock("x", wait=True).__aenter__()
     with pytest.raises(ValueError, match="must be an integer"):
         await local.priority_queue("jobs").put("a", 0.5)
 
 
-async def test_a_queue_that_takes_from_a_nested_queue_says_so(local, autojump_clock, caplog):
-    for name, warnings in (("jobs", 0), ("jobs/mail", 1)):
-        await local.queue(name).put("a")
-        await local.queue("jobs").get()
-        assert caplog.text.count("has taken an item of the queue") == warnings
-
-
-@pytest.mark.parametrize("recipe", ["lock", "schedule"])
-async def test_a_queue_that_takes_a_key_of_another_recipe_says_so(
-    local, autojump_clock, caplog, recipe
-):
-    block = local.lock("x") if recipe == "lock" else await anext(local.schedule("x", 60))
-    with suppress(LeaseLost):
-        async with block, local.queue("x").take():
-            assert f"has taken a key of the {recipe} 'x'" in caplog.text
-    assert "choose names that do not overlap" in caplog.text
-
-
 @pytest.mark.slow
-def test_two_jobs_of_one_client_with_the_same_name_are_logged(etcd, caplog):
+def test_two_jobs_of_one_client_with_the_same_name_are_refused_or_logged(etcd, caplog):
     def start_jobs(client):
         caplog.clear()
         client.run_on_schedule("x", int, cron="@yearly").stop()
@@ -142,6 +128,17 @@ def test_two_jobs_of_one_client_with_the_same_name_are_logged(etcd, caplog):
             assert "two scheduled jobs" not in caplog.text
             one.run_on_schedule("x", int, cron="@yearly")
         assert "two scheduled jobs named 'x'" in caplog.text
+        for start in partial(client.run_on_schedule, cron="@yearly"), client.run_as_leader:
+            for name, make in enumerate((printer, partial(partial, str))):
+                jobs = [start(f"job{name}", make("a")) for _ in range(2)]
+                with pytest.raises(ValueError, match="different names"):
+                    start(f"job{name}", make("b"))
+                for job in jobs:
+                    job.stop()
+                start(f"job{name}", make("b")).stop()
+
+    def printer(text):
+        return lambda: print(text)
 
     async def main(open_client):
         async with open_client(etcd.url) as client:

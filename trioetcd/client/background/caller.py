@@ -8,6 +8,7 @@ from __future__ import annotations
 import inspect
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from math import inf
 from types import TracebackType
 from typing import Any, TypeAlias
@@ -30,6 +31,13 @@ class JobCaller:
         self.original: Callable[..., Any] = function
         self._function = with_run_argument(function)
         self._limiter = trio.CapacityLimiter(inf)  # jobs must not use up the program's threads
+
+    def calls(self, function: JobFunction | JobCaller) -> bool:
+        """Whether this is the same function, even if a `partial` or a closure was made anew."""
+        other = function.original if isinstance(function, JobCaller) else function
+        with suppress(Exception):  # the arguments may refuse a comparison
+            return _identity(self.original) == _identity(other)
+        return False
 
     def require_argument(self) -> None:
         """Pass the argument even if it is optional.  Raises TypeError if there is no parameter."""
@@ -79,6 +87,16 @@ class JobCaller:
         with OrdinaryErrors(), django_connections.on_this_thread():
             return self._function(argument)
         return None
+
+
+def _identity(function: Callable[..., Any]) -> tuple[object, ...]:
+    if isinstance(function, partial):
+        return _identity(function.func), function.args, function.keywords
+    if inspect.isfunction(function):
+        defaults = function.__defaults__, function.__kwdefaults__
+        # Equal code objects can come from different modules.
+        return function.__module__, function.__code__, function.__closure__, defaults
+    return (function,)
 
 
 async def await_job(

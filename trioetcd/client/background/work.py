@@ -268,7 +268,7 @@ class BackgroundJobs:
         key: bytes = b"",
         needs_argument: bool = False,
     ) -> Work:
-        """Run `main` in the background.  With a `key`, `has_running` can find the work.
+        """Run `main` in the background.  With a `key`, `is_repeated` can find the work.
 
         Raises:
             RuntimeError: the client is closed, or belongs to the parent process.
@@ -289,8 +289,21 @@ class BackgroundJobs:
         self.works[work] = key
         return work
 
-    def has_running(self, key: bytes) -> bool:
-        return any(other == key and not work.is_stopping for work, other in self.works.items())
+    def is_repeated(self, key: bytes, function: JobFunction | JobCaller, what: str) -> bool:
+        """Whether this function runs under the key already.
+
+        Raises:
+            ValueError: another function does, as after copying a line without changing the name.
+        """
+        callers = [
+            w.caller for w, other in self.works.items() if other == key and not w.is_stopping
+        ]
+        if not all(caller.calls(function) for caller in callers):
+            raise ValueError(
+                f"this client runs another function as {what} already, and each run would go to "
+                "only one of them: give different jobs different names"
+            )
+        return bool(callers)
 
     async def _run(self, work: Work, main: Callable[[Work], Awaitable[object]]) -> None:
         try:

@@ -137,12 +137,14 @@ class Cache(Stoppable):
         name = to_bytes(key)
         if not name.startswith(self.prefix) and not self._has_warned:
             self._has_warned = True
-            log.warning(
-                "the cache of the prefix %r can never contain the key %r: pass the full key, "
-                "including the prefix",
-                *(shown(self.prefix), shown(name)),
-            )
+            log.warning("%s", self._outside(name))
         return name
+
+    def _outside(self, key: bytes) -> str:
+        return (
+            f"the cache of the prefix {shown(self.prefix)!r} can never contain the key "
+            f"{shown(key)!r}: pass the full key, including the prefix"
+        )
 
     # -- Contents
 
@@ -151,8 +153,14 @@ class Cache(Stoppable):
     @overload
     def get(self, key: Data, default: T) -> KeyValue | T: ...
     def get(self, key: Data, default: object = None) -> object:
-        """Return a key's `KeyValue`, or `default` if it does not exist.  No request is sent."""
-        return self._contents.get(self._key(key), default)
+        """Return a key's `KeyValue`, or `default` if it does not exist.  No request is sent.
+
+        Raises:
+            ValueError: the key does not begin with the cache's prefix.
+        """
+        if not (name := to_bytes(key)).startswith(self.prefix):
+            raise ValueError(self._outside(name))
+        return self._contents.get(name, default)
 
     def text(self, key: Data, default: str = "") -> str:
         """Return a key's value decoded as UTF-8, or `default` if the key does not exist."""

@@ -33,10 +33,11 @@ REPORT_SECONDS = 0.1, 5.0, 15.0, 30.0, 60.0
 def start_leader_job(
     jobs: BackgroundJobs, terms: Terms, function: JobFunction, grace: float | timedelta
 ) -> BackgroundJob:
-    """Warns if the name has a job already, as after copying a line for another function."""
+    """Raises ValueError if the name has another function already, and warns if it has this one."""
     name = to_bytes(terms._name)
     key = terms._endpoints.prefix + name + b"/"
-    if jobs.has_running(key):
+    what = f"the leader job {shown(name)!r}"
+    if jobs.is_repeated(key, function, what):
         log.warning(
             "this client has two leader jobs named %r, and only one of them runs at a time: give "
             "different jobs different names",
@@ -46,7 +47,6 @@ def start_leader_job(
     async def main(work: Work) -> None:
         await _Candidate(terms, work).run()
 
-    what = f"the leader job {shown(name)!r}"
     return BackgroundJob(jobs.start(what, function, main, grace=grace, key=key))
 
 

@@ -113,7 +113,7 @@ def until(wait: float | timedelta) -> float:
     if not isinstance(wait, int | float) or not wait >= 0:
         raise ValueError(f"`wait` must be a number of seconds, 0 or more, not {wait!r}")
     if wait is True:
-        log.warning("`wait=True` waits for one second: leave it out to wait without a limit")
+        raise ValueError("`wait` is a number of seconds, not True: leave it out to wait forever")
     return trio.current_time() + wait
 
 

@@ -31,15 +31,16 @@ def start_scheduled_job(
     grace: float | timedelta,
     time_limit: float,
 ) -> ScheduledJob:
-    """Warns if the name has a job already, as after copying a line for another function."""
+    """Raises ValueError if the name has another function already, and warns if it has this one."""
     key = schedule._endpoints.prefix + schedule._keys.last
-    if jobs.has_running(key):
+    name = f"the scheduled job {schedule._name!r}"
+    if jobs.is_repeated(key, function, name):
         log.warning(
             "this client has two scheduled jobs named %r, and each run goes to only one of "
             "them: give different jobs different names",
             schedule._name,
         )
-    name, main = f"the scheduled job {schedule._name!r}", partial(_run_all, schedule, time_limit)
+    main = partial(_run_all, schedule, time_limit)
     return ScheduledJob(jobs.start(name, function, main, grace=grace, key=key))
 
 
