@@ -10,6 +10,7 @@ import pytest
 
 from tests.compat.conftest import PATIENCE
 from trioetcd.compat.etcd3 import exceptions, locks
+from trioetcd.compat.etcd3.exceptions import LockLostError
 
 
 @pytest.mark.slow
@@ -56,6 +57,33 @@ def test_with_waits_however_long_the_lock_is_held(client, monkeypatch):
     monkeypatch.setattr(client, "watch", release_and_watch)
     with client.lock("a") as lock:
         assert lock.is_acquired()
+
+
+def test_with_raises_if_the_lock_has_passed_on(client):
+    successor = client.lock("a")
+
+    def work():
+        with client.lock("a") as lock:
+            assert lock.release()
+            assert lock.acquire()
+            lock.lease.revoke()
+            assert successor.acquire(0)
+
+    with pytest.raises(LockLostError, match="'a' has expired"):
+        work()
+    assert successor.is_acquired()
+
+
+def test_with_raises_neither_after_a_release_nor_over_an_exception(client):
+    def fail():
+        with client.lock("a") as lock:
+            lock.lease.revoke()
+            raise KeyError
+
+    with client.lock("a") as lock:
+        assert lock.release()
+    with pytest.raises(KeyError):
+        fail()
 
 
 @pytest.mark.slow

@@ -56,6 +56,10 @@ class RevisionCompactedError(Etcd3Exception):
         return ""  # as in python-etcd3; `args` has the revision, so that the error can be pickled
 
 
+class LockLostError(Etcd3Exception):
+    """A `with` block has outlasted its lock.  python-etcd3 has no such exception."""
+
+
 class NoServerAvailableError(Etcd3Exception):
     """All endpoints had failed before the call, and none of them has recovered."""
 

@@ -18,6 +18,7 @@ from trioetcd.client.values import Data
 from trioetcd.compat.etcd3.events import DeleteEvent, Event
 from trioetcd.compat.etcd3.exceptions import (
     Etcd3Exception,
+    LockLostError,
     RevisionCompactedError,
     RpcError,
     WatchTimedOut,
@@ -56,10 +57,12 @@ class Lock:
     """A lock that is released `ttl` seconds after it was acquired or last refreshed.
 
     It is not reentrant.  `with` waits for the lock without a time limit, whereas python-etcd3
-    runs the block without the lock after ten seconds.
+    runs the block without the lock after ten seconds.  It raises LockLostError at its end if the
+    lock has expired meanwhile.
     """
 
     lock_prefix = "/locks/"
+    _holding_pid = 0  # of the process that has acquired the lock, until it calls `release`
 
     def __init__(self, name: Data, ttl: int = 60, etcd_client: LockClient | None = None) -> None:
         self.name = name
@@ -93,6 +96,7 @@ class Lock:
 
     def release(self) -> bool:
         """Release the lock, and return whether this object has held it."""
+        self._holding_pid = 0
         is_ours = Value(self.key) == self.uuid
         return self.etcd_client.transaction([is_ours], [Delete(self.key)], [])[0]
 
@@ -110,8 +114,15 @@ class Lock:
         self.acquire(None)
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.release()
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        if error is not None or self._holding_pid != os.getpid():
+            with suppress(Etcd3Exception, RpcError):
+                self.release()
+        elif self.release() is False:  # a subclass may return nothing
+            raise LockLostError(
+                f"the lock {self.name!r} has expired or was deleted during its block, so another "
+                f"client may have held it: call `refresh` within every {self.ttl} s, or raise `ttl`"
+            )
 
     def _try_once(self) -> bool:
         """Create the key unless it exists, and note the store's `revision`."""
@@ -127,6 +138,7 @@ class Lock:
                     lease.revoke()
         if is_created:
             self.lease, self.revision = lease, result.response_put.header.revision
+            self._holding_pid = os.getpid()
             return True
         [(holder, metadata)] = result
         self.revision = metadata.response_header.revision
