@@ -55,8 +55,8 @@ DIFFERENCES = (
         versions=_SINCE_36,
     ),
     _those(
-        "an argument too many is dropped, with a warning",
-        *("get a b c", "put zz b c", r"txn < '\\n(get|put) a b c\\n\\n\\n'"),
+        "an argument too many is refused, and not dropped",
+        *("get a b c", "put zz b c --lease=1", r"txn < '(\\n)+(get|put) a b c(\\n)+'"),
     ),
     _those("a word that is no revision gets a hint", "compaction x"),
     _those("an empty password gets a warning", "user add x --interactive=false.*"),

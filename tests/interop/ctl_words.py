@@ -148,7 +148,15 @@ def auth_lines(shape: str) -> tuple[str, ...]:
 
 
 MISTAKES = (
-    *("get", "put", "del", "get a --prefix --from-key", "get a b c", "del a b c", "put zz b c"),
+    *(
+        "get",
+        "put",
+        "del",
+        "get a --prefix --from-key",
+        "get a b c",
+        "del a b c",
+    ),
+    "put zz b c --lease=1",  # etcdctl fails too, so that both stores stay the same
     *("get a b --prefix", "get a --order=x", "get a --sort-by=x", "get a --consistency=x"),
     *(
         "get a -w bad",
@@ -248,7 +256,7 @@ TXN_MISTAKES = (
     *(
         ("txn", "\nget a --sort-by=x\n\n\n"),
         ("txn", "\nget a b c\n\n\n"),
-        ("txn", "\nput a b c\n\n\n"),
+        ("txn", "\n\nput a b c\n\n"),
         ("txn -i", "bad\n"),
     ),
     *(("watch -i", ""), ("watch -i", "nosuch\n"), ("watch -i", "watch\n"), ("watch -i", "\n")),

@@ -1,12 +1,15 @@
-"""Where ctl drops a part of its input, as etcdctl does, it says so."""
+"""Where etcdctl drops or misreads a part of its input, ctl refuses, asks, or says so."""
 
 from __future__ import annotations
 
 import os
+from io import BytesIO
 
 import pytest
 
-from tests.cli.ctl.terminal import open_terminal, say
+from tests.cli.ctl.terminal import TerminalOutput, open_terminal, say
+from trioetcd.cli.console import Console
+from trioetcd.cli.ctl.main import run_ctl
 from trioetcd.cli.text_lines import TextLines
 
 
@@ -37,7 +40,6 @@ async def test_a_password_that_is_cut_gets_a_warning(command, flag, piped, passw
     ("line", "piped", "warning"),
     [
         ("user add a --interactive=false", b"\nsecret\n", "is empty, and so is the password"),
-        ("user add a --no-password --new-user-password=x", b"", "--new-user-password is not used"),
         ("txn", b"\nput a 1\n\n\nput b 2\n", "after the third empty line"),
         ("txn", b"\nput a 1\n\n\n\n \n", ""),
     ],
@@ -46,6 +48,49 @@ async def test_input_that_is_not_used_gets_a_warning(line: str, piped: bytes, wa
     async with open_terminal() as terminal:
         done = await terminal.run(*line.split(), stdin=piped)
     assert (done.status, bool(done.err), warning in done.err) == (0, bool(warning), True)
+
+
+@pytest.mark.parametrize(
+    ("line", "piped", "error"),
+    [
+        ("put motd hello world", "", '"world"; put a value with spaces in quotes'),
+        ("get a b c", "", "too many arguments"),
+        ("txn", "\nput motd hello world\n\n\n", "too many arguments"),
+        ("user add a --no-password --new-user-password=x", "", "at the same time"),
+        *((f"del app/ {dash}prefix", "", "typographic dash") for dash in ("\u2013", "\u2014-")),
+        ("del \u2212prefix \xff --range", "", "typographic dash"),
+        ("txn", "\ndel app/ \u2013prefix\n\n\n", "typographic dash"),
+    ],
+)
+async def test_a_known_mistake_changes_nothing(line: str, piped: str, error: str):
+    async with open_terminal() as terminal, terminal.client() as client:
+        revision = (await client.put("b", "")).revision
+        done = await terminal.run(*line.split(), stdin=piped.encode())
+        assert (done.status > 0, error in done.err) == (True, True)
+        assert (await client.get_prefix("")).revision == revision
+        assert await say(terminal, "del", "--", "app/", "\u2013prefix") == "1\n"
+
+
+@pytest.mark.parametrize(
+    ("program", "line", "typed", "asks", "left"),
+    [
+        ("trioetcd ctl", "del a c", b"y\n", True, 1),
+        ("trioetcd ctl", "del a c --layout=3.6", b"\n", True, 3),
+        ("trioetcd ctl", "del a c", b"", True, 3),
+        ("trioetcd ctl", "del a c --range", b"", False, 1),
+        ("trioetcd ctl", "del a", b"", False, 2),
+        ("trioetcd ctl", "txn", b"\ndel a c\n\n\n", False, 1),
+        ("etcdctl", "del a c", b"", False, 1),
+    ],
+)
+async def test_a_terminal_confirms_a_range(autojump_clock, program, line, typed, asks, left):
+    async with open_terminal() as terminal, terminal.client() as client:
+        for key in "abc":
+            await client.put(key, "")
+        console = Console(TerminalOutput(typed), TerminalOutput(), errors := BytesIO(), {})
+        status = await run_ctl(line.split(), console, terminal.network, program=program)
+        assert (b'Delete 2 keys from "a"' in errors.getvalue()) == asks
+        assert (await client.count(""), status) == (left, left == 3)
 
 
 @pytest.mark.parametrize("rest", [b"", b"more\n"])

@@ -102,8 +102,7 @@ async def user_add(invocation: Invocation) -> None:
     name, password = word, ""
     if invocation.parsed.is_on("no-password"):
         if invocation.parsed.text("new-user-password"):
-            unused = "warning: --new-user-password is not used, because of --no-password"
-            invocation.session.console.complain(unused)
+            raise Misused("--no-password and --new-user-password cannot be set at the same time")
     elif invocation.parsed.text("new-user-password"):
         password = invocation.parsed.text("new-user-password")
     elif ":" in word:

@@ -5,7 +5,9 @@ Source: etcd etcdctl/ctlv3/command/{put,get,del,compaction}_command.go.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from math import inf
 
@@ -23,6 +25,7 @@ from trioetcd.cli.ctl.watchdog import unless_stalled
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.client.values import ALL, prefix_range
+from trioetcd.wire.errors import PermissionDenied
 from trioetcd.wire.go import go_quote
 from trioetcd.wire.pb import etcdserverpb
 
@@ -37,6 +40,8 @@ NEEDS_REVISION = (
     '"Revision", and `trioetcd ctl reclaim` compacts if that frees space'
 )
 _TOO_MANY = "too many arguments, only accept one argument when `--prefix` or `--from-key` is set"
+# Editors turn `--` into one of these dashes, which would end a range after all ASCII keys.
+_MISTYPED_FLAG = re.compile(r"[\u2010-\u2015\u2212\ufe58\ufe63\uff0d]+-?[A-Za-z]")
 
 
 def encoded(word: str) -> bytes:
@@ -44,15 +49,10 @@ def encoded(word: str) -> bytes:
     return word.encode(errors="surrogateescape")
 
 
-def without_surplus(arguments: Sequence[str], console: Console) -> Sequence[str]:
-    """The first two arguments, with a warning if there are more.
-
-    etcdctl drops the others silently, so that half of an unquoted value may be lost.
-    """
+def _refuse_surplus(arguments: Sequence[str], advice: str) -> None:
+    """etcdctl drops a third argument silently, so that half of an unquoted value may be lost."""
     if len(arguments) > 2:
-        unused = " ".join(map(go_quote, arguments[2:]))
-        console.complain(f"warning: arguments that are not used: {unused}")
-    return arguments[:2]
+        raise Misused(f"too many arguments: {' '.join(map(go_quote, arguments[2:]))}; {advice}")
 
 
 # put
@@ -74,8 +74,8 @@ def put_request(
     if request.ignore_value and len(arguments) > 1:
         raise Misused("put command needs only 1 argument when 'ignore-value' is set")
     if not request.ignore_value:
-        arguments = without_surplus(arguments, console)
-        request.value = encoded(arguments[1]) if len(arguments) > 1 else _read_value(console)
+        _refuse_surplus(arguments, "put a value with spaces in quotes")
+        request.value = encoded(arguments[1]) if len(arguments) > 1 else read_value(console)
         if len(arguments) == 1 and not request.value:
             raise Misused(need)
     try:
@@ -85,10 +85,10 @@ def put_request(
     return request
 
 
-def _read_value(console: Console) -> bytes:
+def read_value(console: Console, usage: str = "put KEY VALUE") -> bytes:
     console.announce_input(
         f"Reading the value from standard input; end it with {END_OF_INPUT}, "
-        "or press Ctrl-C and run `put KEY VALUE`."
+        f"or press Ctrl-C and run `{usage}`."
     )
     return console.read()
 
@@ -118,6 +118,11 @@ def bounds(parsed: Parsed, arguments: Sequence[str], misuse: str) -> tuple[bytes
         raise Misused(_ONE_OF_TWO)
     key = encoded(arguments[0])
     if len(arguments) > 1:
+        if word := next(filter(_MISTYPED_FLAG.match, parsed.arguments), None):
+            raise Misused(
+                f"{go_quote(word)} begins with a typographic dash: type `--` before a flag's name, "
+                "or put ` -- ` before the arguments if this is a key"
+            )
         if is_prefix or is_from_key:
             raise Misused(_TOO_MANY)
         return key, encoded(arguments[1])
@@ -126,11 +131,12 @@ def bounds(parsed: Parsed, arguments: Sequence[str], misuse: str) -> tuple[bytes
     return (key or b"\0", ALL) if is_from_key else (key, b"")
 
 
-def range_request(parsed: Parsed, arguments: Sequence[str], console: Console) -> _Range:
+def range_request(parsed: Parsed, arguments: Sequence[str]) -> _Range:
     """Raises CommandFailed."""
+    _refuse_surplus(arguments, "get takes a key, and optionally the end of a range")
     key, end = bounds(
         parsed,
-        without_surplus(arguments, console),
+        arguments,
         "get command needs one argument as key and an optional argument as range_end",
     )
     if parsed.is_on("keys-only") and parsed.is_on("count-only"):
@@ -175,7 +181,7 @@ def _sort(request: _Range, order: int, target: int, *, is_asked: bool) -> None:
 
 async def get(invocation: Invocation) -> None:
     session, parsed = invocation.session, invocation.parsed
-    request = range_request(parsed, invocation.arguments, session.console)
+    request = range_request(parsed, invocation.arguments)
     if parsed.text("at"):
         if request.revision:
             raise Misused("`--at` and `--rev` cannot be set at the same time, choose one")
@@ -233,7 +239,9 @@ async def delete(invocation: Invocation) -> None:
     session = invocation.session
     request = delete_request(invocation.parsed, invocation.arguments)
     is_range = len(invocation.arguments) == 2 and not invocation.parsed.is_on("range")
-    if is_range and session.style.layout != "3.5":
+    if is_range and session.console.stdin.isatty() and invocation.program != "etcdctl":
+        await _confirm_range(session, request, *invocation.arguments)
+    elif is_range and session.style.layout != "3.5":
         first, end = map(go_quote, invocation.arguments)
         session.console.complain(
             f"Warning: Keys between {first} and {end} will be deleted. Please interrupt the "
@@ -252,6 +260,25 @@ async def delete(invocation: Invocation) -> None:
             fields=lambda: delete_rows(answer),
         )
     )
+
+
+async def _confirm_range(
+    session: Session, request: etcdserverpb.DeleteRangeRequest, first: str, end: str
+) -> None:
+    """Raises CommandFailed unless the answer is yes."""
+    counting = _Range(key=request.key, range_end=request.range_end, count_only=True)
+    keys = "all keys"
+    with suppress(PermissionDenied):  # a role may write keys that it may not read
+        found = await long_call(
+            session, "counting", f"{_KV}/Range", counting, etcdserverpb.RangeResponse
+        )
+        keys = "1 key" if found.count == 1 else f"{found.count} keys"
+    session.console.complain(
+        f"Two arguments are a range.  Delete {keys} from {go_quote(first)} up to, but not "
+        f"including, {go_quote(end)}? [y/N]"
+    )
+    if session.console.line().strip().lower() not in ("y", "yes"):
+        raise CommandFailed("nothing was deleted; to delete two keys, run `del` for each")
 
 
 # compaction
@@ -318,7 +345,7 @@ DEL_FLAGS = {
     "from-key": Flag(
         False, "delete keys that are greater than or equal to the given key using byte compare"
     ),
-    "range": Flag(False, "confirm that you mean a range; layouts 3.6 and 3.7 otherwise wait 2s"),
+    "range": Flag(False, "confirm that you mean a range, so that del neither asks nor waits"),
 }
 PUT_LONG = """
 Puts the given key into the store.

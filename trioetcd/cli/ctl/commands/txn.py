@@ -129,7 +129,7 @@ def parse_operation(line: str, stderr: BinaryIO) -> etcdserverpb.RequestOp:
                 return etcdserverpb.RequestOp(request_put=put)
             case ["get", *rest]:
                 parsed = parse_flags(GET_FLAGS, rest)
-                found = range_request(parsed, parsed.all_arguments, nothing)
+                found = range_request(parsed, parsed.all_arguments)
                 return etcdserverpb.RequestOp(request_range=found)
             case ["del", *rest]:
                 parsed = parse_flags(DEL_FLAGS, rest)
