@@ -87,7 +87,7 @@ READING = [
     Case("lease keep-alive 1 --once", "keepalived"),
     Case("locks", "locks/1/1 holds", 100 * KB, 240),
     Case("queue list"),
-    Case("queue list users", "170000", 200 * KB, 40),
+    Case("queue list users", "170000", 10 * MB, 40),  # an item could be among any of the keys
     Case("queue dead mails"),
     Case("schedule list", "report"),
     Case("schedule show report", "report"),
@@ -107,6 +107,7 @@ WRITING = [
     Case("lease revoke 2", "revoked"),
     Case("lock deploy", "deploy/", is_endless=True),
     Case("elect leader me", "me", is_endless=True),
+    Case("queue put mails d", "OK"),
     Case("queue requeue mails --all"),
     Case("queue discard mails --all"),
     Case("schedule pause report"),

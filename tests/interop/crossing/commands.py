@@ -238,6 +238,7 @@ def _jobs() -> list[Row]:
         row("queue dead mails", r"1 .*no address +letter"),
         row("job-metrics", r'dead.*"mails".* 1\n|"mails".*dead.* 1\n'),
         row("queue requeue mails --all", "^1 requeued", Needs.PUT),
+        row("queue put mails letter", "^OK", Needs.PUT),
         row("queue discard spam --all", "^1 discarded", Needs.WRITE),
         row("schedule list", r"^report\n +times: +every"),
         row("schedule show report", r"last success: \d"),

@@ -30,9 +30,29 @@ async def test_queues_are_listed_with_their_items(terminal, client, autojump_clo
         )
     outside = await terminal.run("queue", "list", "-w", "json")
     assert (outside.out, "--namespace" in outside.err) == ("[]\n", True)
-    await client.put("plain/1", "x")
+    for name in "17", "1700000000123456789":
+        await client.put(f"plain/{name}", "x")
     [plain] = await as_json(terminal, "queue", "list", "plain")
-    assert (plain["waiting"], plain["oldest_age"]) == (1, None)
+    assert (plain["waiting"], plain["oldest_age"], plain["other_keys"]) == (1, None, 1)
+    assert await say(terminal, "queue", "list", "plain") == (
+        "QUEUE  WAITING  RUNNING  DELAYED  DEAD  OLDEST   OTHER KEYS\n"
+        "plain  1        0        0        0     unknown  1\n"
+    )
+
+
+async def test_put_adds_items_that_workers_take(terminal, client, autojump_clock):
+    for words in ("mails", "a"), ("mails", ""), ("ranks", "9", "--priority=9"), ("ranks", "0"):
+        assert await say(terminal, "queue", "put", "--namespace=shop/", *words) == "OK\n"
+    await terminal.run("queue", "put", "shop/ranks", "--priority=1", stdin=b"\xff\n")
+    mails, ranks = client.queue("shop/mails"), client.priority_queue("shop/ranks")
+    assert [await mails.get(wait=0) for _ in range(2)] == [b"a", b""]
+    assert [await ranks.get(wait=0) for _ in range(3)] == [b"0", b"\xff\n", b"9"]
+
+
+@pytest.mark.parametrize("words", ["", "q", "q hello world", "q a --priority=65536"])
+async def test_a_wrong_put_adds_nothing(terminal, client, words):
+    assert (await terminal.run("queue", "put", *words.split())).status
+    assert await client.count("") == 0
 
 
 @pytest.mark.slow

@@ -68,6 +68,14 @@ class Inventory:
         status = await self.queue_status(name)
         return (self._client.priority_queue if status.has_priorities else self._client.queue)(name)
 
+    async def put(self, name: bytes, value: bytes, priority: int | None) -> None:
+        """Workers of a priority queue give an item without a priority that of 0."""
+        with self._session.limit():
+            if priority is None:
+                await self._client.queue(name).put(value)
+            else:
+                await self._client.priority_queue(name).put(value, priority)
+
     async def dead_letters(
         self, name: bytes, count: int, after: str = ""
     ) -> AsyncIterator[DeadLetter]:

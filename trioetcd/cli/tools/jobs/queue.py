@@ -1,4 +1,4 @@
-"""queue: lists queues, and shows, requeues or discards their dead letters."""
+"""queue: lists queues, adds items, and shows, requeues or discards their dead letters."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from functools import partial
 
 from trioetcd.cli.console import ProgressBar
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.commands.keys import encoded
+from trioetcd.cli.ctl.commands.keys import encoded, read_value
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.formatting import Table, one_line
@@ -16,6 +16,7 @@ from trioetcd.cli.pflag import Flag
 from trioetcd.cli.tools.export.export_format import text_or_base64
 from trioetcd.cli.tools.jobs.inventory import NAMESPACE, PAGE_LETTERS, inventory_of
 from trioetcd.client import DeadLetter, QueueStatus
+from trioetcd.client.recipes.queue.protocol.keys import LOWEST
 from trioetcd.client.recipes.queue.queues import PriorityQueue, Queue
 from trioetcd.wire.go import go_quote, show_duration
 
@@ -26,8 +27,9 @@ async def list_queues(invocation: Invocation) -> None:
     inventory = await inventory_of(invocation)
     named = [await inventory.queue_status(encoded(name)) for name in invocation.arguments]
     queues = named or await inventory.queues()
-    columns = ("queue", "waiting", "running", "delayed", "dead", "oldest")
-    table = Table(columns, [_queue_cells(queue) for queue in queues])
+    columns = ["queue", "waiting", "running", "delayed", "dead", "oldest"]
+    columns += ["other keys"] if any(queue.other_keys for queue in queues) else []
+    table = Table(columns, [_queue_cells(queue)[: len(columns)] for queue in queues])
     invocation.session.show(own_answer(table.plain(), lambda: list(map(asdict, queues)), table))
     if not queues:
         invocation.session.console.complain(
@@ -41,7 +43,23 @@ def _queue_cells(queue: QueueStatus) -> list[str]:
         age = "unknown" if queue.waiting else "-"
     else:
         age = show_duration(round(queue.oldest_age))
-    return [one_line(queue.name), *map(str, counts), age]
+    return [one_line(queue.name), *map(str, counts), age, str(queue.other_keys)]
+
+
+async def put_item(invocation: Invocation) -> None:
+    session, parsed, arguments = invocation.session, invocation.parsed, invocation.arguments
+    need = "queue put needs the queue's name and one value, as an argument or on standard input"
+    if not 1 <= len(arguments) <= 2:
+        raise Misused(need)
+    if not 0 <= (priority := parsed.number("priority")) <= LOWEST:
+        raise Misused(f"--priority must be a number from 0 to {LOWEST}")
+    name, *values = map(encoded, arguments)
+    value = values[0] if values else read_value(session.console, "queue put NAME VALUE")
+    if not values and not value:
+        raise Misused(need)
+    inventory = await inventory_of(invocation)
+    await inventory.put(name, value, priority if priority or "priority" in parsed.given else None)
+    session.show(own_answer("OK\n", lambda: {"added": 1}, Table(["added"], [["1"]])))
 
 
 async def show_dead(invocation: Invocation) -> None:
@@ -134,6 +152,17 @@ COMMANDS = [
         list_queues,
         "[name ...]",
         flags=NAMESPACE,
+    ),
+    Command(
+        ("queue", "put"),
+        "Adds an item to a queue",
+        put_item,
+        "<name> <value> (<value> can also be given from stdin)",
+        flags={
+            **NAMESPACE,
+            "priority": Flag(0, "for a priority queue: from 0, which is delivered first, to 65535"),
+        },
+        since=(0, 12),
     ),
     Command(
         ("queue", "requeue"),

@@ -14,13 +14,14 @@ export function queues(place) {
 
 function counts(all, { cluster, parameters: { namespace } }) {
   if (!all.length) return notice("empty", "No queue is in use here", "If you expect one, enter its name or its namespace above.");
+  const hasOthers = all.some((one) => one.other_keys);
   const rows = all.map((one) => {
     const href = address(cluster, "queues", { namespace, name: one.name });
     const dead = one.dead ? el("a", { class: "tag critical", href }, number(one.dead)) : "0";
     const age = one.oldest_age !== null ? duration(one.oldest_age) : one.waiting ? "unknown" : "–";
-    return [el("a", { href }, quoted(one.name)), ...[one.waiting, one.running, one.delayed].map(number), dead, age];
+    return [el("a", { href }, quoted(one.name)), ...[one.waiting, one.running, one.delayed].map(number), dead, age, ...(hasOthers ? [number(one.other_keys)] : [])];
   });
-  return table(["Queue", "Waiting", "Running", "Delayed", "Dead", "Oldest waiting"], rows, all.map((one) => one.name));
+  return table(["Queue", "Waiting", "Running", "Delayed", "Dead", "Oldest waiting", ...(hasOthers ? ["Other keys"] : [])], rows, all.map((one) => one.name));
 }
 
 function deadLetters({ letters, more }, { cluster, parameters, write }, button) {
