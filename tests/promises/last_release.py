@@ -45,6 +45,22 @@ RENAMED: dict[str, str] = {
 # Setups that depend on chance or on a corrected fault, as replacements of text.  They must
 # leave the assertions as they are.
 STEADIED: dict[str, str] = {
+    # These jobs never end, and are to be cut off at once.
+    '"job", trio.sleep_forever, every=100)': '"job", trio.sleep_forever, every=100, grace=0)',
+    '{number}", job, every=1e9)': '{number}", job, every=1e9, grace=0)',
+    "locals()[kind], every=0.01)": "locals()[kind], every=0.01, grace=0)",
+    # Plain puts add items only with Go's form of key.
+    'jobs/x"': 'jobs/1700000000000000000"',
+    "jobs/x~attempt": "jobs/1700000000000000000~attempt",
+    '"plain/x"': '"plain/1700000000000000000"',
+    '"plain/1"': '"plain/1700000000000000000"',
+    '"jobs/97"': 'f"jobs/{10**18 + 97}"',
+    "jobs/{99 - number}": "jobs/{10**18 + 99 - number}",
+    "jobs/{-number}": "jobs/{2 * 10**18 - number}",
+    'op.put(f"jobs/{number}", "")': 'op.put(f"jobs/{10**18 + number}", "")',
+    "app/jobs/{item}": "app/jobs/{10**18 + int(item)}",
+    "~seq-{number:03}": "~seq-{number:016x}-00000000",
+    '~seq-{:016x}-0"': '~seq-{:016x}-00000000"',
     'CompactionSettings(pause="2")': "CompactionSettings(pause=2)",  # evaluated during the import
     # These voters have tested their connections, as those of the last release do.
     "one.has_committed = number, True": (
@@ -80,10 +96,24 @@ INTERNAL = {
     "tests/client/lifecycle/test_fork_guard.py": "logs from the test's threads, not the client's",
     "tests/client/lifecycle/test_imports.py::test_a_fork_waits": "looks at the guard's sections",
     "tests/client/lifecycle/test_planted.py": "edits the source",
+    "tests/client/recipes/queue/test_consumer.py": "drives the queue's private state machine",
     "tests/client/recipes/queue/exploration": "drives the queue's private state machine",
 }
 # Wrong results, and the tests that expect them.  The changelog announces each correction.
 CORRECTED: dict[str, list[str]] = {
+    "a known mistake only caused a warning": [
+        "tests/cli/ctl/test_unused_input.py::test_input_that_is_not_used_gets_a_warning"
+        "[user add a --no",
+        "tests/client/recipes/test_mistakes.py::test_arguments_that_cannot_mean_what_they_say",
+        "tests/client/test_conditions.py::test_ordering_a_value_by_a_number_warns",
+    ],
+    "the period of a job that had been moved was skipped, instead of counting as done": [
+        "tests/client/recipes/test_schedule_control.py::test_a_nightly_job_that_is_moved_at_noon",
+    ],
+    "a queue took every key below its prefix": [
+        "tests/client/recipes/queue/test_foreign_keys.py::test_foreign_items_are_delivered",
+        "tests/client/recipes/test_mistakes.py::test_a_queue_that_takes_",
+    ],
     "`snapshot restore` used revisions twice, unless it got two flags": [
         "tests/cli/util/test_salvage.py::test_a_result_with_doubts_is_restored_as_advised",
         "tests/cli/util/test_snapshot.py::test_a_member_starts_from_a_restored_directory",

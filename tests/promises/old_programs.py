@@ -20,7 +20,9 @@ from tests.retries import ONLY_DEADLINES_MISSED
 OF_THE_RELEASE = ("README.md", "docs", "examples", "tests/examples", "tests/docs")
 OF_TODAY = (".venv", "scripts", "trioetcd", "actors", "wire", "conftest.py", "pyproject.toml")
 # Text of the release's pages and examples, and what the changelog's steps turn it into.
-UPGRADE_STEPS: dict[str, dict[str, str]] = {}  # by file
+UPGRADE_STEPS: dict[str, dict[str, str]] = {  # by file
+    "docs/ctl.md": {"ctl put mails/1 ": "ctl put mails/1700000000000000000 "},
+}
 
 
 def run_released_programs(clone: Path, *arguments: str) -> int:
