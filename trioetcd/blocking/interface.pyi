@@ -508,7 +508,7 @@ class Client:
                 print(client.queue(name).status())
 
         The call reads only keys that begin with `__`, in this client's namespace.  If a queue's
-        items all come from plain puts or older releases, it is found only while it has workers.
+        items all come from Go's recipe or old releases, it is found only while it has workers.
         """
     def range(
         self,
@@ -572,7 +572,8 @@ class Client:
         function is treated as that of `run_on_schedule` is when its client closes.
 
         Raises:
-            ValueError: `ttl` or `grace` is invalid.
+            ValueError: `ttl` or `grace` is invalid, or the client runs another function under this
+                name.
             TypeError: the function cannot be called as described above.
         """
     def run_on_schedule(
@@ -587,7 +588,7 @@ class Client:
         ttl: float | timedelta = 10,
         clock: Callable[[], float] | None = None,
         max_lateness: float | timedelta | None = None,
-        grace: float | timedelta = 0,
+        grace: float | timedelta = 5,
         time_limit: float | timedelta | None = None,
     ) -> ScheduledJob:
         """Run a function on a `schedule` in the background, until the client closes.
@@ -612,7 +613,8 @@ class Client:
         `time_limit`.  The job stays with this process, and does not run in a forked child.
 
         Raises:
-            ValueError: the times or the time zone are invalid.
+            ValueError: the times or the time zone are invalid, or the client runs another function
+                under this name.
             TypeError: the function cannot be called as described above.
         """
     def schedule(
