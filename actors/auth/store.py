@@ -24,8 +24,7 @@ from trioetcd.actors.auth.permissions import (
     without_permission,
 )
 from trioetcd.actors.auth.tokens import Principal, Tokens, TokenValidity
-from trioetcd.actors.backend.buckets import has_long_names, name_key
-from trioetcd.actors.cluster.versions import FIRST_FORMAT, LONG_NAMES
+from trioetcd.actors.backend.buckets import name_key
 from trioetcd.wire.errors import (
     AuthFailed,
     AuthNotEnabled,
@@ -184,11 +183,6 @@ class AuthStore:
         self._changed()
         self._validity.invalidate_all(self.revision)
         self._switched()
-
-    def needed_format(self) -> int:
-        """Return the storage format that a member must support to receive this state."""
-        found = any(has_long_names(self._rows.scan(bucket)) for bucket in (USERS, ROLES))
-        return LONG_NAMES if found else FIRST_FORMAT
 
     # -- Passwords and tokens
 

@@ -6,7 +6,6 @@ Source: etcd server/storage/schema/bucket.go.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from hashlib import sha256
 
 from trioetcd.wire.pb import authpb
@@ -78,8 +77,3 @@ def name_of(row: tuple[bytes, bytes]) -> bytes:
     if not key.startswith(_DIGEST):
         return key
     return authpb.User.FromString(value).name  # a Role has its name in the same field
-
-
-def has_long_names(rows: Iterable[tuple[bytes, bytes]]) -> bool:
-    """Return whether a bucket of names has a long one."""
-    return any(key.startswith(_DIGEST) for key, _ in rows)

@@ -145,7 +145,7 @@ def _lowest(servers: Iterable[str | None]) -> str | None:
 
 
 FIRST_FORMAT = 1
-ETCD_FORMAT = LONG_NAMES = 2
+ETCD_FORMAT = 2
 QUOTAS = 3
 REPLICAS = 4
 FORMAT = 4  # the format of this release
