@@ -157,7 +157,7 @@ class LMDBEngine:
 
     def get(self, bucket: str, key: bytes) -> bytes | None:
         try:
-            value: bytes | None = self._read.get(key, db=self._databases[bucket])
+            value: bytes | None = self._read.get(key, None, self._databases[bucket])
         except lmdb.Error as error:
             raise self._read_error(error) from error
         return value

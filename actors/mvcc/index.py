@@ -83,7 +83,7 @@ class KeyIndex:
         self._dead = KeySet()
         self._created = _Journal()
         self._deleted = _Journal()
-        self.sizes = RevisionSizes()  # the store reports each revision's at its end
+        self.sizes = RevisionSizes()  # the store reports those above 1
         self.last = 0  # main revision of the last change
         # The newest record of a key, or None; bound, because every request calls it.
         self.get = self._newest.get
@@ -146,7 +146,15 @@ class KeyIndex:
         newest, past, sizes = self._newest, self._past, self.sizes
         main = self.last
         for key, record in rows:
-            main = record[0]
+            sub = sub_of(record[1])
+            if record[0] != main:
+                if record[0] != main + 1:
+                    sizes.begin_at(record[0])
+                main = record[0]
+                if sub:
+                    sizes.set(main, 0)
+            elif sub == sizes.get(main):
+                sizes.set(main, sub + 1)
             old = newest.setdefault(key, record)
             was_alive = False
             if old is not record:
@@ -160,9 +168,8 @@ class KeyIndex:
                     older += entry
             if main > compacted and was_alive != (record[3] != 0):
                 (self._deleted if was_alive else self._created).add(key, main)
-            if main >= compacted and sub_of(record[1]) == sizes.get(main):
-                sizes.set(main, sub_of(record[1]) + 1)
         self.last = main
+        sizes.drop_before(min(compacted, main))
 
     def sort_keys(self, *, ends_at_once: bool) -> Slices[None]:
         """Sort the keys, after all rows were given to `restore`.

@@ -40,7 +40,6 @@ from trioetcd.actors.mvcc.ranges import (
 )
 from trioetcd.actors.mvcc.row_reads import read_row, read_rows
 from trioetcd.actors.mvcc.rows import (
-    CRC_BITS,
     FIRST_REVISION,
     NEVER_COMPACTED,
     encode_put,
@@ -307,7 +306,7 @@ class Store:
         create, version = (old[2], old[3] + 1) if old is not None and old[3] else (main, 1)
         self.counts.put_bytes += len(key) + len(value)
         keyvalue = encode_put(key, value, create, main, version, lease)
-        seal = sub << CRC_BITS | crc32c(keyvalue)  # `seal_of`, without its call
+        seal = seal_of(sub, keyvalue) if sub else crc32c(keyvalue)  # the same, for less
         self.index.put(key, (main, seal, create, version), old)
         self.backend.put_row(pack_row_key(main, b"_", sub), keyvalue)
         if self.change_feed.is_active:
@@ -427,7 +426,8 @@ class Store:
         """Close the current step.  If it changed something, the store has a new revision."""
         if self.changes:
             self.revision += 1
-            self.index.sizes.set(self.revision, self.changes)
+            if self.changes > 1:
+                self.index.sizes.set(self.revision, self.changes)
             self.changes = 0
 
     # -- Revisions that take several steps
@@ -567,6 +567,8 @@ def read_state(
     yield from found.index.sort_keys(ends_at_once=at_startup)
     # After a compaction, the newest row may be older than the store's revision.
     found.revision = max(newest, found.compact_revision, FIRST_REVISION)
+    if found.revision != found.index.last:
+        found.index.sizes.begin_at(found.revision + 1)
     return found
 
 
