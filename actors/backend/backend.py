@@ -176,12 +176,11 @@ class Backend:
 
         Called for every key that is read, so it repeats the code of `get`.
         """
-        value: bytes | _Missing | None = self._pending.rows.get(revision, MISSING)
-        if value is MISSING and self._committing is not None:
-            value = self._committing.rows.get(revision, MISSING)
-        if value is MISSING:
-            return self.engine.get(KEY, revision)
-        return value  # type: ignore[return-value]  # MISSING is gone
+        if revision in self._pending.rows:
+            return self._pending.rows[revision]
+        if self._committing is not None and revision in self._committing.rows:
+            return self._committing.rows[revision]
+        return self.engine.get(KEY, revision)
 
     def rows_up_to(self, revisions: list[bytes], max_bytes: int) -> list[bytes | None]:
         """Return the first of these rows, up to the one that brings them to `max_bytes`.

@@ -8,7 +8,7 @@ does not match.  All functions raise DatabaseDamaged then, and also if a row is 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from operator import itemgetter, lt
+from operator import lt
 from typing import NamedTuple, Protocol, cast
 
 from trioetcd.actors.backend.backend import Backend, may_be_cut
@@ -96,8 +96,7 @@ def scan_events(
     The limits are those of `Backend.scan`.  On damaged pages, a scan can also skip rows, repeat
     them, or return intact ones from another place.
     """
-    low, high = row_key(*start), row_key(*stop)
-    found = checked_rows(rows.scan(KEY, low, high, limit, max_bytes))
+    found = checked_rows(rows.scan(KEY, row_key(*start), row_key(*stop), limit, max_bytes))
     events = []
     for row, keyvalue in found:
         main, _, sub = parse_row_key(row)
@@ -108,8 +107,8 @@ def scan_events(
     is_cut = may_be_cut(found, limit, max_bytes)
     positions = [event[:2] for event in events]
     end = max(positions, default=start) if is_cut else min(stop, (index.last + 1, 0))
-    keys = [*map(itemgetter(0), found), high]
-    in_order = not found or (low <= keys[0] and all(map(lt, keys, keys[1:])))
+    order = [(event.main, event.sub, event.dead) for event in events]
+    in_order = not order or all(map(lt, [start, *order], [*order, stop]))
     if not (in_order and all(map(set(positions).__contains__, index.sizes.positions(start, end)))):
         raise rows.wrong_row()
     return events, is_cut

@@ -40,6 +40,8 @@ from trioetcd.actors.mvcc.ranges import (
 )
 from trioetcd.actors.mvcc.row_reads import read_row, read_rows
 from trioetcd.actors.mvcc.rows import (
+    CRC_BITS,
+    CRC_MASK,
     FIRST_REVISION,
     NEVER_COMPACTED,
     encode_put,
@@ -236,12 +238,15 @@ class Store:
     def read_key(self, key: bytes) -> bytes:
         """Return the body of a RangeResponse for one key at the current revision, without options.
 
-        This is the most common read, so it does not use a cursor.
+        This is the most common read, so it does not use a cursor, and repeats `read_row`.
         """
         record = self.index.get(key)
         if record is None or not record[3]:
             return b""
-        row = read_row(self.backend, record)
+        seal = record[1]
+        row = self.backend.row(pack_row_key(record[0], b"_", seal >> CRC_BITS))
+        if row is None or crc32c(row) != seal & CRC_MASK:
+            raise self.backend.wrong_row()
         return b"".join((b"\x12", encode_length(len(row)), row, b"\x20\x01"))  # kvs = 2, count = 4
 
     def read_key_at(self, key: bytes, revision: int) -> bytes:

@@ -12,7 +12,7 @@ from tests.sim.disk_thread import DiskThread
 from tests.sim.peer_port import start_listening_node
 from tests.sim.process import PausableProcess, current_process
 from tests.sim.real_storage import MirroredDisk, MountedLMDB
-from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, META
+from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, KEY, META
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_files import has_database
 from trioetcd.actors.kernel import describe
@@ -175,6 +175,15 @@ class FaultyMember(Member):
         self._note(f"has a flipped bit in bucket {bucket}")
         self.flipped_bits += 1
         return self._engine is not None and self._engine.flip_bit(bucket, self._rng)
+
+    def alter_rows(self) -> None:
+        """Flip the last bit of about half of its keys' rows, which leaves them parsable."""
+        self._note("has altered rows")
+        self.flipped_bits += 1
+        rows = self._engine._buckets[KEY]
+        for key, row in list(rows.items()):
+            if row and self._rng.random() < 0.5:
+                rows[key] = row[:-1] + bytes([row[-1] ^ 1])
 
     def pause(self, seconds: float) -> None:
         """Pause the process as SIGSTOP does: connections stay, and what is sent to it waits."""

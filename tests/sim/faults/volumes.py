@@ -5,7 +5,9 @@ from __future__ import annotations
 import math
 import struct
 from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
+
+import trio
 
 from tests.sim.cluster import until
 from tests.sim.damage.images import Image
@@ -15,9 +17,8 @@ from tests.sim.workloads.member_replacement import MemberReplacer
 from tests.sim.workloads.probes import write_through
 from tests.sim.workloads.rpc import ROOT
 from trioetcd.actors.backend.buckets import KEY, MEMBERS
+from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.wal.log_end import LogEnd
-
-FLIPPED_ROWS = 100  # of a running member; a row can be hit several times
 
 
 @asynccontextmanager
@@ -45,10 +46,11 @@ async def flip_bit(fault: Fault) -> None:
             async with fault.downtime(member, member.kill):
                 member.flip_bit(KEY)
             return
+        with trio.move_on_after(STEP_SECONDS), suppress(ActorStopped):
+            await node.parts.backend.flush()  # clients mostly read the newest rows
         fault.cluster.observer.look()  # or it would be the one to find the damage
-        if member.flip_bit(MEMBERS):
-            for _ in range(FLIPPED_ROWS):
-                member.flip_bit(KEY)
+        if member.node is node and member.flip_bit(MEMBERS):
+            member.alter_rows()
             fault.in_place.set()
             await until(lambda: member.node is not node or not member.is_intact, 1.0)
             if member.node is node and not fault.took_effect():

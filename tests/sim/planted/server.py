@@ -328,13 +328,15 @@ STORAGE = [
         "if False:",
         _focus("power-failure", "short-log"),
     ),
-    _bug(
+    Bug(
         "damaged-row-is-served",
         WrongResult,
-        "actors/mvcc/row_reads.py",
-        "if row is None or crc32c(row) != seal & CRC_MASK:",
-        "if row is None:",
-        _focus("flipped-bit"),
+        [
+            Edit("actors/mvcc/store.py", " or crc32c(row) != seal & CRC_MASK", ""),
+            Edit("actors/mvcc/row_reads.py", " or crc32c(row) != seal & CRC_MASK", ""),
+            Edit("actors/mvcc/row_reads.py", " or crc32c(row) != entry[1] & CRC_MASK", ""),
+        ],
+        _focus("flipped-bit", pause=0.2),
     ),
 ]
 
