@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from io import BytesIO
 from pathlib import Path
 
@@ -14,7 +15,6 @@ from tests.polling import until
 from tests.seams import open_client
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.main import run_ctl
-from trioetcd.client import maintenance
 
 pytestmark = pytest.mark.slow
 AT_M3 = "--endpoints=http://m3:2379"
@@ -23,12 +23,13 @@ ALL = "--endpoints=http://m3:2379,http://m2:2379,http://m1:2379"
 
 @pytest.fixture(autouse=True)
 def files_without_threads(monkeypatch):
-    """The simulated clock would jump while a thread writes the snapshot."""
+    """The simulated clock would jump while a thread looks at the file or writes it."""
 
     async def run_sync(function, *arguments, **_):
         return function(*arguments)
 
-    monkeypatch.setattr(maintenance.trio.to_thread, "run_sync", run_sync)
+    monkeypatch.setattr(trio.to_thread, "run_sync", run_sync)
+    monkeypatch.setattr(trio.Path, "exists", lambda path: run_sync(os.path.exists, path))
 
 
 async def partition(operator: Operator) -> None:
