@@ -224,9 +224,14 @@ def plain_refusal(request: HTTPRequest, limit: int) -> None:
     """Answer with a plain 413; the default `BodyRefusal`."""
 
 
+def plain_text(status: int, line: str) -> HTTPResponse:
+    """A response of one line."""
+    return HTTPResponse(status, f"{line}\n".encode(), list(_PLAIN))
+
+
 async def not_found(request: HTTPRequest) -> HTTPResponse:
     """Answer 404; the default handler, for ports that serve gRPC alone."""
-    return HTTPResponse(404, b"404 page not found\n", list(_PLAIN))
+    return plain_text(404, "404 page not found")
 
 
 def dated(handler: HTTPHandler, unix_seconds: Callable[[], float]) -> HTTPHandler:

@@ -65,7 +65,7 @@
 #cipher-suites: ''  # TLS cipher suites allowed, by Go's names.
 #tls-min-version: TLS1.2  # Lowest TLS version allowed.
 #tls-max-version: ''  # Highest TLS version allowed.
-#cors: '*'  # Origins allowed to call the JSON gateway.
+#cors: ''  # Origins of the web pages that are served; *: all.
 #host-whitelist: '*'  # Host headers accepted on plain HTTP.
 
 # Auth

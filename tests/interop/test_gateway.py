@@ -26,7 +26,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Server]]:
     with (
         running("etcd-3.5.1", home / "go") as go,
         running("etcd-3.4.23", home / "old") as old,
-        running("trioetcd", home / "ours") as ours,
+        running("trioetcd", home / "ours", ["--cors=*"]) as ours,
     ):
         yield [go, old, ours]
 

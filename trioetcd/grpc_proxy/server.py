@@ -26,6 +26,7 @@ from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http2.limits import MAX_STREAMS, KeepAlive, Limits
 from trioetcd.wire.net.network import Address, Network
+from trioetcd.wire.origins import Origins
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import background_tasks, outer_nursery
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS
@@ -45,6 +46,7 @@ class ProxySettings:
     advertise_url: str = ""
     resolver_prefix: bytes = b""
     resolver_ttl: int = 0
+    origins: Sequence[str] = ()
     send_bytes: int = 1_572_864
     receive_bytes: int = (1 << 31) - 1
     concurrent_streams: int = MAX_STREAMS
@@ -81,6 +83,7 @@ async def open_proxy(
             cluster_side.start_soon(synchronize_endpoints, upstream, settings.sync_seconds, log)
         feeds = Feeds(upstream, settings.namespace, cluster_side)
         requests, registry = Requests(settings.namespace, settings.send_bytes), Registry()
+        registry.origins = Origins(settings.origins)
         for method in forwarded_methods(upstream, requests):
             registry.add(method)
         registry.add(watch_method(upstream, feeds, requests))

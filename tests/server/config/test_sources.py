@@ -74,8 +74,8 @@ def test_a_32_bit_flag_has_etcds_own_error_message(argument: str, why: str):
             'invalid value "9223372036854775808" for flag -quota-backend-bytes: value out of range',
         ),
         (
-            "--cors=",
-            'invalid value "" for flag -cors: URL scheme must be http, https, unix, or unixs: ',
+            "--cors=a",
+            'invalid value "a" for flag -cors: URL scheme must be http, https, unix, or unixs: a',
         ),
         (
             "--listen-client-urls=127.0.0.1:2379",

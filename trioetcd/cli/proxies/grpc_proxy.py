@@ -103,6 +103,7 @@ def _settings(parsed: Parsed, endpoints: Sequence[Address]) -> ProxySettings:
         advertise_url=parsed.text("advertise-client-url"),
         resolver_prefix=os.fsencode(parsed.text("resolver-prefix")),
         resolver_ttl=parsed.number("resolver-ttl"),
+        origins=parsed.words("cors"),
         send_bytes=max(parsed.number("max-send-bytes"), 0) or 2 << 20,
         receive_bytes=max(parsed.number("max-recv-bytes"), 0) or ProxySettings.receive_bytes,
         concurrent_streams=parsed.number("max-concurrent-streams") or MAX_STREAMS,

@@ -44,6 +44,7 @@ FLAGS = {
     "listen-cipher-suites": Flag((), "TLS 1.2 cipher suites for clients, separated by commas"),
     "tls-min-version": Flag("TLS1.2", "oldest TLS version for clients: TLS1.2 or TLS1.3"),
     "tls-max-version": Flag("", "newest TLS version for clients; empty: no limit"),
+    "cors": Flag((), "origins of web pages whose requests are served, separated by commas; *: all"),
     "grpc-keepalive-min-time": Flag(5.0, "shortest time that a client must leave between pings"),
     "grpc-keepalive-interval": Flag(
         7200.0, "idle time after which the proxy pings a client; 0: never"

@@ -131,8 +131,13 @@ def parse_urls(text: str) -> tuple[str, ...]:
 
 
 def parse_origins(text: str) -> tuple[str, ...]:
-    """URLs, or `*` for every origin.  Empty text is an error."""
-    return ("*",) if text == "*" else _checked_urls(text)
+    """URLs, which need no port, or `*` for every origin."""
+    return ("*",) if text == "*" else parse_urls(",".join(map(_with_port, text.split(","))))
+
+
+def _with_port(origin: str) -> str:
+    found = re.fullmatch(r"(https?)://([^:/]+|\[.+\])", origin.strip())
+    return f"{found[0]}:{443 if found[1] == 'https' else 80}" if found else origin
 
 
 def _checked_urls(text: str) -> tuple[str, ...]:

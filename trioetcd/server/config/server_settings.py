@@ -63,7 +63,7 @@ class HTTPSettings:
 
     gateway: bool = set_by(flag.switch("enable-grpc-gateway", True, "Serve the JSON gateway."))
     cors: tuple[str, ...] = set_by(
-        Flag("cors", flag.parse_origins, ("*",), "Origins allowed to call the JSON gateway.")
+        Flag("cors", flag.parse_origins, (), "Origins of the web pages that are served; *: all.")
     )
     host_whitelist: tuple[str, ...] = set_by(
         flag.words("host-whitelist", "*", "Host headers accepted on plain HTTP.")

@@ -263,7 +263,7 @@ def protocols_of(answers: Answers, log: Log) -> Protocols:
     """gRPC over HTTP/2, and HTTP endpoints over HTTP/1.1 and HTTP/2."""
     connections = _Connections(
         answers,
-        dated(answers.web, answers.unix_seconds),
+        dated(answers.registry.origins.guarding(answers.web), answers.unix_seconds),
         dated_refusal(answers.refuse_body, answers.unix_seconds),
         PrefaceCache(answers.limits),
         log,

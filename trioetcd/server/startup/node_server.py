@@ -45,6 +45,7 @@ from trioetcd.server.startup.waiting_port import WaitingProtocols
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import not_found, plain_refusal
 from trioetcd.wire.net.network import RealNetwork, UnixListener, parse_url
+from trioetcd.wire.origins import Origins
 from trioetcd.wire.port.listener import Port
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import background_tasks, outer_nursery
@@ -92,6 +93,7 @@ async def serve_node(
     hooks = StartupHooks(built=spare_collector)
     starting = partial(starting_page, lambda: hooks.why_waiting())
     explaining = Answers(Registry(), starting, listen.limits, listen.keep_alive, time.time, 0.0)
+    origins = explaining.registry.origins = Origins(config.http.cors)
     async with (
         _listening(network, listen) as places,
         AsyncExitStack() as probes,
@@ -104,7 +106,7 @@ async def serve_node(
             log.info("serving metrics", address=url)
         client_ports = _ClientPorts(places, explaining, tls.clients, log)
         await nursery.start(client_ports.group.run)
-        hooks.serve_early = partial(_serve_early, listen, places, tls, log, probes)
+        hooks.serve_early = partial(_serve_early, listen, origins, places, tls, log, probes)
         hooks.serve_lobby = partial(_serve_lobby, places, tls, log)
         databases = real_databases(settings, log)
         async with (
@@ -154,6 +156,7 @@ def _serve_lobby(
 
 async def _serve_early(
     listen: ListenSettings,
+    origins: Origins,
     places: _Places,
     tls: _Certificates,
     log: Log,
@@ -163,6 +166,7 @@ async def _serve_early(
 ) -> None:
     """Serve other members and monitoring, before this member has joined its cluster."""
     await probes.aclose()
+    node.registry.origins = origins
     pages, clock = node.web.monitoring().handle, node.parts.unix_seconds
     for_metrics = Answers(
         node.registry.without_methods(), pages, listen.limits, listen.keep_alive, clock, 0.0

@@ -28,6 +28,7 @@ from trioetcd.wire.grpc.server.service import (
 from trioetcd.wire.http2.frames import Code
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import Peer
+from trioetcd.wire.origins import REFUSED
 
 TOO_SHORT = 20e-6  # seconds; a call with less time is answered with DeadlineExceeded at once
 KNOWN_HEADS = 64  # cached per connection; a client with more different headers gains little
@@ -185,6 +186,8 @@ def classify(
     body_bytes = None if length is None else int(length)
     context, fault = Context(method.path, {}, peer), None
     try:
+        if b"origin" in found and not registry.origins.admits(headers):
+            raise Refused(Status.PERMISSION_DENIED, REFUSED)
         if known is None:
             raise registry.unknown(method.path)
         context = context_of(headers, found, peer)

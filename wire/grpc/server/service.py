@@ -22,6 +22,7 @@ from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.metadata import Metadata, first
 from trioetcd.wire.http1.uploads import Uploads
 from trioetcd.wire.net.network import Peer
+from trioetcd.wire.origins import Origins
 
 GRPC = b"application/grpc"
 CLIENT_VERSION, UNKNOWN_VERSION = "client-api-version", "unknown"  # metadata of etcd's clients
@@ -339,6 +340,7 @@ class Registry:
         self.sent_bytes = 0  # of response messages
         self.admits_streams = True  # False: every stream has to pass `Method.stream`
         self.stamp: Callable[[], int] = lambda: 0  # see `Stamped`
+        self.origins = Origins()  # for calls, and for the HTTP endpoints of the same port
 
     @property
     def services(self) -> frozenset[str]:
@@ -348,7 +350,7 @@ class Registry:
     def without_methods(self) -> Registry:
         """The registry for a port of the same server that has only HTTP endpoints."""
         registry = Registry(fast_path=self.fast_path, backlogs=self.backlogs)
-        registry.stamp = self.stamp
+        registry.stamp, registry.origins = self.stamp, self.origins
         return registry
 
     def add(self, method: Method) -> None:

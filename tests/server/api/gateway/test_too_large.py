@@ -30,7 +30,7 @@ async def pages(request: HTTPRequest) -> HTTPResponse:
 
 
 def access(**options) -> OriginPolicy:
-    return OriginPolicy(pages, gateway_of(Registry(), 10_000), **options)
+    return OriginPolicy(pages, gateway_of(Registry(), 10_000), origins=["*"], **options)
 
 
 async def over_http1(path: str, *pieces: bytes, **options) -> tuple[bytes, bytes]:

@@ -37,8 +37,12 @@ async def test_only_listed_hosts_are_accepted(host: bytes, status: int):
     assert (await access.handle(asked(host, peer=Peer(secure=True)))).status == 200
 
 
-async def test_any_origin_is_allowed_by_default():
-    response = await OriginPolicy(pages, None).handle(asked(origin=b"http://x"))
+async def test_no_origin_is_allowed_by_default():
+    assert (await OriginPolicy(pages, None).handle(asked())).headers == []
+
+
+async def test_a_star_allows_any_origin():
+    response = await OriginPolicy(pages, None, origins=["*"]).handle(asked(origin=b"http://x"))
     assert (b"access-control-allow-origin", b"*") in response.headers
 
 
@@ -50,7 +54,7 @@ async def test_only_listed_origins_are_allowed():
 
 
 async def test_an_options_request_gets_only_cors_headers():
-    response = await OriginPolicy(pages, None).handle(asked(method="OPTIONS"))
+    response = await OriginPolicy(pages, None, origins=["*"]).handle(asked(method="OPTIONS"))
     assert (response.status, response.body) == (200, b"")
     assert dict(response.headers)[b"access-control-allow-methods"] == (
         b"POST, GET, OPTIONS, PUT, DELETE"

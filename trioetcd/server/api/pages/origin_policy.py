@@ -1,7 +1,7 @@
-"""Checks Host and Origin headers of HTTP requests: DNS rebinding and CORS.
+"""The front of the client port's HTTP side: checks `Host`, and adds the headers of CORS.
 
-A web site can make a browser send requests to a server on its own machine under a foreign host
-name.  Such names are rejected unless they are listed.  Over TLS the certificate has named the host.
+The port has refused the pages of other origins already; see `wire/origins.py`.  If host names are
+listed, others are rejected, except over TLS, where the certificate has named the host.
 Source: etcd server/embed/serve.go (accessController), pkg/cors; CVE-2018-5702.
 """
 
@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING
 from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse
+from trioetcd.wire.origins import ANY, Origins
 
 if TYPE_CHECKING:
     from trioetcd.server.api.gateway.handler import Gateway
 
 
-ANY = "*"
 MISDIRECTED = 421
 _METHODS = (b"access-control-allow-methods", b"POST, GET, OPTIONS, PUT, DELETE")
 _HEADERS = (b"access-control-allow-headers", b"accept, content-type, authorization")
@@ -41,7 +41,7 @@ class OriginPolicy:
         pages: HTTPHandler,
         gateway: Gateway | LateGateway | None,
         *,
-        origins: Collection[str] = (ANY,),
+        origins: Collection[str] = (),
         hosts: Collection[str] = (ANY,),
         names_count: Callable[[], bool] = lambda: False,
     ) -> None:
@@ -52,7 +52,7 @@ class OriginPolicy:
         """
         self._pages = pages
         self._gateway = gateway
-        self._origins = frozenset(origins)
+        self._origins = Origins(origins)
         self._hosts = frozenset(hosts)
         self._names_count = names_count
 
@@ -92,11 +92,11 @@ class OriginPolicy:
         return name.strip("[]") in self._hosts
 
     def _cors(self, request: HTTPRequest) -> list[Header]:
-        if ANY in self._origins:
+        if self._origins.allows_all:
             allowed = ANY.encode()
         else:
             allowed = request.header(b"origin") or b""
-            if allowed.decode("ascii", "replace") not in self._origins:
+            if not self._origins.lists(allowed):
                 return []
         return [_METHODS, (b"access-control-allow-origin", allowed), _HEADERS]
 
