@@ -93,6 +93,9 @@ class ServerTLS:
         """
         if not self.settings.requires_client_certificate:
             check_allowed(self.settings, engine.peer_names)  # it has none of the allowed names
+        names = engine.peer_names
+        if self.settings.requires_host and not (names.dns_names or names.ip_addresses):
+            raise PeerRefused("the certificate names no host, so it is not a member's")
         host, colon, _ = address.rpartition(":")
         if colon and self.settings.checks_addresses:
             await _check_address(engine.peer_names, host.strip("[]"))

@@ -43,6 +43,8 @@ class TLSSettings:
     allowed_hostname: Texts = NO_TEXTS
     # Require that a client's certificate matches the address from which it connects.
     checks_addresses: bool = False
+    # Require that a client's certificate names a host, as a member's does and a user's does not.
+    requires_host: bool = False
     min_version: str = "TLS1.2"  # The oldest version to accept: "TLS1.2" or "TLS1.3".
     max_version: str = ""  # The newest version to accept.  If it is empty, there is no limit.
     # The cipher suites for TLS 1.2, by their names in Go.  If it is empty, etcd's defaults apply.

@@ -76,7 +76,7 @@ async def test_joining_a_node_that_is_not_joinable_names_the_setting(autojump_cl
 
 @pytest.fixture
 def certs(tmp_path):
-    for words in ("init", "node a --hosts 127.0.0.1", "node b --hosts 127.0.0.1"):
+    for words in ("init", "node a --hosts 127.0.0.1", "node b --hosts 127.0.0.1", "client app"):
         command = [sys.executable, "-m", "trioetcd", "util", "certs", *words.split()]
         subprocess.run(command, cwd=tmp_path, check=True, capture_output=True)
     return tmp_path / "certs"
@@ -97,9 +97,20 @@ async def test_one_setting_gives_mutual_tls(certs):
     async with background_tasks(lambda: member("a")) as nursery:
         await nursery.start(member, "b")
         anonymous = TLSSettings(trusted_ca_file=str(certs / "ca.pem"))
-        async with open_client(*urls["a"], tls=anonymous, retry=Retry(rounds=1)) as client:
+
+        async def list_members(tls):
+            async with open_client(*urls["a"], tls=tls, retry=Retry(rounds=1)) as client:
+                return await client.cluster.members()
+
+        def of(name):
+            return replace(
+                anonymous, cert_file=certs / f"{name}.pem", key_file=certs / f"{name}-key.pem"
+            )
+
+        assert len(await list_members(of("b"))) == 2
+        for no_member in (anonymous, of("app")):
             with pytest.raises(NoAnswer):
-                await client.cluster.members()
+                await list_members(no_member)
     for name, url, message in (("a", "http", "would be unencrypted"), ("c", "https", r"c\.pem")):
         wrong = NodeSettings(name=name, peer_urls=(f"{url}://127.0.0.1:1",), peer_certs_dir=certs)
         with pytest.raises(StartError, match=message):
@@ -114,6 +125,7 @@ def test_the_flag_names_the_same_files():
         "d/a-key.pem",
         "d/ca.pem",
     )
+    assert tls.requires_host
     with pytest.raises(ConfigError, match="would be unencrypted"):
         load(["--peer-certs-dir=d"], {}, str)
 

@@ -528,6 +528,7 @@ def certs_in(directory: Path, name: str) -> TLSSettings:
         key_file=str(directory / f"{name}-key.pem"),
         trusted_ca_file=str(directory / "ca.pem"),
         client_cert_auth=True,
+        requires_host=True,  # `util certs client` uses the same CA
     )
 
 

@@ -341,10 +341,11 @@ def _listen(given: Given) -> ListenSettings:
 
 def _tls(given: Given, prefix: str, kind: str) -> TLSSettings:
     """`prefix` comes before names like `cert-file`, `kind` before names like `cert-allowed-cn`."""
+    client_cert_file = given.get(f"{prefix}client-cert-file")
     return TLSSettings(
         cert_file=given.get(f"{prefix}cert-file"),
         key_file=given.get(f"{prefix}key-file"),
-        client_cert_file=given.get(f"{prefix}client-cert-file"),
+        client_cert_file=client_cert_file,
         client_key_file=given.get(f"{prefix}client-key-file"),
         trusted_ca_file=given.get(f"{prefix}trusted-ca-file"),
         crl_file=given.get(f"{kind}crl-file"),
@@ -352,6 +353,7 @@ def _tls(given: Given, prefix: str, kind: str) -> TLSSettings:
         allowed_cn=given.get(f"{kind}cert-allowed-cn"),
         allowed_hostname=given.get(f"{kind}cert-allowed-hostname"),
         checks_addresses=bool(prefix) and not given.get("peer-skip-client-san-verification"),
+        requires_host=bool(prefix and given.get("peer-certs-dir") and not client_cert_file),
         min_version=given.get("tls-min-version"),
         max_version=given.get("tls-max-version"),
         cipher_suites=given.get("cipher-suites"),
