@@ -53,15 +53,11 @@ STARS: dict[Any, str] = {
 FIRST = ("Client", "open_client", "Node", "open_node")  # on their pages
 OWN_PROCESS = ("trioetcd.aio", "trioetcd.blocking", "trioetcd.testing")  # their examples
 PARTS = {  # public for the client's other classes alone
-    "Auth": {"answers", "call"},
-    "Maintenance": {"answers", "call"},
     "Lease": {"ends_at", "loss", "lose", "renewed", "renewed_at", "run_out", "scope"},
     "NodeSettings": {
         *("bootstrap_cluster", "fast_path", "gates", "has_peers", "inline_steps"),
         *("adds_itself", "joins_itself"),
     },
-    "Client": {"keep_alive_response", "watch_responses"},
-    "Cluster": {"answers", "call"},
     "TLSSettings": {"files", "requires_client_certificate", "shown_to_servers"},
     "Retry": {"pause"},
 }
@@ -75,15 +71,7 @@ ACCEPTED_TYPES = {  # of the fields that convert their values
 
 
 def public_names(module: ModuleType) -> list[str]:
-    """Without those that are there only because a star import has always given them."""
-    if module.__name__ == "trioetcd.aio":
-        return ["Client", "Node", "open_client", "open_node", "run_in_trio"]
-    names = module.__all__
-    if module.__name__ == "trioetcd.errors":
-        names = [name for name in names if _is_error(getattr(module, name))]
-    if module.__name__ == "trioetcd.testing":
-        names = [name for name in names if name != "History"]  # the earlier name of `CallHistory`
-    return sorted(names, key=str.lower)
+    return sorted(module.__all__, key=str.lower)
 
 
 # -- Prose

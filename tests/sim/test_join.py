@@ -451,7 +451,7 @@ def test_a_member_can_be_replaced_while_an_alarm_is_on(alarm):
         )
         async with library(cluster, *cluster.members) as client:
             path = "/etcdserverpb.Maintenance/Alarm"
-            await client.cluster.call(path, request, etcdserverpb.AlarmResponse)
+            await client.call(path, request, etcdserverpb.AlarmResponse)
         lost.lose_power()
         await lost.ended()
         lost.replace_disk(joining("m3", replace=True))

@@ -520,7 +520,7 @@ def test_a_call_that_waits_with_its_key_is_not_refused_as_unapplied(path: str):
                 pytest.raises(EtcdError, match="a write may have been applied"),
                 trio.fail_after(PATIENCE),
             ):
-                await client.cluster.call(path, request, v3lockpb.LockResponse, is_write=True)
+                await client.call(path, request, v3lockpb.LockResponse, is_write=True)
 
     scenario(play, scrub_interval=4)
 

@@ -106,7 +106,7 @@ async def test_a_lock_behind_a_load_balancer_outlasts_a_partition(kind: str, tmp
         sick = await cluster.follower()
         ports = [one.client_port for one in sorted(cluster.running, key=lambda m: m is not sick)]
         async with client_behind("tcp", ports, tmp_path) as client, client.lock("a", ttl=8) as lock:
-            before = (await client.keep_alive_response(lock.lease.id)).header.member_id
+            before = (await client._keep_alive_response(lock.lease.id)).header.member_id
             cluster.network.isolate([sick.name], cluster.members, LOST)
             await trio.sleep(lock.lease.ttl)
-            assert (await client.keep_alive_response(lock.lease.id)).header.member_id != before
+            assert (await client._keep_alive_response(lock.lease.id)).header.member_id != before

@@ -25,7 +25,7 @@ from trioetcd.client.transport.endpoints import Kind, Retry
 from trioetcd.client.transport.tracing import Tracing
 from trioetcd.client.txn import AnyCondition, Deleted, Operation, Order, Put, Txn
 from trioetcd.client.values import AnyLease, Data, KeyValue, Listing, Value
-from trioetcd.client.watch import Batch, WatchRange
+from trioetcd.client.watch import Batch
 from trioetcd.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.tls.factory import TLSSettings
@@ -45,14 +45,6 @@ class Auth:
         """Add a role, which has no permissions at first."""
     def add_user(self, name: str, password: str | None = None) -> None:
         """Add a user.  A user without a password needs a client certificate with its name."""
-    def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
-        """Call a streaming gRPC method by its path, and return all its responses as a list."""
-    def call(self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False) -> A:
-        """Call any gRPC method by its path, such as "/etcdserverpb.KV/Range".
-
-        `kind` is the protobuf class of the response.  Set `is_write` if the method changes
-        something, so that the request is repeated only if no server can have seen it.
-        """
     def change_password(self, name: str, password: str) -> None:
         """Change a user's password, which invalidates the user's tokens."""
     def delete_role(self, name: str) -> None:
@@ -336,8 +328,6 @@ class Client:
         """
     def keep_alive_once(self, lease_id: AnyLease) -> int:
         """Renew a lease once.  Return its TTL in seconds, or 0 if the lease does not exist."""
-    def keep_alive_response(self, lease_id: int) -> etcdserverpb.LeaseKeepAliveResponse:
-        """Renew a lease once; the server's whole response."""
     def leader(self, name: Data) -> KeyValue | None:
         """Return the key and value of an election's current leader, or None if there is none."""
     def leadership(
@@ -812,8 +802,6 @@ class Client:
         `Watch.ask_progress` requests such a batch at any time.  `puts=False` and `deletes=False`
         filter out events of that kind.
         """
-    def watch_responses(self, wanted: WatchRange) -> WatchResponses:
-        """The same as `watch`, but the items are the server's messages."""
     def with_timeout(self, seconds: float | timedelta | None) -> Self:
         """A client with another `timeout`, or with none.  It shares this client's connections."""
     def write_lock(
@@ -857,14 +845,6 @@ class Cluster:
         With `learner=True`, the member does not vote until it is promoted.  With
         `auto_promote=True` as well, it is promoted as soon as it has caught up.  Go's etcd and
         trioetcd before 0.3 refuse `auto_promote` with the status UNIMPLEMENTED, and add no member.
-        """
-    def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
-        """Call a streaming gRPC method by its path, and return all its responses as a list."""
-    def call(self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False) -> A:
-        """Call any gRPC method by its path, such as "/etcdserverpb.KV/Range".
-
-        `kind` is the protobuf class of the response.  Set `is_write` if the method changes
-        something, so that the request is repeated only if no server can have seen it.
         """
     def members(self, *, linearizable: bool = True) -> list[Member]:
         """Return all members.  With `linearizable=False`, the list may be stale."""
@@ -993,14 +973,6 @@ class Maintenance:
     """
     def alarms(self) -> list[Alarm]:
         """Return the active alarms of all members.  The cluster refuses puts while it has any."""
-    def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
-        """Call a streaming gRPC method by its path, and return all its responses as a list."""
-    def call(self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False) -> A:
-        """Call any gRPC method by its path, such as "/etcdserverpb.KV/Range".
-
-        `kind` is the protobuf class of the response.  Set `is_write` if the method changes
-        something, so that the request is repeated only if no server can have seen it.
-        """
     def defragment(self, endpoint: str | None = None) -> None:
         """Defragment one member's database, which returns free space to the file system."""
     def disarm(self, alarm: Alarm) -> None:

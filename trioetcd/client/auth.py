@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, get_args
 
-from trioetcd.client.transport.calls import Calls
+from trioetcd.client.transport.calls import ClientPart
 from trioetcd.client.transport.endpoints import A, Kind
 from trioetcd.client.values import Data, range_of
 from trioetcd.wire.pb import authpb, etcdserverpb
@@ -44,7 +44,7 @@ class Permission:
     range_end: bytes  # The exclusive end of the range.  It is empty for a single key.
 
 
-class Auth(Calls):
+class Auth(ClientPart):
     """The methods of `client.auth`, which manage users, roles and permissions.
 
     Every method can raise an `EtcdError`, such as `PermissionDenied`.
@@ -53,17 +53,19 @@ class Auth(Calls):
     async def enable(self) -> None:
         """Enable authentication.  The user `root` must exist, and must have the role `root`."""
         kind = etcdserverpb.AuthEnableResponse
-        await self.call(f"{_AUTH}/AuthEnable", etcdserverpb.AuthEnableRequest(), kind)
+        await self._calls.call(f"{_AUTH}/AuthEnable", etcdserverpb.AuthEnableRequest(), kind)
 
     async def disable(self) -> None:
         """Turn authentication off.  Users and roles are kept."""
         kind = etcdserverpb.AuthDisableResponse
-        await self.call(f"{_AUTH}/AuthDisable", etcdserverpb.AuthDisableRequest(), kind)
+        await self._calls.call(f"{_AUTH}/AuthDisable", etcdserverpb.AuthDisableRequest(), kind)
 
     async def status(self) -> AuthStatus:
         """Return whether authentication is enabled."""
         kind = etcdserverpb.AuthStatusResponse
-        found = await self.call(f"{_AUTH}/AuthStatus", etcdserverpb.AuthStatusRequest(), kind)
+        found = await self._calls.call(
+            f"{_AUTH}/AuthStatus", etcdserverpb.AuthStatusRequest(), kind
+        )
         return AuthStatus(found.enabled, found.authRevision)
 
     # -- Users
@@ -90,13 +92,17 @@ class Auth(Calls):
     async def users(self) -> list[str]:
         """Return the names of all users."""
         kind = etcdserverpb.AuthUserListResponse
-        found = await self.call(f"{_AUTH}/UserList", etcdserverpb.AuthUserListRequest(), kind)
+        found = await self._calls.call(
+            f"{_AUTH}/UserList", etcdserverpb.AuthUserListRequest(), kind
+        )
         return list(found.users)
 
     async def roles_of(self, user: str) -> list[str]:
         """Return the names of a user's roles."""
         request = etcdserverpb.AuthUserGetRequest(name=user)
-        found = await self.call(f"{_AUTH}/UserGet", request, etcdserverpb.AuthUserGetResponse)
+        found = await self._calls.call(
+            f"{_AUTH}/UserGet", request, etcdserverpb.AuthUserGetResponse
+        )
         return list(found.roles)
 
     async def grant_role(self, user: str, role: str) -> None:
@@ -124,13 +130,17 @@ class Auth(Calls):
     async def roles(self) -> list[str]:
         """Return the names of all roles."""
         kind = etcdserverpb.AuthRoleListResponse
-        found = await self.call(f"{_AUTH}/RoleList", etcdserverpb.AuthRoleListRequest(), kind)
+        found = await self._calls.call(
+            f"{_AUTH}/RoleList", etcdserverpb.AuthRoleListRequest(), kind
+        )
         return list(found.roles)
 
     async def permissions(self, role: str) -> list[Permission]:
         """Return the permissions of a role."""
         request = etcdserverpb.AuthRoleGetRequest(role=role)
-        found = await self.call(f"{_AUTH}/RoleGet", request, etcdserverpb.AuthRoleGetResponse)
+        found = await self._calls.call(
+            f"{_AUTH}/RoleGet", request, etcdserverpb.AuthRoleGetResponse
+        )
         return [Permission(_access(p), p.key, p.range_end) for p in found.perm]
 
     async def grant(
@@ -166,7 +176,7 @@ class Auth(Calls):
         await self._change("RoleRevokePermission", request, kind)
 
     async def _change(self, method: str, request: Message, kind: Kind[A]) -> None:
-        await self.call(f"{_AUTH}/{method}", request, kind, is_write=True)
+        await self._calls.call(f"{_AUTH}/{method}", request, kind, is_write=True)
 
 
 def _access(permission: authpb.Permission) -> Access:

@@ -67,6 +67,6 @@ class BaseClient(KV, Leases, Calls):
         wanted = WatchRange(first, last, start_revision, previous, progress, relist, puts, deletes)
         return Watch(self._endpoints, wanted)
 
-    def watch_responses(self, wanted: WatchRange) -> WatchResponses:
+    def _watch_responses(self, wanted: WatchRange) -> WatchResponses:
         """The same as `watch`, but the items are the server's messages."""
         return WatchResponses(self._endpoints, wanted)

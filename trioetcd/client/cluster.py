@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from trioetcd.client.transport.calls import Calls
+from trioetcd.client.transport.calls import ClientPart
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.replica_ids import is_replica_id
 
@@ -32,7 +32,7 @@ class Member:
         return self.is_learner and is_replica_id(self.id)
 
 
-class Cluster(Calls):
+class Cluster(ClientPart):
     """The methods of `client.cluster`, which list and change the members of the cluster.
 
     Every method can raise an `EtcdError`, such as `UnhealthyCluster`.
@@ -42,7 +42,7 @@ class Cluster(Calls):
         """Return all members.  With `linearizable=False`, the list may be stale."""
         request = etcdserverpb.MemberListRequest(linearizable=linearizable)
         kind = etcdserverpb.MemberListResponse
-        found = await self.call(f"{_CLUSTER}/MemberList", request, kind)
+        found = await self._calls.call(f"{_CLUSTER}/MemberList", request, kind)
         return [_member(one) for one in found.members]
 
     async def add(
@@ -59,27 +59,27 @@ class Cluster(Calls):
             raise ValueError("`auto_promote` is for learners: `learner=True` is missing")
         path = ADD_AUTO_PROMOTED if auto_promote else f"{_CLUSTER}/MemberAdd"
         request = etcdserverpb.MemberAddRequest(peerURLs=peer_urls, isLearner=learner)
-        done = await self.call(path, request, etcdserverpb.MemberAddResponse, is_write=True)
+        done = await self._calls.call(path, request, etcdserverpb.MemberAddResponse, is_write=True)
         return _member(done.member)
 
     async def remove(self, member_id: int) -> None:
         """Remove a member permanently.  It exits, and its data cannot be used again."""
         request = etcdserverpb.MemberRemoveRequest(ID=member_id)
         kind = etcdserverpb.MemberRemoveResponse
-        await self.call(f"{_CLUSTER}/MemberRemove", request, kind, is_write=True)
+        await self._calls.call(f"{_CLUSTER}/MemberRemove", request, kind, is_write=True)
 
     async def update(self, member_id: int, *peer_urls: str) -> None:
         """Change a member's peer URLs, at which the other members reach it."""
         _refuse_lists(peer_urls)
         request = etcdserverpb.MemberUpdateRequest(ID=member_id, peerURLs=peer_urls)
         kind = etcdserverpb.MemberUpdateResponse
-        await self.call(f"{_CLUSTER}/MemberUpdate", request, kind, is_write=True)
+        await self._calls.call(f"{_CLUSTER}/MemberUpdate", request, kind, is_write=True)
 
     async def promote(self, member_id: int) -> None:
         """Promote a learner to a voting member.  The learner must have caught up."""
         request = etcdserverpb.MemberPromoteRequest(ID=member_id)
         kind = etcdserverpb.MemberPromoteResponse
-        await self.call(f"{_CLUSTER}/MemberPromote", request, kind, is_write=True)
+        await self._calls.call(f"{_CLUSTER}/MemberPromote", request, kind, is_write=True)
 
 
 def _refuse_lists(urls: tuple[str, ...]) -> None:

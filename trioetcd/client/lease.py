@@ -493,9 +493,9 @@ class Leases:
 
     async def keep_alive_once(self, lease_id: AnyLease) -> int:
         """Renew a lease once.  Return its TTL in seconds, or 0 if the lease does not exist."""
-        return (await self.keep_alive_response(lease_id_of(lease_id))).TTL
+        return (await self._keep_alive_response(lease_id_of(lease_id))).TTL
 
-    async def keep_alive_response(self, lease_id: int) -> etcdserverpb.LeaseKeepAliveResponse:
+    async def _keep_alive_response(self, lease_id: int) -> etcdserverpb.LeaseKeepAliveResponse:
         """Renew a lease once; the server's whole response."""
 
         async def ask(stream: ClientStreamingCall) -> etcdserverpb.LeaseKeepAliveResponse:

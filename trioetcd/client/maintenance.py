@@ -22,7 +22,7 @@ import trio
 from trioetcd.client.errors import SnapshotDamaged
 from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.transport.callers import on_callers_thread
-from trioetcd.client.transport.calls import Calls, call
+from trioetcd.client.transport.calls import ClientPart, call
 from trioetcd.client.transport.endpoints import Endpoints, decoded
 from trioetcd.client.values import Data, to_bytes
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
@@ -94,7 +94,7 @@ def _quota(one: quotapb.Quota) -> Quota:
     return Quota(one.prefix, max_bytes, max_keys, one.used_bytes, one.used_keys)
 
 
-class Maintenance(Calls):
+class Maintenance(ClientPart):
     """The methods of `client.maintenance`.  Every method can raise an `EtcdError`.
 
     Some methods concern a single member, which you select with `endpoint`.  It must be one of the
@@ -141,7 +141,7 @@ class Maintenance(Calls):
             memberID=member_id,
             alarm=etcdserverpb.AlarmType.Value(kind),
         )
-        answer = await self.call(
+        answer = await self._calls.call(
             f"{_MAINTENANCE}/Alarm",
             request,
             etcdserverpb.AlarmResponse,
@@ -165,17 +165,21 @@ class Maintenance(Calls):
         request = quotapb.SetRequest(
             prefix=to_bytes(prefix), max_bytes=max_bytes, max_keys=max_keys
         )
-        return _quota(await self.call(f"{_QUOTAS}/Set", request, quotapb.Quota, is_write=True))
+        return _quota(
+            await self._calls.call(f"{_QUOTAS}/Set", request, quotapb.Quota, is_write=True)
+        )
 
     async def quotas(self) -> list[Quota]:
         """Return all quotas with their current usage, sorted by prefix."""
-        found = await self.call(f"{_QUOTAS}/List", quotapb.ListRequest(), quotapb.ListResponse)
+        found = await self._calls.call(
+            f"{_QUOTAS}/List", quotapb.ListRequest(), quotapb.ListResponse
+        )
         return [_quota(one) for one in found.quotas]
 
     async def remove_quota(self, prefix: Data) -> None:
         """Remove the quota of a prefix.  The call fails with NOT_FOUND if there is no quota."""
         request = quotapb.RemoveRequest(prefix=to_bytes(prefix))
-        await self.call(f"{_QUOTAS}/Remove", request, quotapb.RemoveResponse, is_write=True)
+        await self._calls.call(f"{_QUOTAS}/Remove", request, quotapb.RemoveResponse, is_write=True)
 
     async def defragment(self, endpoint: str | None = None) -> None:
         """Defragment one member's database, which returns free space to the file system."""

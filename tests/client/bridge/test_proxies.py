@@ -77,7 +77,7 @@ async def test_progress_reported_ahead_of_events_loses_none(autojump_clock):
     async with (
         open_node() as node,
         over_http2(node) as client,
-        client.watch_responses(WatchRange(b"a")) as watch,
+        client._watch_responses(WatchRange(b"a")) as watch,
     ):
         watch.ask_progress()
         link, stream = client._endpoints.channels[0]._connection, watch._stream

@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 
 class Calls:
-    """Base class of the client's parts, which all call the same endpoints."""
+    """Base class of the client, with the calls of any gRPC method."""
 
     def __init__(self, endpoints: Endpoints) -> None:
         self._endpoints = endpoints
@@ -56,6 +56,14 @@ class Calls:
         return await self._endpoints.logged_in(
             lambda metadata: self._endpoints.converse(path, metadata, ask)
         )
+
+
+class ClientPart:
+    """Base class of the client's groups of methods, such as `client.auth`."""
+
+    def __init__(self, endpoints: Endpoints) -> None:
+        self._endpoints = endpoints
+        self._calls = Calls(endpoints)
 
 
 async def call(

@@ -424,7 +424,7 @@ class MultiEndpointEtcd3Client:
     def refresh_lease(self, lease_id: int) -> Iterator[pb.LeaseKeepAliveResponse]:
         """Renew a lease and yield the response.  Nothing is sent until the iteration begins."""
         with etcd3_errors():
-            response = self._connections.run(lambda one: one.keep_alive_response(lease_id))
+            response = self._connections.run(lambda one: one._keep_alive_response(lease_id))  # type: ignore[attr-defined]
         yield response
 
     def get_lease_info(self, lease_id: int) -> pb.LeaseTimeToLiveResponse:

@@ -195,7 +195,8 @@ class Watcher:
 
     def _start(self, wanted: WatchRange) -> WatchResponses:
         with self._connections.rpc_errors():
-            stream = self._connections.for_watches.watch_responses(wanted)
+            client = self._connections.for_watches
+            stream: WatchResponses = client._watch_responses(wanted)  # type: ignore[attr-defined]
             try:
                 stream.start()
             except CallTimeout as error:

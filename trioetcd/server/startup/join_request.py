@@ -122,7 +122,7 @@ async def ask_at_join(settings: NodeSettings, seams: Seams) -> Response:
 
 async def _list_members(client: Client, *, linearizable: bool) -> ClusterView:
     request = etcdserverpb.MemberListRequest(linearizable=linearizable)
-    response = await client.cluster.call(_MEMBER_LIST, request, etcdserverpb.MemberListResponse)
+    response = await client.call(_MEMBER_LIST, request, etcdserverpb.MemberListResponse)
     return ClusterView.from_message(response)
 
 
@@ -262,7 +262,7 @@ class JoinRequest:
         if data is None or wal is None:
             return
         request = etcdserverpb.StatusRequest()
-        status = await self._client.cluster.call(_STATUS, request, etcdserverpb.StatusResponse)
+        status = await self._client.call(_STATUS, request, etcdserverpb.StatusResponse)
         size, keeps_copy = status.dbSizeInUse, self._settings.reserve_defrag_space
         if lack := lack_of_room_to_join(data, wal, size, has_log=has_log, keeps_copy=keeps_copy):
             raise StartError(
@@ -325,7 +325,7 @@ class JoinRequest:
         )
         kind = etcdserverpb.MemberAddResponse
         try:
-            added = await self._client.cluster.call(_ADD_REPLICA, request, kind, is_write=True)
+            added = await self._client.call(_ADD_REPLICA, request, kind, is_write=True)
         except EtcdError as error:
             if error.status is Status.UNIMPLEMENTED:
                 why = f"{REPLICAS_NEED}, and the member at --join runs etcd"

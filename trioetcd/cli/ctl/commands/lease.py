@@ -153,7 +153,7 @@ async def keep_alive(invocation: Invocation) -> None:
     while True:
         try:
             with trio.fail_after(invocation.parsed.seconds("command-timeout")):
-                answer = await client.keep_alive_response(number)
+                answer = await client._keep_alive_response(number)
         except EtcdError as error:
             raise CommandFailed(error_text(error), Exit.BAD_CONNECTION) from error
         except trio.TooSlowError as error:

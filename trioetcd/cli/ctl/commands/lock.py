@@ -251,7 +251,7 @@ async def _next_candidate(
 ) -> etcdserverpb.RangeResponse:
     client = await session.client()
     wanted = WatchRange(*prefix_range(name + b"/"), start_revision=revision)
-    async with client.watch_responses(wanted) as responses:
+    async with client._watch_responses(wanted) as responses:
         async for response in responses:
             for event in response.events:
                 if not _is_delete(event):
@@ -270,7 +270,7 @@ async def _until_gone(
     """Show the leader's values until its key is deleted; the count is `found`'s, as in etcdctl."""
     client = await session.client()
     wanted = WatchRange(leader.kvs[0].key, start_revision=leader.header.revision + 1)
-    async with client.watch_responses(wanted) as responses:
+    async with client._watch_responses(wanted) as responses:
         async for response in responses:
             for event in response.events:
                 if _is_delete(event):

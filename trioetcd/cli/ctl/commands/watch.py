@@ -109,7 +109,7 @@ async def follow(
     """Watch until the server cancels it; the watch is in `watching` as long as it runs."""
     client = await session.client()
     watching = set() if watching is None else watching
-    responses = client.watch_responses(watch_spec.wanted)
+    responses = client._watch_responses(watch_spec.wanted)
     try:
         async with responses:
             watching.add(responses)
