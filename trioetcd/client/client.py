@@ -25,7 +25,6 @@ from trioetcd.client.recipes.stm import MAX_ATTEMPTS, STM, Isolation, RetryOrder
 from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.client.transport.nursery import IsolatingNursery
 from trioetcd.client.values import Data, KeyValue, Value, to_bytes, to_seconds, value_bytes
-from trioetcd.wire.support.fork_guard import delaying_forks
 
 if TYPE_CHECKING:  # loaded on first use
     from datetime import timedelta, tzinfo
@@ -68,24 +67,21 @@ class Client(BaseClient):
     @cached_property
     def auth(self) -> Auth:
         """The methods that manage users, roles and permissions."""
-        with delaying_forks():
-            from trioetcd.client.auth import Auth
+        from trioetcd.client.auth import Auth
 
         return Auth(self._endpoints)
 
     @cached_property
     def cluster(self) -> Cluster:
         """The methods that list and change the members of the cluster."""
-        with delaying_forks():
-            from trioetcd.client.cluster import Cluster
+        from trioetcd.client.cluster import Cluster
 
         return Cluster(self._endpoints)
 
     @cached_property
     def maintenance(self) -> Maintenance:
         """The methods for the status, alarms, quotas, defragmentation and snapshots of members."""
-        with delaying_forks():
-            from trioetcd.client.maintenance import Maintenance
+        from trioetcd.client.maintenance import Maintenance
 
         return Maintenance(self._endpoints)
 
@@ -346,8 +342,7 @@ class Client(BaseClient):
             ValueError: the times or the time zone are invalid.
             RuntimeError: the previous item of the loop was not entered with `with`.
         """
-        with delaying_forks():
-            from trioetcd.client.recipes.schedule.runs import Schedule
+        from trioetcd.client.recipes.schedule.runs import Schedule
 
         return Schedule(
             self,
@@ -426,8 +421,7 @@ class Client(BaseClient):
         Workers enter their schedules below `__directory/schedules/`, if their role allows it.  The
         list omits the schedules that this user may not read.
         """
-        with delaying_forks():
-            from trioetcd.client.recipes.schedule.control import list_schedules
+        from trioetcd.client.recipes.schedule.control import list_schedules
 
         return await list_schedules(self)
 
@@ -438,8 +432,7 @@ class Client(BaseClient):
         if await report.status() is not None:
             await report.run_now()
         """
-        with delaying_forks():
-            from trioetcd.client.recipes.schedule.control import ScheduleControl
+        from trioetcd.client.recipes.schedule.control import ScheduleControl
 
         return ScheduleControl(self, name)
 
@@ -483,8 +476,7 @@ class Client(BaseClient):
             NoAnswer: no server responded when the block was entered, or the client was closed.
             EtcdError: the server rejected the first write.
         """
-        with delaying_forks():
-            from trioetcd.client.recipes.presence import open_presence
+        from trioetcd.client.recipes.presence import open_presence
 
         what = f"the presence {shown(to_bytes(name))!r}"
         opened = partial(open_presence, self, name, value, to_seconds(ttl), wait_seconds(wait))
@@ -497,8 +489,7 @@ class Client(BaseClient):
             await client.put("schema", 7)
         await client.barrier("migration").wait()  # in other programs
         """
-        with delaying_forks():
-            from trioetcd.client.recipes.barrier import Barrier
+        from trioetcd.client.recipes.barrier import Barrier
 
         return Barrier(self, self._locks, name)
 
@@ -508,8 +499,7 @@ class Client(BaseClient):
         async with client.double_barrier("benchmark", 1).inside():
             print("all are there")
         """
-        with delaying_forks():
-            from trioetcd.client.recipes.barrier import DoubleBarrier
+        from trioetcd.client.recipes.barrier import DoubleBarrier
 
         return DoubleBarrier(self, self._locks, name, count)
 
@@ -541,9 +531,8 @@ class Client(BaseClient):
 
         The store does not record these arguments, so give all workers the same values.
         """
-        with delaying_forks():
-            from trioetcd.client.recipes.queue.protocol.policy import RetryPolicy
-            from trioetcd.client.recipes.queue.queues import Queue
+        from trioetcd.client.recipes.queue.protocol.policy import RetryPolicy
+        from trioetcd.client.recipes.queue.queues import Queue
 
         policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay, ordered, serial)
         return Queue(self, self._locks, name, self._endpoints.rng, policy, self._queue_memories)
@@ -565,9 +554,8 @@ class Client(BaseClient):
 
         The arguments are the same as for `queue`.
         """
-        with delaying_forks():
-            from trioetcd.client.recipes.queue.protocol.policy import RetryPolicy
-            from trioetcd.client.recipes.queue.queues import PriorityQueue
+        from trioetcd.client.recipes.queue.protocol.policy import RetryPolicy
+        from trioetcd.client.recipes.queue.queues import PriorityQueue
 
         policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay, ordered, serial)
         return PriorityQueue(
@@ -583,8 +571,7 @@ class Client(BaseClient):
         The call reads only keys that begin with `__`, in this client's namespace.  If a queue's
         items all come from Go's recipe or old releases, it is found only while it has workers.
         """
-        with delaying_forks():
-            from trioetcd.client.recipes.queue.status import queue_names
+        from trioetcd.client.recipes.queue.status import queue_names
 
         return await queue_names(self)
 

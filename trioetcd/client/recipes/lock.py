@@ -44,7 +44,6 @@ from trioetcd.client.values import Data, KeyValue, Value, prefix_range, to_bytes
 from trioetcd.client.watch import Watch, WatchRange
 from trioetcd.wire.errors import ElectionNotLeader, LeaseNotFound, NoAnswer
 from trioetcd.wire.grpc.client.errors import Unavailable
-from trioetcd.wire.support.fork_guard import delaying_forks
 
 if TYPE_CHECKING:
     from datetime import timedelta
@@ -242,8 +241,7 @@ class Locks:
             "every key under a lock's prefix counts as a holder.  Delete the key, and store other "
             "data under a different prefix"
         )
-        with delaying_forks():
-            warnings.warn(text, RuntimeWarning, stacklevel=6)  # at the program's `with`
+        warnings.warn(text, RuntimeWarning, stacklevel=6)  # at the program's `with`
 
     async def _watch_own(
         self, key: bytes, token: int, lease: Lease, stop: trio.CancelScope

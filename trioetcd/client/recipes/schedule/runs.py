@@ -76,7 +76,6 @@ from trioetcd.wire.errors import (
     PermissionDenied,
     QuotaExceeded,
 )
-from trioetcd.wire.support.fork_guard import delaying_forks
 
 MAX_SLEEP_SECONDS = 60.0  # then a worker looks again: its clock may have been set meanwhile
 CLOCK_TOLERANCE_SECONDS = 60.0  # by which the last run may lie in the future without a warning
@@ -392,8 +391,7 @@ class Schedule:
                 "the previous worker's clock was.  Correct the clock; if it was the previous "
                 f"worker's, also delete {shown(self._keys.last)!r}"
             )
-            with delaying_forks():
-                warnings.warn(text, RuntimeWarning, stacklevel=2)
+            warnings.warn(text, RuntimeWarning, stacklevel=2)
 
 
 @asynccontextmanager
