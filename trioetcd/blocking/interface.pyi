@@ -354,7 +354,7 @@ class Client:
             NoAnswer: no server responded to the request for the lease.
         """
     def leases(self) -> list[int]:
-        """Return the ids of all leases."""
+        """Return the ids of all leases that one member knows, which can lag behind."""
     def lock(
         self, name: Data, *, ttl: float | timedelta = 60, wait: float | timedelta = ...
     ) -> Lock:

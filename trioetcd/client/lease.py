@@ -522,7 +522,7 @@ class Leases:
         return TimeToLive(found.TTL, found.grantedTTL, tuple(found.keys))
 
     async def leases(self) -> list[int]:
-        """Return the ids of all leases."""
+        """Return the ids of all leases that one member knows, which can lag behind."""
         answer = await self._endpoints.call(_LEASES, b"", etcdserverpb.LeaseLeasesResponse, LOCAL)
         return [lease.ID for lease in answer.leases]
 
