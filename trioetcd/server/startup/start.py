@@ -84,7 +84,7 @@ async def open_running_node(
     certificate = _certificate(tls, log)
     if listen and settings.client_cert_auth and not (tls and tls.requires_client_certificate):
         raise StartError(
-            "`client_cert_auth` would keep no client out: listen at an https URL, and pass `tls` "
+            "`client_cert_auth` would keep no client out: use an https URL, and pass `tls` "
             "with a `trusted_ca_file`"
         )
     async with bound(network, listen) as places:
