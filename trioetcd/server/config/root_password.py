@@ -5,7 +5,6 @@ The password has no flag, which would show it in the process list, and no messag
 
 from __future__ import annotations
 
-import codecs
 from collections.abc import Callable, Mapping
 
 from trioetcd.server.config.flag import variable
@@ -78,9 +77,10 @@ def _allows_open(environment: Mapping[str, str]) -> bool:
 def _only_line(contents: str | bytes) -> str:
     """The text without the byte order mark and the line breaks that editors and shells add."""
     if isinstance(contents, bytes):
-        is_wide = contents.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+        from trioetcd.wire.support.text import decode_text  # most members start without such a file
+
         try:
-            contents = contents.decode("utf-16" if is_wide else "utf-8-sig")
+            contents = decode_text(contents).text
         except UnicodeError:
             raise ValueError("the file is not text; save it as UTF-8") from None
     line = contents.strip("\r\n")
