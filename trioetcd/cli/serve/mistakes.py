@@ -18,7 +18,7 @@ def report_usage(error: UsageError, arguments: Sequence[str], program: str) -> N
     """Report a command line that cannot be parsed."""
     meant = _meant_flag(error.name, arguments) if isinstance(error, UnknownFlag) else ""
     text = f"{error}{meant}\nUsage:\n  {program} [flags]\n\n--help lists all flags.\n"
-    hint = _value_hint(error)
+    hint = hint_of(error)
     sys.stderr.write(printable(f"{text}\n{value_hints.PREFIX}{hint}\n" if hint else text))
 
 
@@ -27,7 +27,7 @@ def report_settings(error: Exception, arguments: Sequence[str], program: str) ->
     hint = (
         _stray_word_hint(error.word, arguments, program)
         if isinstance(error, StrayWord)
-        else _value_hint(error)
+        else hint_of(error)
     )
     if sys.stderr.isatty() and program != "etcd":
         text = value_hints.with_hint(f"Error: failed to verify flags: {error}", hint)
@@ -43,12 +43,6 @@ def _meant_flag(name: str, arguments: Sequence[str]) -> str:
     if port := re.search(rf"-{re.escape(name)}[= ]([0-9]+)( |$)", " ".join(arguments)):
         meant = re.sub(r"(?<=127\.0\.0\.1:)[0-9]+", port[1], meant)
     return meant
-
-
-def _value_hint(error: BaseException) -> str:
-    """The note that the flag's parser has added, or else the hint for the message."""
-    notes = [note for one in (error, error.__cause__) for note in getattr(one, "__notes__", ())]
-    return notes[0] if notes else hint_of(error) or value_hints.for_message(str(error))
 
 
 def _stray_word_hint(word: str, arguments: Sequence[str], program: str) -> str:

@@ -13,6 +13,7 @@ from typing import Any
 from trioetcd.actors.cluster.urls import check_urls
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.go import (
+    BadSyntax,
     BadValue,
     parse_bool,
     parse_duration,
@@ -20,6 +21,7 @@ from trioetcd.wire.go import (
     parse_uint,
     show_duration,
 )
+from trioetcd.wire.support.hints import hinted
 
 Parser = Callable[[str], Any]
 
@@ -152,9 +154,7 @@ def parse_choice(*allowed: str) -> Parser:
 
     def parse(text: str) -> str:
         if text not in allowed:
-            error = BadValue("invalid value")
-            error.add_note(f"give one of {', '.join(allowed)}")
-            raise error
+            raise hinted(BadValue("invalid value"), f"give one of {', '.join(allowed)}")
         return text
 
     return parse
@@ -182,7 +182,7 @@ def _whole_units(text: str, *, per_second: int) -> int:
         return parse_uint(text)
     units = round(parse_duration(text) * per_second, 6)
     if units < 0 or units % 1:
-        raise BadValue("parse error")
+        raise BadSyntax
     return int(units)
 
 

@@ -22,6 +22,7 @@ from trioetcd.client.transport.endpoints import Kind
 from trioetcd.client.values import ALL, prefix_end
 from trioetcd.wire.errors import EtcdError, RootRoleNotGranted
 from trioetcd.wire.pb import authpb, etcdserverpb
+from trioetcd.wire.support.hints import hinted
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -351,7 +352,8 @@ async def role_grant(invocation: Invocation) -> None:
         )
     name, kind, *keys = invocation.arguments
     if kind.upper() not in TYPES:
-        raise Misused(f"invalid permission type: {kind}")
+        hint = "after the role's name, give read, write or readwrite"
+        raise hinted(Misused(f"invalid permission type: {kind}"), hint)
     key, end = key_range(invocation.parsed, keys)
     permission = authpb.Permission(
         permType=TYPES[kind.upper()],  # type: ignore[arg-type]

@@ -14,7 +14,7 @@ from math import inf
 from trio import sleep
 
 from trioetcd.cli.console import END_OF_INPUT, Console
-from trioetcd.cli.ctl.arguments import BadNumber, parse_hex, parse_signed
+from trioetcd.cli.ctl.arguments import LEASE_ID_HINT, BadNumber, parse_hex, parse_signed
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.long_work import Work, elapsed_time, long_call, long_work
 from trioetcd.cli.ctl.output import simple
@@ -28,6 +28,7 @@ from trioetcd.client.values import ALL, prefix_range
 from trioetcd.wire.errors import PermissionDenied
 from trioetcd.wire.go import go_quote
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.hints import hinted
 
 _KV = "/etcdserverpb.KV"
 _Range = etcdserverpb.RangeRequest
@@ -81,7 +82,8 @@ def put_request(
     try:
         request.lease = parse_hex(parsed.text("lease"))
     except BadNumber as error:
-        raise Misused(f"bad lease ID ({error}), expecting ID in Hex") from error
+        hint = LEASE_ID_HINT
+        raise hinted(Misused(f"bad lease ID ({error}), expecting ID in Hex"), hint) from error
     return request
 
 
@@ -143,12 +145,21 @@ def range_request(parsed: Parsed, arguments: Sequence[str]) -> _Range:
         raise Misused("`--keys-only` and `--count-only` cannot be set at the same time, choose one")
     consistency = parsed.text("consistency")
     if consistency not in ("l", "s"):
-        raise CommandFailed(f'unknown consistency flag "{consistency}"', Exit.BAD_FEATURE)
+        hint = "--consistency takes l (linearizable) or s (serializable)"
+        raise hinted(
+            CommandFailed(f'unknown consistency flag "{consistency}"', Exit.BAD_FEATURE), hint
+        )
     order, target = parsed.text("order").upper(), parsed.text("sort-by").upper()
     if order not in ORDERS:
-        raise CommandFailed(f"bad sort order {parsed.text('order')}", Exit.BAD_FEATURE)
+        hint = "--order takes ASCEND or DESCEND"
+        raise hinted(
+            CommandFailed(f"bad sort order {parsed.text('order')}", Exit.BAD_FEATURE), hint
+        )
     if target not in TARGETS:
-        raise CommandFailed(f"bad sort target {parsed.text('sort-by')}", Exit.BAD_FEATURE)
+        hint = "--sort-by takes CREATE, KEY, MODIFY, VALUE or VERSION"
+        raise hinted(
+            CommandFailed(f"bad sort target {parsed.text('sort-by')}", Exit.BAD_FEATURE), hint
+        )
     for name in ("Create", "Mod"):
         least, most = (parsed.number(f"{end}-{name.lower()}-rev") for end in ("min", "max"))
         if least > most > 0:

@@ -24,6 +24,7 @@ from trioetcd.client.cluster import ADD_AUTO_PROMOTED
 from trioetcd.client.transport.endpoints import Kind
 from trioetcd.wire.errors import BadURL, EtcdError, Status
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.hints import hinted
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -47,7 +48,10 @@ async def list_members(invocation: Invocation) -> None:
     invocation.no_arguments("member list command accepts no arguments")
     consistency = invocation.parsed.text("consistency")
     if consistency not in ("l", "s"):
-        raise CommandFailed(f'unknown consistency flag "{consistency}"', Exit.BAD_FEATURE)
+        hint = "--consistency takes l (linearizable) or s (serializable)"
+        raise hinted(
+            CommandFailed(f'unknown consistency flag "{consistency}"', Exit.BAD_FEATURE), hint
+        )
     answer = await invocation.session.call(
         f"{_CLUSTER}/MemberList",
         etcdserverpb.MemberListRequest(linearizable=consistency == "l"),
@@ -221,7 +225,8 @@ async def _member_id(invocation: Invocation) -> int:
     try:
         return await find_member(invocation.session, invocation.only_argument(_NO_ID))
     except BadNumber as error:
-        raise Misused(f"bad member ID arg ({error}), expecting ID in Hex") from error
+        hint = "give a name or an ID that `member list` prints"
+        raise hinted(Misused(f"bad member ID arg ({error}), expecting ID in Hex"), hint) from error
 
 
 async def _change(
