@@ -27,6 +27,7 @@ class Cause(Enum):
     LOG_INCOMPLETE = auto()
     OTHER_HISTORY = auto()
     DISK_FULL = auto()
+    UNPROTECTED = auto()  # the member refuses clients until authentication is enabled
     LEARNER = auto()  # a learner does not serve the call
     WRONG_PASSWORD = auto()
     NOT_PERMITTED = auto()  # the call has no user, or one that may not make it
@@ -47,6 +48,7 @@ _CAUSES: dict[type[EtcdError], Cause] = {
     errors.LogIncomplete: Cause.LOG_INCOMPLETE,
     errors.OtherHistory: Cause.OTHER_HISTORY,
     errors.MemberDiskFull: Cause.DISK_FULL,
+    errors.ClusterUnprotected: Cause.UNPROTECTED,
     errors.NotSupportedForLearner: Cause.LEARNER,
     errors.AuthFailed: Cause.WRONG_PASSWORD,
     errors.UserEmpty: Cause.NOT_PERMITTED,

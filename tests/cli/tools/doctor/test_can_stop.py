@@ -8,7 +8,7 @@ import pytest
 from tests.cli.tools.doctor.advice.operator import Operator, operate
 from tests.cli.tools.doctor.samples import down, member
 from trioetcd.cli.ctl.prometheus import GO, parse
-from trioetcd.cli.ctl.session import TIMED_OUT
+from trioetcd.cli.ctl.session import TIMED_OUT, error_text
 from trioetcd.cli.tools.doctor.availability import absent_members
 from trioetcd.cli.tools.doctor.can_stop import decide
 from trioetcd.cli.tools.doctor.stuck_members import timeouts
@@ -39,7 +39,7 @@ UNFIT = {
     "knows of no leader": voter(3, leader=0),
     "data directory is deleted": voter(3, "trioetcd_disk_check_failed 1"),
     "follows another leader": voter(3, leader=3),
-    "has another history": replace(down(3), error=OtherHistory.text),
+    "has another history": replace(down(3), error=error_text(OtherHistory())),
     "name all members": replace(voter(3), has_committed=False, commit_error=OTHER_MEMBER),
     "has not applied": replace(voter(3), has_committed=False, commit_error=TIMED_OUT),
     "denied": replace(voter(3), has_committed=False, commit_error="permission denied"),

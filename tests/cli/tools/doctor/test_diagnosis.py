@@ -25,6 +25,7 @@ from tests.seams import open_node
 from tests.wire.certificates import forge
 from trioetcd import TLSSettings
 from trioetcd.cli.ctl.prometheus import Samples, parse, quantile
+from trioetcd.cli.ctl.session import error_text
 from trioetcd.cli.tools.doctor import histories, refused_peers
 from trioetcd.cli.tools.doctor.diagnosis import Certificate, diagnose
 from trioetcd.cli.tools.doctor.findings import grouped
@@ -42,7 +43,7 @@ DAY = datetime.timedelta(days=1)
 
 
 def test_a_repair_is_shown_while_it_lasts_and_afterwards():
-    damaged = replace(member(3), status=None, hash=None, error=MemberDamaged.text)
+    damaged = replace(member(3), status=None, hash=None, error=error_text(MemberDamaged()))
     [finding] = said_of(cluster(damaged)).splitlines()
     assert finding.startswith("CRITICAL the database of m3 is damaged")
     assert "member remove" not in finding
@@ -404,7 +405,7 @@ def test_a_client_is_reported_only_while_it_is_refused():
 def test_what_stops_all_clients_comes_before_the_trouble_of_one_member():
     facts = cluster(member(2, f"{GOOD}trioetcd_log_healings_total 1"), down())
     assert said_of(facts).startswith("WARNING m3 does not answer")
-    facts = cluster(replace(down(), error=MemberDamaged.text))
+    facts = cluster(replace(down(), error=error_text(MemberDamaged())))
     facts.alarms = [(1, "NOSPACE")]
     assert "writes are refused" in said_of(facts).splitlines()[0]
 
@@ -435,7 +436,7 @@ ORIGIN = 'trioetcd_origin_info{origin="a1"} 1'
 
 
 def test_a_member_that_abstains_is_named_and_keeps_its_data():
-    found = said_of(cluster(MemberFacts("http://m3", 3, "m3", error=LogIncomplete.text)))
+    found = said_of(cluster(MemberFacts("http://m3", 3, "m3", error=error_text(LogIncomplete()))))
     assert "CRITICAL the log of m3 is incomplete" in found
     assert "member remove" not in found
 
@@ -444,7 +445,7 @@ def test_a_member_that_abstains_is_named_and_keeps_its_data():
     "survivor",
     [
         replace(member(3, GOOD.replace("a1", "b2")), hash=(5, 500, 3)),
-        MemberFacts("http://m3", 3, "m3", error=OtherHistory.text),
+        MemberFacts("http://m3", 3, "m3", error=error_text(OtherHistory())),
         MemberFacts("http://m3", 3, "m3", error="connection refused"),
     ],
 )
@@ -497,7 +498,7 @@ def test_hashes_of_different_compactions_are_reported_as_not_compared():
 
 
 def abstaining(number: int) -> MemberFacts:
-    return MemberFacts(f"http://m{number}", number, f"m{number}", error=LogIncomplete.text)
+    return MemberFacts(f"http://m{number}", number, f"m{number}", error=error_text(LogIncomplete()))
 
 
 def test_the_way_out_is_named_when_no_majority_has_an_intact_log():
@@ -533,7 +534,7 @@ def test_a_silent_member_may_be_waiting_for_its_first_leader():
 
 def test_an_endpoint_of_another_history_is_not_counted_as_a_voter():
     facts = cluster()
-    facts.members.append(MemberFacts("http://survivor", error=OtherHistory.text))
+    facts.members.append(MemberFacts("http://survivor", error=error_text(OtherHistory())))
     assert "even number" not in said_of(facts)
 
 

@@ -8,6 +8,7 @@ import pytest
 
 from tests.cli.tools.doctor.samples import GOOD, cluster, member, said_of
 from trioetcd.cli.ctl.prometheus import parse
+from trioetcd.cli.ctl.session import error_text
 from trioetcd.cli.tools.doctor import disk_space
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.wire.errors import LogIncomplete, MemberDamaged
@@ -153,7 +154,7 @@ def test_a_leader_that_is_missing_for_lack_of_space_needs_no_new_cluster():
 )
 def test_a_repair_that_waits_for_space_is_shown(error, directory, free, waits):
     facts = all_holding(50, 50, compacted=500)
-    waiting = MemberFacts("http://m3", 3, "m3", error=error.text)
+    waiting = MemberFacts("http://m3", 3, "m3", error=error_text(error()))
     facts.members[2] = on_disk(waiting, free, directory=directory)
     assert ("CRITICAL the disk of m3 is too full for its repair" in said_of(facts)) == waits
 

@@ -13,6 +13,7 @@ from tests.cli.ctl.terminal import URL, Terminal, say
 from tests.cli.tools.doctor.samples import GOOD, NOW, cluster, member, said_of
 from tests.seams import open_node
 from trioetcd import NodeSettings
+from trioetcd.cli.ctl.session import error_text
 from trioetcd.cli.tools.doctor.diagnosis import diagnose
 from trioetcd.cli.tools.doctor.findings import Severity, grouped
 from trioetcd.wire.errors import LogIncomplete, MemberDamaged, MemberDiskFull, OtherHistory
@@ -41,10 +42,10 @@ def of_another_cluster(**changes):
         (member(4, LATE), "is behind"),
         (member(4, leader=0), "is partitioned from the cluster"),
         (failing(4, "refused"), "does not answer"),
-        (failing(4, MemberDamaged.text), "is damaged"),
-        (failing(4, LogIncomplete.text), "is damaged"),
-        (failing(4, OtherHistory.text), "has writes that the cluster lacks"),
-        (failing(4, MemberDiskFull.text), "is low on disk space"),
+        (failing(4, error_text(MemberDamaged())), "is damaged"),
+        (failing(4, error_text(LogIncomplete())), "is damaged"),
+        (failing(4, error_text(OtherHistory())), "has writes that the cluster lacks"),
+        (failing(4, error_text(MemberDiskFull())), "is low on disk space"),
         (member(4, LATE + "trioetcd_disk_aside 1"), "is low on disk space"),
         (replace(member(4), hash=(78, 500, 3)), "has data that differs from the voters'"),
         (replace(member(4), hash=(78, 400, 3)), None),

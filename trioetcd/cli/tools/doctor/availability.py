@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from trioetcd.cli.ctl.member_http import STARTING
-from trioetcd.cli.ctl.session import PEER_PORT
+from trioetcd.cli.ctl.reasons import LOGIN_ERRORS, Cause, cause_of
 from trioetcd.cli.tools.doctor import disk_space, histories, peers, stuck_members
 from trioetcd.cli.tools.doctor.findings import (
     Finding,
@@ -21,20 +21,6 @@ from trioetcd.cli.tools.doctor.findings import (
 )
 from trioetcd.cli.tools.doctor.mixed_cluster import runs_only_trioetcd
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
-from trioetcd.cli.tools.monitor.gathering import NO_LOGIN
-from trioetcd.cli.tools.monitor.member_endpoints import HIDDEN_BY_PROXY, OTHER_MEMBER
-from trioetcd.wire.errors import (
-    AuthFailed,
-    ClusterUnprotected,
-    InvalidAuthToken,
-    LogIncomplete,
-    MemberDamaged,
-    MemberDiskFull,
-    NotSupportedForLearner,
-    OtherHistory,
-    PermissionDenied,
-    UserEmpty,
-)
 from trioetcd.wire.pb import etcdserverpb
 
 MAY_BE_OLDER = (
@@ -51,22 +37,19 @@ _IF_QUORUM_IS_LOST = (
     "see trioetcd manual recovery 'The majority is lost'"
 )
 # Errors with which a member refuses clients.  Other modules report them.
-_REFUSALS = {
-    error.text
-    for error in (MemberDamaged, LogIncomplete, OtherHistory, MemberDiskFull, ClusterUnprotected)
-}
-_LOGIN_ERRORS = {
-    error.text for error in (UserEmpty, AuthFailed, PermissionDenied, InvalidAuthToken)
-}
+_REFUSALS = (
+    Cause.DAMAGED,
+    Cause.LOG_INCOMPLETE,
+    Cause.OTHER_HISTORY,
+    Cause.DISK_FULL,
+    Cause.UNPROTECTED,
+)
+_ANSWERS = *_REFUSALS, *LOGIN_ERRORS, Cause.NO_LOGIN
 
 
 def answers(one: MemberFacts) -> bool:
     """Whether the member has responded to a call, if only with a refusal."""
-    return one.status is not None or one.error in (*_REFUSALS, *_LOGIN_ERRORS, NO_LOGIN)
-
-
-def is_login_error(text: str) -> bool:
-    return text in _LOGIN_ERRORS
+    return one.status is not None or cause_of(one.error) in _ANSWERS
 
 
 def in_service(facts: ClusterFacts) -> ClusterFacts:
@@ -84,7 +67,7 @@ def in_service(facts: ClusterFacts) -> ClusterFacts:
 
 def _may_serve(one: MemberFacts) -> bool:
     has_usable_disk = not (disk_space.is_aside(one) or one.has_hung_disk)
-    return (not one.error or one.error in _LOGIN_ERRORS) and has_usable_disk
+    return cause_of(one.error) in (None, *LOGIN_ERRORS) and has_usable_disk
 
 
 def _lacks_leader(one: MemberFacts) -> bool:
@@ -93,9 +76,9 @@ def _lacks_leader(one: MemberFacts) -> bool:
 
 def _is_majority_absent(facts: ClusterFacts) -> bool:
     """Whether too few voters are left that may vote.  One with a damaged database still votes."""
-    voting = ("", MemberDamaged.text, MemberDiskFull.text, ClusterUnprotected.text, OTHER_MEMBER)
+    voting = None, Cause.DAMAGED, Cause.DISK_FULL, Cause.UNPROTECTED, Cause.OTHER_MEMBER
     listed = [one for one in facts.members if one.member_id or facts.list_error]
-    absent = sum(one.error not in voting and not one.is_learner for one in listed)
+    absent = sum(cause_of(one.error) not in voting and not one.is_learner for one in listed)
     return 2 * (absent + len(facts.unstarted_voters)) >= facts.voter_count > 0
 
 
@@ -109,7 +92,7 @@ def absent_members(facts: ClusterFacts) -> Iterator[Finding]:
     severity = Severity.CRITICAL if _is_quorum_lost(facts) else Severity.WARNING
     silent = []
     for one in facts.members:
-        if not one.error or one.error in _REFUSALS or one.error.startswith(STARTING):
+        if cause_of(one.error) in (None, *_REFUSALS, Cause.STARTING):
             continue
         if stuck_members.is_stuck(one, facts):  # its login has timed out
             continue
@@ -122,15 +105,15 @@ def absent_members(facts: ClusterFacts) -> Iterator[Finding]:
     if not histories.have_split(facts):
         yield from (_unstarted(added, severity, facts) for added in facts.unstarted)
     is_explained = any(one.error for one in facts.members)
-    if facts.list_error not in ("", HIDDEN_BY_PROXY) and not is_explained:
-        advice = (_ASK_VOTER,) if facts.list_error == NotSupportedForLearner.text else ()
+    if cause_of(facts.list_error) not in (None, Cause.HIDDEN_BY_PROXY) and not is_explained:
+        advice = (_ASK_VOTER,) if cause_of(facts.list_error) is Cause.LEARNER else ()
         yield Finding(Severity.CRITICAL, "the members cannot be listed", facts.list_error, advice)
 
 
 def _starting(facts: ClusterFacts) -> Iterator[Finding]:
     """Report members that wait to start; their own reason says what ends the wait."""
     for url, reason in facts.silent.items():
-        if reason.startswith(STARTING):
+        if cause_of(reason) is Cause.STARTING:
             severity = Severity.WARNING if facts.has_leader else Severity.CRITICAL
             what = "the member at ", url, " does not serve yet"
             yield Finding.about(severity, what, reason.removeprefix(STARTING), ())
@@ -145,18 +128,18 @@ def _why_running(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
             "# then copy the certificate and its key to the member",
             "# also check that this machine's clock is correct",
         )
-    if one.error == OTHER_MEMBER:
+    if cause_of(one.error) is Cause.OTHER_MEMBER:
         fix = "# if it runs, name an address that leads only to this member in --endpoints"
         return " was not examined", fix
-    if PEER_PORT in one.error:
+    if cause_of(one.error) is Cause.PEER_PORT:
         return (" is not a client port",)
     if "tls: " in one.error:
         fix = "# it is running, but TLS fails: check --cacert, --cert and --key"
         return " cannot be reached over TLS", fix
-    if one.error in _LOGIN_ERRORS:
+    if cause_of(one.error) in LOGIN_ERRORS:
         fix = "# it is running, but rejects this user: check --user and --password"
         return " does not accept this user", fix
-    if one.error == NO_LOGIN:
+    if cause_of(one.error) is Cause.NO_LOGIN:
         fix = "# it is running, but has no quorum: start or reconnect the other members"
         return " is running without a quorum", fix
     # Without a majority the leader steps down.  So if there is a leader, silent members of the

@@ -22,12 +22,10 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 from itertools import combinations, permutations
 
-from trioetcd.cli.tools.doctor.availability import is_login_error
+from trioetcd.cli.ctl.reasons import Cause, cause_of
 from trioetcd.cli.tools.doctor.disk_space import is_aside, is_unmeasured
 from trioetcd.cli.tools.doctor.findings import answering_members, name_of
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts, Program
-from trioetcd.cli.tools.monitor.member_endpoints import OTHER_MEMBER
-from trioetcd.wire.errors import AuthFailed, OtherHistory
 
 
 class Link(IntEnum):
@@ -133,9 +131,9 @@ def _why_no_link(one: MemberFacts) -> str:
 
 
 def _why_unlisted(facts: ClusterFacts) -> str:
-    if facts.list_error == AuthFailed.text:
+    if cause_of(facts.list_error) is Cause.WRONG_PASSWORD:
         return "the user name or the password is wrong"
-    if is_login_error(facts.list_error):
+    if cause_of(facts.list_error) is Cause.NOT_PERMITTED:
         return "the cluster does not accept this user, so check --user and --password"
     return "the voters are unknown, so give another voter's own address in --endpoints"
 
@@ -162,7 +160,7 @@ def _ready(facts: ClusterFacts, member_id: int) -> list[MemberFacts]:
 
 
 def _fault(one: MemberFacts, facts: ClusterFacts) -> str:
-    if one.error == OtherHistory.text:
+    if cause_of(one.error) is Cause.OTHER_HISTORY:
         return "has another history"
     if one.is_outvoted:
         return "has keys that differ from the majority's"
@@ -183,7 +181,7 @@ def _fault(one: MemberFacts, facts: ClusterFacts) -> str:
 
 def _why_unknown(one: MemberFacts) -> str:
     is_other = one.status is not None and one.status.header.member_id != one.member_id
-    if is_other or OTHER_MEMBER in (one.error, one.commit_error):
+    if is_other or Cause.OTHER_MEMBER in map(cause_of, (one.error, one.commit_error)):
         return f"another member answers at {one.endpoint}; name all members with --endpoints"
     if one.status is None:
         return one.error or "it has given no status"

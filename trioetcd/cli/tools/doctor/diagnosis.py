@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
+from trioetcd.cli.ctl.reasons import Cause, cause_of
 from trioetcd.cli.tools.doctor import (
     availability,
     backup,
@@ -33,10 +34,6 @@ from trioetcd.cli.tools.doctor.mixed_cluster import mixed, runs_only_trioetcd
 from trioetcd.cli.tools.monitor.cluster_facts import (
     ClusterFacts,
     MemberFacts,
-)
-from trioetcd.wire.errors import (
-    ClusterUnprotected,
-    MemberDamaged,
 )
 
 BEHIND_ENTRIES = 5_000  # entries that a leader keeps for followers that lag
@@ -97,7 +94,7 @@ def diagnose(
 def _damaged(facts: ClusterFacts) -> Iterator[Finding]:
     check_disk = "# check its disk and its memory: dmesg, smartctl"
     for one in facts.members:
-        if one.error == MemberDamaged.text:
+        if cause_of(one.error) is Cause.DAMAGED:
             yield Finding.about(
                 Severity.CRITICAL,
                 ("the database of ", name_of(one), " is damaged"),
@@ -347,7 +344,7 @@ def _lacks_tls(one: MemberFacts) -> bool:
 
 def _access(facts: ClusterFacts) -> Iterator[Finding]:
     for one in facts.members:
-        if one.error == ClusterUnprotected.text:
+        if cause_of(one.error) is Cause.UNPROTECTED:
             yield Finding.about(
                 Severity.CRITICAL,
                 ("clients are refused by ", name_of(one), ""),

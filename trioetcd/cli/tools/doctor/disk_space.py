@@ -20,6 +20,7 @@ from trioetcd.actors.backend.reclaim import (
 )
 from trioetcd.actors.wal.disk import Space
 from trioetcd.actors.wal.segments import SEGMENT_BYTES
+from trioetcd.cli.ctl.reasons import Cause, cause_of
 from trioetcd.cli.tools.doctor.findings import (
     Finding,
     Severity,
@@ -29,7 +30,6 @@ from trioetcd.cli.tools.doctor.findings import (
 )
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.server.storage.disk_policy import margin, second_database_room
-from trioetcd.wire.errors import LogIncomplete, MemberDamaged, MemberDiskFull
 
 FRAGMENTED_BYTES, FRAGMENTED_SHARE = 100 << 20, 0.5
 RECLAIM = "trioetcd ctl reclaim"
@@ -102,11 +102,11 @@ def _tight_disks(facts: ClusterFacts) -> list[DiskFacts]:
 def is_aside(one: MemberFacts) -> bool:
     """Whether a member has stopped writing for lack of disk space."""
     is_shown = one.metrics is not None and one.metrics.number("trioetcd_disk_aside") > 0
-    return is_shown or one.error == MemberDiskFull.text
+    return is_shown or cause_of(one.error) is Cause.DISK_FULL
 
 
 def is_repairing(one: MemberFacts) -> bool:
-    return one.error in (MemberDamaged.text, LogIncomplete.text)
+    return cause_of(one.error) in (Cause.DAMAGED, Cause.LOG_INCOMPLETE)
 
 
 def _alarmed(facts: ClusterFacts) -> list[int]:
@@ -194,7 +194,7 @@ def _lack_to_repair(one: MemberFacts, facts: ClusterFacts) -> int:
     for disk in disks:
         if disk.directory == "data":
             needed[disk] += max(map(used_of, facts.members)) + margin(disk.space) // 2
-        if disk is disks[-1] and one.error == LogIncomplete.text:
+        if disk is disks[-1] and cause_of(one.error) is Cause.LOG_INCOMPLETE:
             needed[disk] += SEGMENT_BYTES
     return sum(max(size - disk.free, 0) for disk, size in needed.items())
 

@@ -12,6 +12,7 @@ from trioetcd.cli.console import Colours
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.endpoints import reason_of
 from trioetcd.cli.ctl.output.answer import own_answer
+from trioetcd.cli.ctl.reasons import Cause, cause_of
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.tools.doctor.advice import Shell, shell_for
@@ -25,7 +26,7 @@ from trioetcd.cli.tools.doctor.replicas import lag_of
 from trioetcd.cli.tools.doctor.stop_check import check_stop
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts
 from trioetcd.cli.tools.monitor.gathering import gather_facts, look_again, wait_for_disks
-from trioetcd.wire.errors import AuthFailed, EtcdError, OtherHistory
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 
 if TYPE_CHECKING:
@@ -167,14 +168,16 @@ async def doctor(invocation: Invocation) -> None:
 
 def _headline(facts: ClusterFacts) -> str:
     """How many members answer.  One with another history is of no use to the others."""
-    errors = [one.error for one in facts.members]
+    causes = [cause_of(one.error) for one in facts.members]
     answering = sum(map(answers, facts.members))
     if not facts.list_error:
-        answering -= errors.count(OtherHistory.text)
-    line = f"{answering} of {len(errors)} {'endpoints' if facts.list_error else 'members'} answer"
-    if AuthFailed.text in (facts.list_error, *errors):
+        answering -= causes.count(Cause.OTHER_HISTORY)
+    line = f"{answering} of {len(causes)} {'endpoints' if facts.list_error else 'members'} answer"
+    if Cause.WRONG_PASSWORD in (cause_of(facts.list_error), *causes):
         return f"{line}, but the user name or the password is wrong"
-    foreign = sorted(name_of(one) for one in facts.members if one.error == OtherHistory.text)
+    foreign = sorted(
+        name_of(one) for one in facts.members if cause_of(one.error) is Cause.OTHER_HISTORY
+    )
     return f"{line}; another history is at {', '.join(foreign)}" if foreign else line
 
 

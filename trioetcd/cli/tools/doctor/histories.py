@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from trioetcd.cli.ctl.reasons import Cause, cause_of
 from trioetcd.cli.tools.doctor import refused_peers
 from trioetcd.cli.tools.doctor.findings import (
     RESTART_TO_CLEAR,
@@ -13,7 +14,7 @@ from trioetcd.cli.tools.doctor.findings import (
     name_of,
 )
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts
-from trioetcd.wire.errors import LogIncomplete, OtherHistory
+from trioetcd.wire.errors import OtherHistory
 
 CHOOSE_A_HISTORY = (
     "# keep the data of every member, and remove none: the old data may exist only once",
@@ -59,12 +60,12 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _incomplete_logs(facts: ClusterFacts) -> Iterator[Finding]:
     check_disk = "# unless its volume was replaced, check its disk: dmesg, smartctl"
-    errors = [one.error for one in facts.members if not one.is_learner]
-    is_majority_lost = 2 * errors.count(LogIncomplete.text) >= facts.voter_count
+    causes = [cause_of(one.error) for one in facts.members if not one.is_learner]
+    is_majority_lost = 2 * causes.count(Cause.LOG_INCOMPLETE) >= facts.voter_count
     is_stuck = is_majority_lost and not (facts.has_leader or facts.list_error)
     wait = _WAIT if facts.has_leader else (*_WAIT, _IF_LOST)
     for one in facts.members:
-        if one.error == LogIncomplete.text:
+        if cause_of(one.error) is Cause.LOG_INCOMPLETE:
             yield Finding.about(
                 Severity.CRITICAL,
                 ("the log of ", name_of(one), " is incomplete"),
@@ -90,7 +91,9 @@ def _incomplete_logs(facts: ClusterFacts) -> Iterator[Finding]:
 
 def have_split(facts: ClusterFacts) -> bool:
     """Whether there is any sign of two histories.  No member is to be removed then."""
-    refusing = (one.error == OtherHistory.text or one.foreign_members for one in facts.members)
+    refusing = (
+        cause_of(one.error) is Cause.OTHER_HISTORY or one.foreign_members for one in facts.members
+    )
     return len(_origins(facts)) > 1 or any(refusing)
 
 

@@ -7,13 +7,13 @@ from collections.abc import Iterator
 from itertools import product
 
 from trioetcd.actors.cluster.urls import DEFAULT_PEER_URL
+from trioetcd.cli.ctl.reasons import Cause, cause_of
 from trioetcd.cli.tools.doctor.findings import Finding, Severity, name_of
 from trioetcd.cli.tools.doctor.replicas import is_of_other_cluster
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
-from trioetcd.wire.errors import LogIncomplete, OtherHistory
 from trioetcd.wire.net.network import DialStep
 
-_REFUSES_PEERS = (LogIncomplete.text, OtherHistory.text)  # such members have their own findings
+_REFUSES_PEERS = Cause.LOG_INCOMPLETE, Cause.OTHER_HISTORY  # such members have their own findings
 # For each step, what has happened and what to check.
 _STEPS = {
     DialStep.LOOKUP: (
@@ -51,7 +51,7 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
         callers = [
             one for one in running if _reports(one, "trioetcd_peer_dial_failing", peer, step=step)
         ]
-        if not callers or (step is DialStep.ADMISSION and peer.error in _REFUSES_PEERS):
+        if not callers or (step is DialStep.ADMISSION and cause_of(peer.error) in _REFUSES_PEERS):
             continue
         evidence, advice = _STEPS[step]
         if peer.peer_urls:

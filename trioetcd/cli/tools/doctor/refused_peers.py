@@ -6,6 +6,7 @@ import shlex
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from trioetcd.cli.ctl.reasons import Cause, cause_of
 from trioetcd.cli.tools.doctor.findings import Finding, Severity, name_of
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.server.healing.decision.remedies import (
@@ -14,7 +15,6 @@ from trioetcd.server.healing.decision.remedies import (
     RETURN_TOGETHER,
     STOP_OTHER_SIDE,
 )
-from trioetcd.wire.errors import OtherHistory
 
 _STOP = (
     "# stop the process on that machine, and move its data directory away, which gives up the "
@@ -105,7 +105,7 @@ def refusals(facts: ClusterFacts) -> dict[Refusal, list[str]]:
         samples = one.metrics.values.get("trioetcd_refused_peer", {}) if one.metrics else {}
         for labels in map(dict, samples):
             refusal = Refusal(*(labels.get(name, "") for name in Refusal._fields))
-            is_stray = refusal.id not in listed and one.error != OtherHistory.text
+            is_stray = refusal.id not in listed and cause_of(one.error) is not Cause.OTHER_HISTORY
             if refusal.rule in _RULES and (is_stray or refusal.rule != "other-history"):
                 first, names = found.get((refusal.id, refusal.urls), (refusal, []))
                 worst = refusal if refusal.rule in STOPS_CLIENTS else first

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from trioetcd.cli.ctl.reasons import Cause, cause_of
 from trioetcd.cli.tools.doctor.disk_space import FULL_DISK, is_aside, is_repairing
 from trioetcd.cli.tools.doctor.findings import Finding, Severity, name_of
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
-from trioetcd.wire.errors import OtherHistory
 
 BEHIND_ENTRIES, BEHIND_SECONDS = 5_000, 2.0
 _OLD_DATA = "# it serves stale data to serializable reads"
@@ -37,7 +37,7 @@ def _trouble(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
         return "is low on disk space", lag, FULL_DISK, "# it catches up when there is space"
     if is_repairing(one):
         return "is damaged", one.error, "# it repairs itself; check its disk: dmesg, smartctl"
-    if one.error == OtherHistory.text:
+    if cause_of(one.error) is Cause.OTHER_HISTORY:
         fix_history = "# save what you need (trioetcd util salvage), and start it without data"
         return "has writes that the cluster lacks", one.error, fix_history
     if one.error:
