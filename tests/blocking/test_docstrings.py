@@ -14,7 +14,6 @@ import trioetcd
 from scripts.generate.blocking import kinds_with_proxies
 from scripts.generate.reference import PARTS, markdown
 from trioetcd import aio, blocking
-from trioetcd.blocking.signatures import BLOCKING_PASSAGES
 
 IDLE_SECONDS = 0.5  # after which an example counts as one that waits without end
 KINDS = [*kinds_with_proxies(), trioetcd.client.Startable]
@@ -56,11 +55,6 @@ def test_no_blocking_docstring_speaks_of_tasks_or_their_cancellation():
     assert {
         name: found[0] for name, text in texts.items() if (found := NOT_BLOCKING.search(text))
     } == {}
-
-
-def test_each_translated_passage_exists():
-    text = " ".join(" ".join(OF_TRIO.values()).split())
-    assert [passage for passage in BLOCKING_PASSAGES if not re.search(passage, text)] == []
 
 
 def test_the_examples_are_found():

@@ -16,13 +16,6 @@ _BLOCKING_TYPES = (
     (r"\bAsync(Iterator|Iterable|Generator)\b", r"\1"),
     (r"\bAwaitable\[(\w+)\]", r"\1"),
 )
-# What is true only of code that can be cancelled, and what the blocking client does instead.  A
-# passage may span lines.  tests/blocking/test_docstrings.py names any that is missing here.
-BLOCKING_PASSAGES = {
-    r" The block was cancelled\.": "",
-    "The remaining jobs are cancelled": "The remaining jobs get `is_lost`",
-    r"\b((?:one|of|other) )task(s?)\b": r"\1thread\2",
-}
 
 
 def blocking_signature(function: Callable[..., Any]) -> inspect.Signature:
@@ -47,10 +40,5 @@ def _blocking_annotation(annotation: Any) -> Any:
 
 
 def blocking_doc(text: str | None) -> str | None:
-    if text is None:
-        return None
-    text = re.sub(r"\b(async(?= with| for| def)|await) ", "", text)
-    if "cancel" in text or "task" in text:  # this runs for each method at a program's startup
-        for passage, replacement in BLOCKING_PASSAGES.items():
-            text = re.sub(passage.replace(" ", r"\s+"), replacement, text)
-    return text
+    """The docstring without the keywords `async` and `await`, so that its examples run."""
+    return text and re.sub(r"\b(async(?= with| for| def)|await) ", "", text)

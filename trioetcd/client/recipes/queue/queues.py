@@ -136,7 +136,7 @@ class _Queue:
         Raises:
             NotAcquired: no item became available within `wait` seconds.
             LeaseLost: the claim was lost, so another worker may get the item.  The block was
-                cancelled.
+                interrupted.
         """
         what = f"`take()` of the queue {shown(self._keys.name)!r}"
         return RequiredBlock(what, partial(self._take, to_seconds(ttl), to_seconds(wait)))
@@ -165,7 +165,7 @@ class _Queue:
         or make the item a dead letter by raising `DoNotRetry`.  The worker waits through outages.
 
         When the client closes, the worker stops claiming items, and running jobs get `grace`
-        seconds to finish.  The remaining jobs are cancelled, and their items are handed back
+        seconds to finish.  The remaining jobs are interrupted, and their items are handed back
         without counting the attempt.  If the process is killed, other workers get its items after
         `ttl` seconds.
 
