@@ -53,13 +53,11 @@ STARS: dict[Any, str] = {
 FIRST = ("Client", "open_client", "Node", "open_node")  # on their pages
 OWN_PROCESS = ("trioetcd.aio", "trioetcd.blocking", "trioetcd.testing")  # their examples
 PARTS = {  # public for the client's other classes alone
-    "Lease": {"ends_at", "loss", "lose", "renewed", "renewed_at", "run_out", "scope"},
     "NodeSettings": {
         *("bootstrap_cluster", "fast_path", "gates", "has_peers", "inline_steps"),
         *("adds_itself", "joins_itself"),
     },
     "TLSSettings": {"files", "requires_client_certificate", "shown_to_servers"},
-    "Retry": {"pause"},
 }
 SIBLINGS = {"PriorityQueue": "Queue"}  # the second class shows the methods that both inherit
 ACCEPTED_TYPES = {  # of the fields that convert their values

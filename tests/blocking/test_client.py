@@ -185,7 +185,7 @@ def test_no_call_is_sent_once_is_lost_is_true(client, kind, monkeypatch):
     queue.put("item")
     block = {"lease": client.lease(60), "lock": client.lock("a"), "job": queue.take()}[kind]
     held = block.__enter__()
-    getattr(held, "lease", held).lose("it was revoked")
+    getattr(held, "lease", held)._lose("it was revoked")
     assert held.is_lost
     with pytest.raises(errors.LeaseLost):
         client.put("b", "written without the lease")

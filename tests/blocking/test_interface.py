@@ -71,9 +71,6 @@ def test_every_type_has_a_name():
     assert set(blocking.__all__) <= set(dir(blocking))
 
 
-INTERNAL = {"scope", "renewed_at", "ends_at", "stream"}  # Trio's, or of Trio's clock
-
-
 @pytest.mark.slow
 def test_the_types_tell_what_objects_have():
     """Also what `__init__` sets, which the generator is told by hand."""
@@ -83,7 +80,7 @@ def test_the_types_tell_what_objects_have():
         client = server.client
         with client.lock("a") as lock, client.cache("") as cache, client.watch("a") as watch:
             for thing in (lock, lock.lease, cache, watch, client.pages(""), client.queue("q")):
-                public = {name for name in dir(thing) if name[0] != "_"} - INTERNAL
+                public = {name for name in dir(thing) if name[0] != "_"}
                 assert public == declared[type(thing).__name__]
 
 

@@ -280,10 +280,10 @@ async def test_all_leases_of_a_client_share_one_keep_alive_stream(autojump_clock
 async def test_a_ttl_counts_from_when_the_request_was_sent(delay, mock_clock):
     mock_clock.jump(delay)
     lease = Lease(1, 10, granted_at=0)
-    assert lease.ends_at == 9
+    assert lease._ends_at == 9
     mock_clock.jump(3)
-    lease.renewed(sent_at=3, ttl=10)
-    assert lease.ends_at == 12
+    lease._renewed(sent_at=3, ttl=10)
+    assert lease._ends_at == 12
 
 
 @pytest.mark.slow

@@ -26,7 +26,7 @@ Interface = dict[str, list[str] | None]
 RECORD = Path(__file__).with_name("interface.json")
 # What the last release's manual shows and today's code lacks, and the words with which
 # CHANGELOG.md announces that.
-REMOVED: dict[str, str] = {}
+REMOVED = {"trioetcd.client.Client.count": "`client.count` is removed"}
 
 
 def promised() -> Interface:

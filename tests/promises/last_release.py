@@ -31,12 +31,29 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 # Internal names that the tests use and that have changed since, as replacements of text.  Prefer
 # this list to the next one, because the tests keep running.
 RENAMED: dict[str, str] = {
+    # The changelog's step for `client.count`.
+    **{
+        f"{client}.count(": f"{client}.count_prefix("
+        for client in ("client", "local", "direct", " store", " a")
+    },
+    "from trioetcd.blocking.signatures import BLOCKING_PASSAGES": "BLOCKING_PASSAGES = {}",
+    # The facts about a member have errors that know their cause.
+    "from tests.cli.ctl.doctor.samples import": "from trioetcd.cli.ctl.session import error_text\n"
+    "from tests.cli.ctl.doctor.samples import",
+    **{
+        f"{before}{kind}.text": f"{before}error_text({kind}())"
+        for before, own in (("error=", "error"), ("failing(4, ", "MemberDiskFull"))
+        for kind in (own, "MemberDamaged", "LogIncomplete", "OtherHistory")
+    },
     '"google", "cronsim"}': '"google", "cronsim", "webencodings"}',
     "trioetcd.aio.Iteration": "trioetcd.aio._proxies.Iteration",
     "connected_peers=frozenset": "probed_peers=frozenset",
     '"mine")\n        real(': '"mine")\n        return real(',  # `restore._fill` has a result
     **{f"cache.{name}(": f"cache._{name}(" for name in ("close", "take")},
     "chunks.begin(": "chunks._begin(",
+    **{f"{lease}.lose": f"{lease}._lose" for lease in ("lease", "held)", "inner", "outer")},
+    **{f"lease.{name}": f"lease._{name}" for name in ("ends_at", "renewed")},
+    "client.watch_responses(": "client._watch_responses(",
     'ache, "take"': 'ache, "_take"',
     # Python's error for `await` shows the name of the context manager's class.
     'advises(TypeError, "use `async with`")': 'pytest.raises(TypeError, match="await")',

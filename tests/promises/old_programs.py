@@ -21,6 +21,8 @@ OF_THE_RELEASE = ("README.md", "docs", "examples", "tests/examples", "tests/docs
 OF_TODAY = (".venv", "scripts", "trioetcd", "actors", "wire", "conftest.py", "pyproject.toml")
 # Text of the release's pages and examples, and what the changelog's steps turn it into.
 UPGRADE_STEPS: dict[str, dict[str, str]] = {  # by file
+    "docs/library/data.md": {"client.count(": "client.count_prefix("},
+    "docs/testing.md": {"store.count(": "store.count_prefix("},
     "docs/ctl.md": {"ctl put mails/1 ": "ctl put mails/1700000000000000000 "},
 }
 

@@ -127,7 +127,7 @@ class Block(limits.Limit):
             self._state.lose(now)
         if self._state.phase is Phase.LOST and self._state.refuses(Activity.WORKING, (), now):
             if self._lease is not None:
-                raise self._lease.loss()
+                raise self._lease._loss()
             self._wait_for_exit()
             raise self._held.failure or LoopEnded(self._portal.loop.ended)
 

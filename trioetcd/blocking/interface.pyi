@@ -11,7 +11,7 @@ from trioetcd.blocking.startable import Startable
 from trioetcd.client.auth import Access, AuthStatus, Permission
 from trioetcd.client.background.work import BackgroundJob
 from trioetcd.client.cluster import Member
-from trioetcd.client.errors import InvalidSettings, LeaseLost
+from trioetcd.client.errors import InvalidSettings
 from trioetcd.client.lease import GrantedLease, TimeToLive
 from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, Quota, SavedSnapshot
 from trioetcd.client.recipes.cache import Change
@@ -209,7 +209,7 @@ class Cache:
 class Client:
     """A client of one cluster, as returned by `open_client`.
 
-    In Trio and asyncio, any number of threads may share a client.  In blocking code, any number of
+    In Trio and asyncio, any number of tasks may share a client.  In blocking code, any number of
     threads may.  Reads are linearizable by default, which means that they see every write that
     completed before them.  With `serializable=True`, one member answers from its own copy, which
     may be stale.
@@ -253,8 +253,6 @@ class Client:
         With `physical=True`, the call waits until the old revisions have been removed from the
         database.
         """
-    def count(self, prefix: Data) -> int:
-        """Count the keys that begin with `prefix`.  This is an alias of `count_prefix`."""
     def count_prefix(self, prefix: Data) -> int:
         """Count the keys that begin with `prefix`."""
     def delete(self, key: Data, *, previous: bool = False) -> Deleted:
@@ -952,17 +950,9 @@ class Lease:
 
         Any thread may read it.  It reads the clock, so it is true at once after a long pause.
         """
-    def lose(self, why: str) -> None:
-        """Cancel the block."""
-    def loss(self) -> LeaseLost:
-        """The error for a block whose lease was lost."""
     @property
     def remaining(self) -> float:
         """The seconds until the block is interrupted unless a renewal succeeds, or 0 if lost."""
-    def renewed(self, sent_at: float, ttl: float) -> None:
-        """Note that the server has confirmed a keep-alive sent at this (Trio) time."""
-    def run_out(self) -> None:
-        """Cancel the block when `ends_at` is reached."""
 
 class Maintenance:
     """The methods of `client.maintenance`.  Every method can raise an `EtcdError`.
@@ -1180,7 +1170,7 @@ class PriorityQueue:
         or make the item a dead letter by raising `DoNotRetry`.  The worker waits through outages.
 
         When the client closes, the worker stops claiming items, and running jobs get `grace`
-        seconds to finish.  The remaining jobs get `is_lost`, and their items are handed back
+        seconds to finish.  The remaining jobs are interrupted, and their items are handed back
         without counting the attempt.  If the process is killed, other workers get its items after
         `ttl` seconds.
 
@@ -1206,7 +1196,8 @@ class PriorityQueue:
 
         Raises:
             NotAcquired: no item became available within `wait` seconds.
-            LeaseLost: the claim was lost, so another worker may get the item.
+            LeaseLost: the claim was lost, so another worker may get the item.  The block was
+                interrupted.
         """
     def wait_until_empty(self, timeout: float | timedelta | None = None) -> None:
         """Wait until the queue has no waiting, running or delayed item.  Dead letters do not count.
@@ -1298,7 +1289,7 @@ class Queue:
         begin before the call returns, and other producers' items can come between them.
 
         A sequence, a set or a dict's view is read and checked before the call first waits, so other
-        threads cannot change it.  Any other iterable, such as a generator, is read ahead for at most
+        code cannot change it.  Any other iterable, such as a generator, is read ahead for at most
         64 MiB and one second, or three seconds if it yields 10,000 values a second.  The rest is
         read between the writes, so its collection must stay unchanged, and its failure leaves the
         earlier items in the queue.
@@ -1338,7 +1329,7 @@ class Queue:
         or make the item a dead letter by raising `DoNotRetry`.  The worker waits through outages.
 
         When the client closes, the worker stops claiming items, and running jobs get `grace`
-        seconds to finish.  The remaining jobs get `is_lost`, and their items are handed back
+        seconds to finish.  The remaining jobs are interrupted, and their items are handed back
         without counting the attempt.  If the process is killed, other workers get its items after
         `ttl` seconds.
 
@@ -1364,7 +1355,8 @@ class Queue:
 
         Raises:
             NotAcquired: no item became available within `wait` seconds.
-            LeaseLost: the claim was lost, so another worker may get the item.
+            LeaseLost: the claim was lost, so another worker may get the item.  The block was
+                interrupted.
         """
     def wait_until_empty(self, timeout: float | timedelta | None = None) -> None:
         """Wait until the queue has no waiting, running or delayed item.  Dead letters do not count.

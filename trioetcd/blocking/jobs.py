@@ -51,7 +51,7 @@ class JobCall(limits.Limit):
         if self._lifetime.is_foreign:  # the job does not limit a child that it has forked
             return False
         lease = self._lease
-        error = lease.loss() if lease is not None and lease.is_lost else self._interruption
+        error = lease._loss() if lease is not None and lease.is_lost else self._interruption
         self.error = self.error or error
         return error is not None
 

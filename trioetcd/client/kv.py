@@ -182,10 +182,6 @@ class KV:
         )
         return listing_of(answer)
 
-    async def count(self, prefix: Data) -> int:
-        """Count the keys that begin with `prefix`.  This is an alias of `count_prefix`."""
-        return await self.count_prefix(prefix)
-
     async def count_prefix(self, prefix: Data) -> int:
         """Count the keys that begin with `prefix`."""
         start, end = prefix_range(prefix)

@@ -89,37 +89,37 @@ class Lease:
     def __init__(self, lease_id: int, ttl: float, granted_at: float) -> None:
         self.id = lease_id  # The lease's id, for `put(…, lease_id=…)` and `trioetcd ctl lease`.
         self.ttl = ttl  # The TTL in seconds, as granted by the server.
-        self.scope = trio.CancelScope()
-        self.renewed_at = granted_at  # when the last keep-alive was sent that has succeeded
-        self.ends_at = 0.0  # when the block is cancelled, if no keep-alive succeeds; Trio time
+        self._scope = trio.CancelScope()
+        self._renewed_at = granted_at  # when the last keep-alive was sent that has succeeded
+        self._ends_at = 0.0  # when the block is cancelled, if no keep-alive succeeds; Trio time
         self.key = b""  # The key of the lock that uses this lease, if any.
         self.lost_because = ""  # Why the lease was lost.  It is empty while the lease is alive.
         self._failure: Exception | None = None  # in the background, since the last renewal
         self._waits: list[trio.CancelScope] = []  # of `_wait_lost`
         self._lifetime = Lifetime()  # notices a fork
         self._clock = trio.lowlevel.current_clock()  # which other threads can read, too
-        self._check_at = inf  # when `run_out` should wake next
+        self._check_at = inf  # when `_run_out` should wake next
         self._stalls: list[tuple[float, float]] = []  # when it woke late, and by how many seconds
         # Waits for a recipe's last writes under the lease, which may outlast the block.
         self._before_revoke: Callable[[], Awaitable[object]] | None = None
         # Receives the revision at which the end of the block has deleted the lease's keys.
         self._after_revoke: Callable[[int], Awaitable[object]] | None = None
-        self.renewed(granted_at, ttl)
+        self._renewed(granted_at, ttl)
 
-    def renewed(self, sent_at: float, ttl: float) -> None:
+    def _renewed(self, sent_at: float, ttl: float) -> None:
         """Note that the server has confirmed a keep-alive sent at this (Trio) time."""
         if ttl <= 0:
-            self.lose("the server does not know it: it was revoked, or has expired")
-        self.ttl, self.renewed_at, self._failure = ttl, sent_at, None
-        self.ends_at = sent_at + ttl * (1 - MARGIN)
+            self._lose("the server does not know it: it was revoked, or has expired")
+        self.ttl, self._renewed_at, self._failure = ttl, sent_at, None
+        self._ends_at = sent_at + ttl * (1 - MARGIN)
         self._suspended = os_processes.suspended_seconds()
         self._stalls = [stall for stall in self._stalls if stall[0] > sent_at]
 
-    def lose(self, why: str) -> None:
+    def _lose(self, why: str) -> None:
         """Cancel the block."""
-        if not self.scope.cancel_called:
+        if not self._scope.cancel_called:
             self.lost_because = self._blocked_loop() or why
-            for scope in (self.scope, *self._waits):
+            for scope in (self._scope, *self._waits):
                 scope.cancel()
 
     async def _wait_lost(self) -> None:
@@ -137,7 +137,7 @@ class Lease:
             return ""
         now = trio.current_time()
         blocked = sum(seconds for _, seconds in self._stalls) + max(0, now - self._check_at)
-        if now < self.ends_at or blocked <= self.ttl / KEEP_ALIVES:
+        if now < self._ends_at or blocked <= self.ttl / KEEP_ALIVES:
             return ""
         return (
             f"this program's event loop was blocked, or its process paused, for at least "
@@ -145,7 +145,7 @@ class Lease:
             "blocking work to a thread, or use a longer `ttl`"
         )
 
-    def loss(self) -> LeaseLost:
+    def _loss(self) -> LeaseLost:
         """The error for a block whose lease was lost."""
         error = LeaseLost(self.id, self.lost_because or "it was not renewed in time", self.key)
         if self._failure is not None:  # even None would hide the error's context
@@ -158,14 +158,14 @@ class Lease:
 
         Any thread may read it.  It reads the clock, so it is true at once after a long pause.
         """
-        return bool(self.lost_because) or self._lifetime.has_ended or self._now() >= self.ends_at
+        return bool(self.lost_because) or self._lifetime.has_ended or self._now() >= self._ends_at
 
     @property
     def remaining(self) -> float:
         """The seconds until the block is interrupted unless a renewal succeeds, or 0 if lost."""
         if self.lost_because or self._lifetime.has_ended:
             return 0.0
-        return max(0.0, self.ends_at - self._now())
+        return max(0.0, self._ends_at - self._now())
 
     def _now(self) -> float:
         """Trio's time, plus the whole seconds of a system suspend since the last renewal."""
@@ -173,20 +173,20 @@ class Lease:
             os_processes.suspended_seconds() - self._suspended
         )
 
-    async def run_out(self) -> None:
-        """Cancel the block when `ends_at` is reached."""
-        while self._now() < self.ends_at:
+    async def _run_out(self) -> None:
+        """Cancel the block when `_ends_at` is reached."""
+        while self._now() < self._ends_at:
             now = trio.current_time()
             if now > self._check_at:
                 self._stalls.append((now, now - self._check_at))
-            self._check_at = min(now + self.ttl / LOOP_CHECKS, self.ends_at)
+            self._check_at = min(now + self.ttl / LOOP_CHECKS, self._ends_at)
             await trio.sleep_until(self._check_at)
         self._lose_if_late()
 
     def _lose_if_late(self) -> None:
-        if (now := self._now()) >= self.ends_at:
+        if (now := self._now()) >= self._ends_at:
             cause = "" if self._failure is None else f": {self._failure!r}"
-            self.lose(f"no server has renewed it for {now - self.renewed_at:.0f} s{cause}")
+            self._lose(f"no server has renewed it for {now - self._renewed_at:.0f} s{cause}")
 
 
 class _KeepAliveStream:
@@ -319,15 +319,15 @@ class Leases:
         self._lease_ends[lease.id] = trio.Event()
         self._nursery.start_soon(self._keep, lease, stop)
         try:
-            with lease.scope:
+            with lease._scope:
                 yield
             lease._lose_if_late()  # the block may have stopped the loop until its end
-            was_lost = lease.scope.cancel_called  # also if the block has ignored the cancellation
+            was_lost = lease._scope.cancel_called  # also if the block has ignored the cancellation
         finally:
-            lease.lose("its block has ended")
+            lease._lose("its block has ended")
             stop.cancel()
         if was_lost:
-            raise lease.loss()
+            raise lease._loss()
 
     async def _release(self, *leases: Lease) -> None:
         """Revoke leases that are not renewed any more, even if the caller is cancelled."""
@@ -370,7 +370,7 @@ class Leases:
                 is_last = tries == retry.rounds - 1 or trio.current_time() >= until
                 if is_last or not classify(error).is_transient:
                     raise
-            await trio.sleep(retry.pause(tries, rng))
+            await trio.sleep(retry._pause(tries, rng))
             tries += 1
 
     async def _grant_once(self, ttl: float) -> Lease:
@@ -408,7 +408,7 @@ class Leases:
                 except (NotApplied, MaybeApplied) as error:
                     if isinstance(error.__cause__, ChannelClosed):
                         return _NotRevoked.CLIENT_CLOSED
-                    await trio.sleep(self._endpoints.retry.pause(0, self._endpoints.rng))
+                    await trio.sleep(self._endpoints.retry._pause(0, self._endpoints.rng))
                 except EtcdError:
                     return _NotRevoked.REFUSED
 
@@ -417,15 +417,15 @@ class Leases:
         try:
             with stop, self._shared_stream:
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(lease.run_out)
+                    nursery.start_soon(lease._run_out)
                     nursery.start_soon(self._keep_alive, lease)
                     await self._endpoints.closed.wait()
                     stop.cancel()
         except Exception as error:
             lease._failure = error
-            lease.lose(f"its renewal has failed: {error!r}")
+            lease._lose(f"its renewal has failed: {error!r}")
         finally:
-            lease.lose("the client was closed")
+            lease._lose("the client was closed")
 
     async def _keep_alive(self, lease: Lease) -> None:
         """Send keep-alives on the shared stream.
@@ -433,18 +433,18 @@ class Leases:
         One that fails or is slow is repeated at one endpoint after another, without waiting for
         slow answers.  Each repetition has a stream of its own, because a refusal ends a stream.
         """
-        while not lease.scope.cancel_called:
+        while not lease._scope.cancel_called:
             interval = lease.ttl / KEEP_ALIVES
-            await trio.sleep_until(lease.renewed_at + interval)
+            await trio.sleep_until(lease._renewed_at + interval)
             shared = self._shared_stream.current()
             async with trio.open_nursery() as tries:
                 renew: _Renew = shared.renew
-                while not lease.scope.cancel_called:
+                while not lease._scope.cancel_called:
                     is_over = trio.Event()
                     tries.start_soon(self._renew, lease, renew, tries.cancel_scope, is_over)
                     with trio.move_on_after(interval / 2):
                         await is_over.wait()
-                    await trio.sleep(self._endpoints.retry.pause(0, self._endpoints.rng))
+                    await trio.sleep(self._endpoints.retry._pause(0, self._endpoints.rng))
                     shared.retire()
                     renew = self.keep_alive_once
 
@@ -455,7 +455,7 @@ class Leases:
             sent_at = trio.current_time()
             ttl = await renew(lease.id)
             lease._lose_if_late()  # `is_lost` may have been true, and must stay so
-            lease.renewed(sent_at, ttl)
+            lease._renewed(sent_at, ttl)
             tries.cancel()
         except TRY_AGAIN:
             is_over.set()

@@ -320,7 +320,7 @@ class Watching(Streaming, Generic[T]):
                 waits_for_token = self._is_patient and self._endpoints.will_pass(error)
                 if not (waits_for_token or classify(error).is_transient):
                     raise
-                await trio.sleep(retry.pause(min(round_, 10), self._endpoints.rng))
+                await trio.sleep(retry._pause(min(round_, 10), self._endpoints.rng))
                 round_ += 1
                 if not self._is_patient and round_ >= retry.rounds:
                     raise

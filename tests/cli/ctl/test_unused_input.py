@@ -90,7 +90,7 @@ async def test_a_terminal_confirms_a_range(autojump_clock, program, line, typed,
         console = Console(TerminalOutput(typed), TerminalOutput(), errors := BytesIO(), {})
         status = await run_ctl(line.split(), console, terminal.network, program=program)
         assert (b'Delete 2 keys from "a"' in errors.getvalue()) == asks
-        assert (await client.count(""), status) == (left, left == 3)
+        assert (await client.count_prefix(""), status) == (left, left == 3)
 
 
 @pytest.mark.parametrize("rest", [b"", b"more\n"])

@@ -50,7 +50,7 @@ class AsyncHost:
             await body(value)
 
     def lose(self, lease):
-        lease.lose("planted")
+        lease._lose("planted")
 
     async def _run_trials(self, store, trials):
         async with store as client:
@@ -258,7 +258,7 @@ class BlockingHost:
     def lose(self, lease):
         is_lost = threading.Event()
         self._client._portal.loop.token.run_sync_soon(
-            lambda: (lease.lose("planted"), is_lost.set())
+            lambda: (lease._lose("planted"), is_lost.set())
         )
         assert is_lost.wait(PATIENCE_SECONDS)
 

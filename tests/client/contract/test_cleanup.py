@@ -33,7 +33,7 @@ async def lost_lock(client, *, ends_within, raises=LeaseLost):
     loop = asyncio.get_running_loop()
     with pytest.raises(raises):  # noqa: PT012
         async with client.lock("lock") as lock:
-            lost_at = loop.call_later(LOSS, lock.lease.lose, "planted").when()
+            lost_at = loop.call_later(LOSS, lock.lease._lose, "planted").when()
             yield
     assert loop.time() - lost_at <= ends_within
 
@@ -179,7 +179,7 @@ def test_a_task_that_gather_leaves_behind_cannot_write(wrapper):
 def test_the_loss_of_a_second_block_does_not_cut_the_cleanup_short(inner_loss):
     async def program(client):
         async with lost_lock(client, ends_within=2.1), client.lock("inner") as inner:
-            asyncio.get_running_loop().call_later(inner_loss, inner.lease.lose, "planted")
+            asyncio.get_running_loop().call_later(inner_loss, inner.lease._lose, "planted")
             try:
                 await asyncio.sleep(LONG)
             finally:
@@ -197,7 +197,7 @@ def test_a_body_that_gets_over_the_loss_of_an_inner_block_is_still_stopped():
             with suppress(LeaseLost):
                 async with client.lock("inner") as inner, AsyncExitStack() as stack:
                     stack.push_async_callback(asyncio.sleep, 1)
-                    inner.lease.lose("planted")
+                    inner.lease._lose("planted")
                     await asyncio.sleep(LONG)
             await asyncio.sleep(LONG)
 
@@ -211,7 +211,7 @@ def test_the_traceback_of_a_loss_shows_the_error_whose_cleanup_it_has_ended():
                 try:
                     raise KeyError("own")
                 finally:
-                    lock.lease.lose("planted")
+                    lock.lease._lose("planted")
                     await asyncio.sleep(LONG)
         assert "KeyError: 'own'" in "".join(traceback.format_exception(raised.value))
 
@@ -247,7 +247,7 @@ def test_a_loss_during_the_hosts_cleanup_leaves_the_cancellation():
                     asyncio.current_task().cancel(MESSAGE)
                     await asyncio.sleep(LONG)
                 finally:
-                    lease.lose("planted")
+                    lease._lose("planted")
                     await asyncio.sleep(LONG)
 
     run(program)
@@ -257,7 +257,7 @@ def test_of_two_lost_blocks_the_outer_one_reports():
     async def program(client):
         with pytest.raises(LeaseLost, match="outer"):  # noqa: PT012
             async with client.lease(60) as outer, client.lease(60) as inner:
-                inner.lose("inner"), outer.lose("outer")
+                inner._lose("inner"), outer._lose("outer")
                 await asyncio.sleep(LONG)
         task = asyncio.current_task()
         assert (task.cancelling(), task.cancel.__self__) == (0, task)
@@ -286,7 +286,7 @@ def test_a_job_that_drops_its_cancellation_is_stopped(cause, does_call):
         async def work(job):
             try:
                 if cause == "loss":
-                    job.lease.lose("planted")
+                    job.lease._lose("planted")
                 await drop_cancellation()
                 await (client.put("work", "") if does_call else asyncio.sleep(LONG))
             finally:
@@ -318,7 +318,7 @@ def test_other_loops_and_tasks_refuse_work_and_allow_cleanup(etcd, kind, nesting
     async def main():
         async def work():
             try:
-                lease.lose("planted")
+                lease._lose("planted")
                 await drop_cancellation()
                 await wait_for(lambda: client.put("work", ""))
             finally:

@@ -108,7 +108,7 @@ def test_a_clients_own_block_is_interrupted_at_every_line(etcd, closes, monkeypa
 def test_a_refused_call_in_a_finally_clause_does_not_hide_ctrl_c(etcd_client):
     with pytest.raises(KeyboardInterrupt), next(etcd_client.terms("a")) as leader:  # noqa: PT012
         try:
-            leader.lease.lose("planted")
+            leader.lease._lose("planted")
             raise KeyboardInterrupt
         finally:
             etcd_client.put("a", "")

@@ -131,7 +131,7 @@ BUGS = {
     ),
     "is-lost-ignores-the-clock": Bug(
         "client/lease.py",
-        " or self._now() >= self.ends_at",
+        " or self._now() >= self._ends_at",
         "",
         guarantees.check_pause,
         "an expired lock seems to be held",

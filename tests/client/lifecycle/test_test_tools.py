@@ -227,7 +227,7 @@ def test_second(etcd_shared{size}, lasting):
     client.queue("lasting").put("theirs")
     client.queue("lasting").wait_until_empty(60)
     assert client.queue("app/jobs").get(wait=0) == b"mine"
-    assert (batches, client.count("tick/")) == ([], 0)
+    assert (batches, client.count_prefix("tick/")) == ([], 0)
 """
 
 

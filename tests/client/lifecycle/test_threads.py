@@ -103,4 +103,4 @@ together.wait()
 def test_under_gevent_jobs_are_greenlets_and_have_their_grace_at_the_exit(server):
     require_module("gevent")
     assert output_of("-c", UNDER_GEVENT, server.url) == "True\nTrue\n"
-    assert server.client.count("jobs/") == 0
+    assert server.client.count_prefix("jobs/") == 0

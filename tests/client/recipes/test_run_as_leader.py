@@ -58,7 +58,7 @@ async def test_it_campaigns_again_only_after_the_function_has_ended(autojump_clo
         await trio.sleep(1)
         await client.delete(terms.leader.key)
         await trio.sleep(19)
-        assert (terms.leader.is_lost, await client.count("x/")) == (True, 0)
+        assert (terms.leader.is_lost, await client.count_prefix("x/")) == (True, 0)
         await trio.sleep(3)
         assert terms.events == ["begins", "ends", "begins"]
 
@@ -89,12 +89,12 @@ async def test_a_stop_asks_the_function_to_return_and_ends_a_campaign(autojump_c
         for job in jobs[:2]:
             job.stop()
         await trio.sleep(19)
-        assert ((await a.leader("x")).key, await a.count("x/")) == (first.leader.key, 2)
+        assert ((await a.leader("x")).key, await a.count_prefix("x/")) == (first.leader.key, 2)
         assert (first.events, third.events) == (["begins"], [])
         await trio.sleep(5)
         assert (first.events, second.events, third.events) == (["begins", "ends"], [], ["begins"])
         assert [job.is_running for job in jobs] == [False, False, True]
-        assert await a.count("x/") == 1
+        assert await a.count_prefix("x/") == 1
     assert not [one for one in caplog.records if one.name == "trioetcd.client"]
 
 
@@ -104,7 +104,7 @@ async def test_a_function_that_ignores_a_stop_is_cancelled_after_grace(autojump_
         await trio.sleep(1)
         job.stop()
         await trio.sleep(2.9)
-        assert await client.count("x/") == 1
+        assert await client.count_prefix("x/") == 1
         await trio.sleep(0.2)
         assert await client.leases() == []
 
@@ -182,7 +182,7 @@ def test_a_thread_learns_of_a_loss_and_of_the_close(etcd, kind, caplog):
         etcd.client.delete(first.key)
         assert leaders.get(timeout=SECONDS) == "lost"
         time.sleep(1.5)  # longer than the pause between two terms
-        assert etcd.client.count("x/") == 0
+        assert etcd.client.count_prefix("x/") == 0
         may_return.set()
         assert leaders.get(timeout=SECONDS).token > first.token
     assert (leaders.get_nowait(), etcd.client.leases()) == ("lost", [])
@@ -218,16 +218,16 @@ def lead(leader):
     leads.set()
     while not leader.is_lost:
         time.sleep(0.01)
-    print(client.count("x/"), "at the exit")
+    print(client.count_prefix("x/"), "at the exit")
 
 job = client.run_as_leader("x", lead)
 leads.wait()
 if os.fork() == 0:
     job.stop()
-    print(job.is_running, client.count("x/"), flush=True)
+    print(job.is_running, client.count_prefix("x/"), flush=True)
     sys.exit()
 os.wait()
-print(job.is_running, client.count("x/"))
+print(job.is_running, client.count_prefix("x/"))
 """
 
 

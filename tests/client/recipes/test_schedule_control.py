@@ -69,7 +69,7 @@ async def test_a_schedule_is_listed_and_steered_in_its_namespace(client):
     assert [run.is_requested for run in status.runs] == [True, False]
     assert status.runs[0].worker.endswith(f", pid {os.getpid()}")
     assert status.last_success == pytest.approx(time.time(), abs=60)
-    assert await client.count("") == await client.count("shop/")
+    assert await client.count_prefix("") == await client.count_prefix("shop/")
     await shop.delete_prefix("job/")
     assert await shop.schedules() == []
 
@@ -287,7 +287,7 @@ async def test_an_unknown_name_is_refused(local, control, autojump_clock):
         with pytest.raises(LookupError, match="no schedule named 'job'"):
             await change()
     assert await control.status() is None
-    assert await local.count("") == 0
+    assert await local.count_prefix("") == 0
 
 
 @pytest.mark.parametrize("value", [b"\xff", "[]", '{"time": NaN}', '{"time": "x"}'])

@@ -236,7 +236,7 @@ class TaskBody:
         self._loop.call_soon(decide)
         if await is_refused:
             if self._lease is not None and self._lease.is_lost:
-                raise self._lease.loss()
+                raise self._lease._loss()
             self._loop.call_soon(self._cancel_again)  # only the manager's exit knows the error
             await _let_cancellations_spread()
 

@@ -65,7 +65,7 @@ class HeldBlock:
                     await self._until_released(on_loss)
                     if (lease := lease_of(value)) is not None and lease.is_lost:
                         lease._lose_if_late()  # after a pause, its timer may not have run yet
-                        lease.lose("the client was closed")
+                        lease._lose("the client was closed")
                     release = state.release
                     if release is Release.RAISE and state.error is not None:
                         raise state.error

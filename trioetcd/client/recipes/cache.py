@@ -333,7 +333,7 @@ class Cache(Stoppable):
                 if type(error) not in reported:
                     reported.add(type(error))
                     log.error("the copy of %r is stale, and keeps trying: %r", self.prefix, error)
-                await trio.sleep(AFTER_REFUSAL.pause(failures, endpoints.rng))
+                await trio.sleep(AFTER_REFUSAL._pause(failures, endpoints.rng))
                 failures += 1
             else:
                 if failures:

@@ -50,7 +50,7 @@ async def wait_for_cluster(
                 if cause is None:
                     log.warning("waiting for the cluster, to %s: %s", purpose, error)
                 cause = error
-            await trio.sleep(endpoints.retry.pause(round_, endpoints.rng))
+            await trio.sleep(endpoints.retry._pause(round_, endpoints.rng))
     cause = last_error() or cause
     text = f"the cluster has not responded within {seconds:g} s" + (f": {cause}" if cause else "")
     raise Unanswered(Status.UNAVAILABLE, text) from cause

@@ -102,5 +102,5 @@ class _Candidate:
                     "%s lost its leadership %.0f s ago, but its function is still running, "
                     "perhaps beside the new leader.  Let it check `is_lost`, or pause with "
                     "`wait_lost`.  The cause: %s",
-                    *(self._work.name, trio.current_time() - lost_at, lease.loss()),
+                    *(self._work.name, trio.current_time() - lost_at, lease._loss()),
                 )

@@ -208,7 +208,7 @@ class Locks:
             lease
             for one in {asker, *enclosing_holders.get()}
             for lease in self.held.get((one, self._endpoints.prefix + prefix), ())
-            if deadline >= lease.ends_at
+            if deadline >= lease._ends_at
         ]
         if len(own) < role.size:
             return
@@ -253,7 +253,7 @@ class Locks:
                 await until_deleted(self._endpoints, key, token, token)
             except Exception as error:
                 why, lease._failure = f"its key cannot be watched: {error}", error
-            lease.lose(why)
+            lease._lose(why)
 
     async def leader(self, name: Data) -> KeyValue | None:
         """The oldest key of an election, which is the leader's."""
@@ -364,7 +364,7 @@ class Terms:
             self._begin()
         while True:
             if self._failures:
-                pause = self._endpoints.retry.pause(self._failures - 1, self._endpoints.rng)
+                pause = self._endpoints.retry._pause(self._failures - 1, self._endpoints.rng)
                 await trio.sleep(pause)
                 await retry_forever(self._endpoints, lambda: self._locks.leader(self._name))
             try:

@@ -162,7 +162,7 @@ class Presence(Stoppable):
         self._changed.unpark_all()
         endpoints = self._client._endpoints
         if self._is_outage(error) or endpoints.lifetime.is_closed:
-            return endpoints.retry.pause(0, endpoints.rng)
+            return endpoints.retry._pause(0, endpoints.rng)
         if type(error) is not type(last):
             text = (
                 f"cannot register the presence key {shown(self.key)!r}, and will keep retrying: "
@@ -170,7 +170,7 @@ class Presence(Stoppable):
             )
             warnings.warn(text, RuntimeWarning, stacklevel=2)
         self._refusals += 1
-        return min(AFTER_REFUSAL.pause(self._refusals - 1, endpoints.rng), self.ttl / KEEP_ALIVES)
+        return min(AFTER_REFUSAL._pause(self._refusals - 1, endpoints.rng), self.ttl / KEEP_ALIVES)
 
     async def _keep(self, lease: Lease) -> None:
         """Keep the key at its intended value until the lease is lost."""

@@ -64,7 +64,7 @@ async def settle(
             failure = classify(error)
             if failure.fate is Fate.UNKNOWN:
                 doubt = error
-            next_try = trio.current_time() + endpoints.retry.pause(round_, endpoints.rng)
+            next_try = trio.current_time() + endpoints.retry._pause(round_, endpoints.rng)
             if next_try > deadline or not failure.is_transient:
                 if doubt is None or doubt is error:
                     raise

@@ -85,7 +85,7 @@ async def retry_forever(endpoints: Endpoints, read: Callable[[], Awaitable[T]]) 
         except EtcdError as error:
             if not endpoints.will_pass(error):
                 raise
-        await trio.sleep(endpoints.retry.pause(round_, endpoints.rng))
+        await trio.sleep(endpoints.retry._pause(round_, endpoints.rng))
     raise AssertionError("unreachable")
 
 

@@ -85,7 +85,7 @@ class Retry(NamedTuple):
     # can also take this long.
     seconds: float = 10.0
 
-    def pause(self, round_: int, rng: random.Random) -> float:
+    def _pause(self, round_: int, rng: random.Random) -> float:
         """The pause after a round over all endpoints, counted from 0."""
         length = min(self.first_pause * 2.0 ** min(round_, 30), self.most)
         return length * rng.uniform(0.8, 1.2)
@@ -380,7 +380,7 @@ class Endpoints:
             self.advise(error)
             raise error
         if step is Step.PAUSE:
-            await trio.sleep(self.retry.pause(refusals.pauses - 1, self.rng))
+            await trio.sleep(self.retry._pause(refusals.pauses - 1, self.rng))
         elif self._credentials is not None:
             return await self._credentials.renew(self._ask, refused)
         return refused
@@ -451,7 +451,7 @@ class _RetryState:
         if trio.current_time() >= self._until or self._damaged == places * DAMAGED_ROUNDS:
             raise error
         if place == places - 1:
-            await trio.sleep(retry.pause(round_, self._endpoints.rng))
+            await trio.sleep(retry._pause(round_, self._endpoints.rng))
 
     async def next_token(self, error: EtcdError, refused: Headers) -> Headers:
         """See `Endpoints.next_token`."""

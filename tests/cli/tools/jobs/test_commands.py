@@ -52,7 +52,7 @@ async def test_put_adds_items_that_workers_take(terminal, client, autojump_clock
 @pytest.mark.parametrize("words", ["", "q", "q hello world", "q a --priority=65536"])
 async def test_a_wrong_put_adds_nothing(terminal, client, words):
     assert (await terminal.run("queue", "put", *words.split())).status
-    assert await client.count("") == 0
+    assert await client.count_prefix("") == 0
 
 
 @pytest.mark.slow

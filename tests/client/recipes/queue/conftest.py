@@ -48,7 +48,7 @@ async def crash(queue):
     """Leave the keys that a killed worker leaves once its lease has expired."""
     with suppress(LeaseLost):
         async with queue.take() as job:
-            job.lease.lose("killed")
+            job.lease._lose("killed")
             await trio.sleep_forever()
     return job
 

@@ -34,7 +34,7 @@ async def test_healthy_items_get_away_from_a_killer_however_long_they_take(
         running.append(job)
         await trio.sleep(1)
         while job.text == killer and running:
-            running.pop().lease.lose("killed")
+            running.pop().lease._lose("killed")
         await trio.sleep(1)
         done[job.text] = job.attempt
 
@@ -93,7 +93,7 @@ async def test_a_job_is_acknowledged_if_no_worker_has_noticed_its_expired_claim(
         assert await direct.leases() == []
         async with served():
             await trio.sleep(10)
-        assert await direct.count("jobs/") == await direct.count("__jobs/") == 0
+        assert await direct.count_prefix("jobs/") == await direct.count_prefix("__jobs/") == 0
 
 
 async def test_a_worker_survives_errors_of_the_password_function(autojump_clock, caplog):
@@ -105,5 +105,5 @@ async def test_a_worker_survives_errors_of_the_password_function(autojump_clock,
         fail_logins(1)
         client.queue("jobs", max_attempts=1).run_worker(work)
         await trio.sleep(20)
-        assert await client.count("jobs/") == await client.count("__jobs/") == 0
+        assert await client.count_prefix("jobs/") == await client.count_prefix("__jobs/") == 0
     assert "on purpose" in caplog.text

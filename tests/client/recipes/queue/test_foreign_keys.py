@@ -123,7 +123,7 @@ async def test_a_lock_of_the_same_name_is_no_item(autojump_clock, release):
         await client.put(go_key(1), "a")
         assert (await queue.length(), (await queue.status()).other_keys) == (1, 1)
         assert await run_all(queue) == [b"a"]
-        assert await client.count("jobs/") == 1
+        assert await client.count_prefix("jobs/") == 1
 
 
 @pytest.mark.slow
@@ -169,7 +169,7 @@ async def test_an_old_record_makes_neither_a_lock_nor_a_later_key_an_item(local,
         await local.put(attempt_key(key), Attempt(1, 0).encode())
     await local.put("jobs/17", "")
     assert (await local.queue("jobs").length(), await drain(local.queue("jobs"), 5)) == (0, [])
-    assert await local.count("") == await local.count("jobs/") == 2
+    assert await local.count_prefix("") == await local.count_prefix("jobs/") == 2
 
 
 @pytest.mark.slow

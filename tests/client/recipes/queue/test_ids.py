@@ -86,7 +86,7 @@ async def test_an_id_is_remembered_however_its_item_ends(local, autojump_clock, 
     assert await queue.put("c", id=1, remember=1)
     await trio.sleep(3)
     assert not await queue.put("d", id=1)
-    assert await local.count("__jobs/used/") == 0
+    assert await local.count_prefix("__jobs/used/") == 0
 
 
 @pytest.mark.slow
@@ -121,4 +121,4 @@ async def test_remembered_ids_share_a_lease_and_leave_nothing_behind(local, auto
         await queue.put("a", id=id, remember=2.5)
     assert (len(await local.leases()), await drain(queue)) == (1, ["a"] * 3)
     await trio.sleep(5)
-    assert (await local.leases(), await local.count("")) == ([], 0)
+    assert (await local.leases(), await local.count_prefix("")) == ([], 0)

@@ -61,7 +61,7 @@ async def test_the_item_of_a_late_claim_runs_as_its_first_attempt(
     claim.refusal = None
     await trio.sleep(3)
     assert attempts == [1]
-    assert await local.count("jobs/") == 0
+    assert await local.count_prefix("jobs/") == 0
 
 
 async def test_a_claim_stays_void_after_the_urgent_item_that_has_overtaken_it_is_gone(
@@ -98,7 +98,7 @@ async def test_a_worker_that_claims_the_item_again_keeps_it(local, autojump_cloc
     assert not await claim.arrive()
     await trio.sleep(10)
     assert attempts == [1]
-    assert await local.count("jobs/") == 0
+    assert await local.count_prefix("jobs/") == 0
 
 
 async def test_a_take_that_is_refused_hands_back_its_unanswered_claim(

@@ -164,7 +164,7 @@ async def test_idle_workers_write_nothing_and_leave_nothing_behind(local, autoju
         before = await local.get_prefix("")
         await trio.sleep(20)
         assert await local.get_prefix("") == before
-    assert (await local.count(""), await local.leases()) == (0, [])
+    assert (await local.count_prefix(""), await local.leases()) == (0, [])
 
 
 @all_ways

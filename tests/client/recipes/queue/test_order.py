@@ -22,7 +22,7 @@ async def test_a_serial_queue_runs_one_item_at_a_time(local, autojump_clock, kin
         await trio.sleep(seconds)
         events.append(job.text)
         if job.text == "c" and job.attempt < 3:
-            job.lease.lose("killed")
+            job.lease._lose("killed")
         if job.text == "e" and job.attempt == 1:
             raise KeyError
 
@@ -40,7 +40,7 @@ async def test_an_ordered_queue_waits_for_a_job_that_a_deploy_has_left(local, au
     async def like_a_thread(job):
         with trio.CancelScope(shield=True):
             await exits.wait()
-        job.lease.lose("the process has exited")
+        job.lease._lose("the process has exited")
 
     await queue.put_many(list("abc"))
     worker = queue.run_worker(like_a_thread, grace=0)

@@ -106,7 +106,7 @@ async def test_wrong_values_are_refused_before_any_is_added(local, autojump_cloc
     for values in "abc", b"abc", {"a": 1}, [*range(200), None]:
         with pytest.raises(TypeError):
             await local.queue("jobs").put_many(values)
-    assert await local.count("") == 0
+    assert await local.count_prefix("") == 0
 
 
 @pytest.mark.slow
@@ -180,7 +180,7 @@ def test_an_interrupted_blocking_call_says_how_many_were_added(etcd, kind):
     def values(lease):
         yield from range(6)
         if kind is LeaseLost:
-            lease.lose("paused")
+            lease._lose("paused")
         else:
             client.close()
         yield from count()
@@ -192,7 +192,7 @@ def test_an_interrupted_blocking_call_says_how_many_were_added(etcd, kind):
         with pytest.raises(kind) as refused:
             queue.put_many(["late"])
     error = caught.value
-    assert 6 <= error.added <= etcd.client.count("jobs/") <= error.added + error.in_doubt
+    assert 6 <= error.added <= etcd.client.count_prefix("jobs/") <= error.added + error.in_doubt
     assert refused.value.added == 0
 
 

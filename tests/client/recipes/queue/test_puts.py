@@ -49,11 +49,11 @@ async def test_an_id_is_in_use_exactly_while_its_item_is_queued(local, autojump_
         assert not await put()
     assert [await put(), await put(delay=1)] == [True, False]
     await queue.get()
-    assert await local.count("app/__jobs/ids/") == 0
+    assert await local.count_prefix("app/__jobs/ids/") == 0
     assert await put()
     await crash(queue)
     await fail(queue)
-    assert (await queue.dead_count(), await local.count("app/__jobs/ids/")) == (1, 0)
+    assert (await queue.dead_count(), await local.count_prefix("app/__jobs/ids/")) == (1, 0)
     assert await put()
     await local.delete_prefix("app/jobs/")
     assert await put()
@@ -70,7 +70,7 @@ async def test_concurrent_puts_with_one_id_add_one_item(client):
         for _ in range(10):
             nursery.start_soon(put)
     assert await drain(queue) == ["a"]
-    assert await client.count("") == 0
+    assert await client.count_prefix("") == 0
 
 
 @pytest.mark.slow
@@ -121,7 +121,7 @@ async def test_wrong_arguments_of_a_put_are_refused(local, autojump_clock):
     for given in (*delays, {"id": ""}, {"id": 1.5}, {"id": True}):
         with pytest.raises((TypeError, ValueError), match=f"`{next(iter(given))}`"):
             await local.queue("jobs").put("a", **given)
-    assert await local.count("") == 0
+    assert await local.count_prefix("") == 0
 
 
 @pytest.mark.slow

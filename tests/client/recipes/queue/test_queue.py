@@ -22,7 +22,7 @@ async def test_each_item_is_got_once_and_in_order(client):
     for number in range(5):
         await queue.put(str(number))
     assert [await queue.get() for _ in range(5)] == [b"0", b"1", b"2", b"3", b"4"]
-    assert await client.count("jobs/") == 0
+    assert await client.count_prefix("jobs/") == 0
 
 
 @pytest.mark.slow
@@ -78,9 +78,9 @@ async def test_a_claimed_item_is_removed_when_its_block_exits(client):
     async with queue.take() as first, queue.take() as second:
         assert (first.text, second.text) == ("a", "b")
         assert first.token < second.token
-        assert await client.count("jobs/") == 2
-    assert await client.count("jobs/") == 0
-    assert await client.count("__claims/") == 0
+        assert await client.count_prefix("jobs/") == 2
+    assert await client.count_prefix("jobs/") == 0
+    assert await client.count_prefix("__claims/") == 0
 
 
 @pytest.mark.slow
@@ -91,7 +91,7 @@ async def test_a_claimed_item_goes_to_no_other_worker(client):
     async with queue.take() as job:
         assert job.text == "a"
         assert await queue.get() == b"b"
-    assert await client.count("jobs/") == 0
+    assert await client.count_prefix("jobs/") == 0
 
 
 @pytest.mark.slow

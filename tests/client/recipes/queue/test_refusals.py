@@ -118,7 +118,7 @@ async def test_an_attempt_that_ends_in_a_full_database_still_counts(autojump_clo
                         await client.put("filler", bytes(100_000))
                 finally:
                     if is_crash:
-                        job.lease.lose("killed")
+                        job.lease._lose("killed")
         with pytest.raises(NoSpace):
             await finish(client.queue("jobs"))
         await client.compact((await client.delete("filler")).revision, physical=True)

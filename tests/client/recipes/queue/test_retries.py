@@ -129,7 +129,7 @@ async def test_competing_workers_make_each_attempt_once(local, autojump_clock):
             nursery.start_soon(worker, end)
         await trio.sleep(10)
     assert sorted(seen) == [(value, attempt) for value in "abcd" for attempt in (1, 2, 3)]
-    assert await queue.dead_count() == await local.count("") == 4
+    assert await queue.dead_count() == await local.count_prefix("") == 4
 
 
 async def test_a_retry_does_not_overwrite_a_new_item_with_its_key(local, autojump_clock):
@@ -149,7 +149,7 @@ async def test_a_new_item_does_not_inherit_the_attempts_of_a_deleted_one(local, 
     await local.delete(go_key(1))
     await local.put(go_key(1), "new")
     assert (await finish(queue, wait=0)).attempt == 1
-    assert await local.count("") == 0
+    assert await local.count_prefix("") == 0
 
 
 @pytest.mark.slow

@@ -45,7 +45,7 @@ async def test_workers_finish_each_item_once_whatever_its_size_and_origin(client
         worker.stop()
         await worker._work.ended.wait()
     assert sorted(done) == sorted(values)
-    assert await client.count("") == 0
+    assert await client.count_prefix("") == 0
 
 
 @both_kinds
@@ -75,7 +75,7 @@ async def test_an_item_that_kills_its_worker_dies_alone(local, autojump_clock, o
     async def work(job):
         await trio.sleep(0.1)
         if job.text == killer:
-            job.lease.lose("killed")
+            job.lease._lose("killed")
         await trio.sleep(0.5)
 
     await fill(queue, "abcd")
@@ -280,7 +280,7 @@ def test_the_asyncio_client_runs_both_kinds_of_function(etcd, is_async):
             return [await texts.get(), await texts.get()]
 
     assert asyncio.run(main()) == ["a", "b"]
-    assert etcd.client.queue("jobs").status().waiting == etcd.client.count("jobs/") == 0
+    assert etcd.client.queue("jobs").status().waiting == etcd.client.count_prefix("jobs/") == 0
 
 
 def ignoring_job(function):
@@ -345,4 +345,4 @@ async def test_a_worker_that_is_stopped_at_any_moment_after_its_last_job_cleans_
         await trio.sleep(0.05 + tenths / 10)
         worker.stop()
         await worker._work.ended.wait()
-        assert await local.count("__claims/") == 0
+        assert await local.count_prefix("__claims/") == 0

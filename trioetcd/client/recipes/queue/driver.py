@@ -99,7 +99,7 @@ class Driver:
             case actions.RevokeLine(lease_id):
                 await client.revoke_lease(lease_id)
             case actions.BackOff(rounds):
-                await trio.sleep(client._endpoints.retry.pause(rounds, client._endpoints.rng))
+                await trio.sleep(client._endpoints.retry._pause(rounds, client._endpoints.rng))
         return None
 
     def explain(self, error: EtcdError) -> str:

@@ -327,7 +327,7 @@ class Queue(_Queue):
         begin before the call returns, and other producers' items can come between them.
 
         A sequence, a set or a dict's view is read and checked before the call first waits, so other
-        tasks cannot change it.  Any other iterable, such as a generator, is read ahead for at most
+        code cannot change it.  Any other iterable, such as a generator, is read ahead for at most
         64 MiB and one second, or three seconds if it yields 10,000 values a second.  The rest is
         read between the writes, so its collection must stay unchanged, and its failure leaves the
         earlier items in the queue.

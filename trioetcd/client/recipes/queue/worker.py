@@ -76,7 +76,7 @@ class JobRunner:
                     with self._work.until_stopped():
                         await leases.start(self._hold_lease)
                 case DropLease():
-                    self._lease.lose(REVOKED)
+                    self._lease._lose(REVOKED)
                 case Finish():
                     return
 
@@ -125,7 +125,7 @@ class JobRunner:
                 key, token = claim_key(claim.item_key), claim.token
                 await until_deleted(self._client._endpoints, key, token, token)
                 if claim in running and not await self._client.keep_alive_once(lease):
-                    lease.lose(REVOKED)
+                    lease._lose(REVOKED)
 
     def _start(self, values: dict[Claim, bytes]) -> None:
         unstarted = deque((claim, claim.job(value, self._lease)) for claim, value in values.items())

@@ -223,7 +223,7 @@ class Schedule:
                 state, now = await self._wait_until_due(has_meta)
             if (claim := await self._try_to_claim(stack, waiting, state, now)) is not None:
                 return claim
-            await trio.sleep(self._endpoints.retry.pause(0, self._endpoints.rng))
+            await trio.sleep(self._endpoints.retry._pause(0, self._endpoints.rng))
 
     async def _wait_until_due(self, has_meta: bool) -> tuple[ScheduleState, int]:
         """Wait until a run may be claimed, and return the state and the time that allow it."""
