@@ -239,7 +239,7 @@ class TxnRun:
             store.publish()
         else:
             store.end_revision()
-        if self._response_bytes > MAX_RESPONSE_BYTES:  # `is_too_large`, without its call
+        if self.is_too_large:
             raise Refused(Status.UNKNOWN, f"etcdserver: applied without a response: {TOO_LARGE}")
         return store.revision, b"".join(pieces)
 
@@ -311,7 +311,8 @@ class TxnRun:
                 number = encode(revision)
                 header, header_at = _HEADERS[len(number)] + number, revision
             pieces += _framing(tag, len(header) + len(body)), header, body
-        return pieces
+        # The traceback of a refusal would keep the pieces until the next garbage collection.
+        return [] if self.is_too_large else pieces
 
     def _cursor(self, request: etcdserverpb.RangeRequest, reading: Reading) -> RangeCursor:
         """Start a range that sees the earlier operations of its own transaction."""

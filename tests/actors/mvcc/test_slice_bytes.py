@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tracemalloc
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -245,8 +246,13 @@ def test_a_transaction_stops_reading_at_the_limit_of_its_response(form, reads, m
             steps(engine, txn_cursor(store, request).step)
 
     engine.read = 0
-    with pytest.raises(Refused, match="the ranges of one transaction are limited") as refusal:
-        run()
+    tracemalloc.start()
+    try:
+        with pytest.raises(Refused, match="the ranges of one transaction are limited") as refusal:
+            run()
+        assert tracemalloc.get_traced_memory()[0] < SLICE_BYTES  # which the refusal keeps
+    finally:
+        tracemalloc.stop()
     assert engine.read <= limit + 2 * MOST
     assert ("applied without a response" in str(refusal.value)) == (form != "read-only")
     assert store.revision == before + form.startswith("writes")
