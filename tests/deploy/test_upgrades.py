@@ -142,7 +142,8 @@ def test_the_last_release_is_upgraded_with_a_sick_pod_and_rolled_back(
 ):
     unpack(LAST_RELEASE, tmp_path, "deploy/helm")
     old_chart = tmp_path / "deploy/helm/trioetcd"
-    cluster.helm("install", "etcd", old_chart, f"--server-side={server_side}")
+    flags = f"--server-side={server_side}", "--set=minReadySeconds=0"
+    cluster.helm("install", "etcd", old_chart, *flags)
     cluster.report(READY, 1, 2)
     claims = cluster.api("persistentvolumeclaims")["items"]
     cluster.set(MORE_MEMORY)
