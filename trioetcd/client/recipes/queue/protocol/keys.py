@@ -60,7 +60,8 @@ _FORMS = b"|".join(
 _ITEM = re.compile(_FORMS, re.DOTALL)
 _NESTED_CLAIM = re.compile(rb"(.*?/)(?:%b|~ticket-[0-9a-f]{16}|~reserve-\d)" % _FORMS, re.DOTALL)
 _NESTED_PRIVATE = re.compile(rb"(?:.*/)?(?:\d{5}|(?:dead|ids|used)/[0-9a-f-]{16,})", re.DOTALL)
-_RUN = re.compile(rb"~seq-0|~retry-\d{5}-|\d{5}/0000|000000")
+# The zeros are the first digits of a revision, also after the jump of a restore.
+_RUN = re.compile(rb"~seq-0|~retry-\d{5}-|\d{5}/00|0000")
 
 
 class Item(NamedTuple):
