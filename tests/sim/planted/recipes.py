@@ -76,8 +76,8 @@ BUGS = [
         violations.RepeatedJob,
         _edit(
             "recipes/schedule/runs.py",
-            "last.due_ms < due)",
-            "last.due_ms < due or not last.finished)",
+            "done < due)",
+            "done < due or not state.last_period().finished)",
         ),
         _focus("schedule"),
     ),
