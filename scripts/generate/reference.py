@@ -52,13 +52,6 @@ STARS: dict[Any, str] = {
 }
 FIRST = ("Client", "open_client", "Node", "open_node")  # on their pages
 OWN_PROCESS = ("trioetcd.aio", "trioetcd.blocking", "trioetcd.testing")  # their examples
-PARTS = {  # public for the client's other classes alone
-    "NodeSettings": {
-        *("bootstrap_cluster", "fast_path", "gates", "has_peers", "inline_steps"),
-        *("adds_itself", "joins_itself"),
-    },
-    "TLSSettings": {"files", "requires_client_certificate", "shown_to_servers"},
-}
 SIBLINGS = {"PriorityQueue": "Queue"}  # the second class shows the methods that both inherit
 ACCEPTED_TYPES = {  # of the fields that convert their values
     "_OptionalPath": "str | Path | None",
@@ -201,7 +194,6 @@ class Shown:
         rows = [
             f"| `{name}` | {self._type(name, kind)} | {self._meaning(name, lines, line)} |"
             for name, kind, line in self._assigned()
-            if name not in PARTS.get(self.kind.__qualname__, ())
         ]
         if rows:
             yield "\n".join(["| Attribute | Type | Description |", "|---|---|---|", *rows])
@@ -237,13 +229,12 @@ class Shown:
                 yield from _set_by(one)
 
     def _members(self) -> Iterator[str]:
-        left_out = PARTS.get(self.kind.__qualname__, set())
         sibling = SIBLINGS.get(self.name)
         if sibling:
             yield f"It also has all other methods of [`{sibling}`](#{sibling.lower()})."
         for name in sorted(vars(self.kind)) if sibling else dir(self.kind):
             member = inspect.getattr_static(self.kind, name)
-            if name.startswith("_") or name in left_out or not _is_ours(self.kind, name):
+            if name.startswith("_") or not _is_ours(self.kind, name):
                 continue
             if inspect.isfunction(member):
                 yield function_text(f"{self.name}.{name}", member, "###")

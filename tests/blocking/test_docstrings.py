@@ -12,7 +12,7 @@ import pytest
 
 import trioetcd
 from scripts.generate.blocking import kinds_with_proxies
-from scripts.generate.reference import PARTS, markdown
+from scripts.generate.reference import markdown
 from trioetcd import aio, blocking
 
 IDLE_SECONDS = 0.5  # after which an example counts as one that waits without end
@@ -27,7 +27,7 @@ def docstrings(classes: dict[str, type]) -> dict[str, str]:
     found = {name: kind.__doc__ for name, kind in classes.items()}
     for name, kind in classes.items():
         for member in dir(kind):
-            if member[0] != "_" and member not in PARTS.get(name, ()):
+            if member[0] != "_":
                 found[f"{name}.{member}"] = inspect.getattr_static(kind, member).__doc__
     return {name: text for name, text in found.items() if text}
 

@@ -1,4 +1,4 @@
-"""trioetcd's command line with `NodeSettings.fast_path` off, which has no flag.
+"""trioetcd's command line with `NodeSettings._fast_path` off, which has no flag.
 
 python -m tests.interop.h2_alone serve ...
 """
@@ -14,5 +14,5 @@ if __name__ == "__main__":
     from trioetcd.server.config import server
 
     usual = server._node
-    server._node = lambda *given: replace(usual(*given), fast_path=False)
+    server._node = lambda *given: replace(usual(*given), _fast_path=False)
     raise SystemExit(main())

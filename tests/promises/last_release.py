@@ -31,6 +31,7 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 # Internal names that the tests use and that have changed since, as replacements of text.  Prefer
 # this list to the next one, because the tests keep running.
 RENAMED: dict[str, str] = {
+    "import PARTS, markdown": "import markdown\nPARTS = {}",
     # The changelog's step for `client.count`.
     **{
         f"{client}.count(": f"{client}.count_prefix("

@@ -91,7 +91,7 @@ class _World:
             inline = self.outcome.seed % 2 == 0
         fast = self.outcome.seed % 3 != 2 if self.bulk.fast_path is None else self.bulk.fast_path
         return [
-            replace(settings, retention=retention, inline_steps=inline, fast_path=fast)
+            replace(settings, retention=retention, _inline_steps=inline, _fast_path=fast)
             for settings in simple_settings(self.bulk.members)
         ]
 

@@ -88,11 +88,11 @@ class _OtherPath(_ForAllCalls):
 
 
 class NoFastPath(_OtherPath):
-    chance, setting = 0.1, "fast_path"
+    chance, setting = 0.1, "_fast_path"
 
 
 class NoInlineSteps(_OtherPath):
-    chance, setting = 0.3, "inline_steps"
+    chance, setting = 0.3, "_inline_steps"
 
 
 class NoPreVote(Feature):

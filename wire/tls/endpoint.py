@@ -81,14 +81,14 @@ class Endpoint:
         self._is_anonymous = is_anonymous
         self._settings, self._warn, self._is_server = settings, warn, is_server
         self._validates_chain = (
-            settings.requires_client_certificate if is_server else not settings.skip_verify
+            settings._requires_client_certificate if is_server else not settings.skip_verify
         )
         is_restricted = settings.allowed_cn or settings.allowed_hostname or settings.crl_file
         self._checks_peer = self._validates_chain or (not is_server and bool(is_restricted))
         self._key_pair: Reloading[KeyPair] | None = None
         self._roots: Reloading[Roots] | None = None
         self._revoked: Reloading[frozenset[int]] | None = None
-        own = (settings.cert_file, settings.key_file) if is_server else settings.shown_to_servers
+        own = (settings.cert_file, settings.key_file) if is_server else settings._shown_to_servers
         if (is_server or any(own)) and not all(own):
             given = f"[key: {own[1]}, cert: {own[0]}]"
             raise TLSError(f"KeyFile and CertFile must both be present{given}")

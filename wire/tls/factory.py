@@ -91,7 +91,7 @@ class ServerTLS:
         Raises:
             PeerRefused: the client is not allowed, or its certificate is for other hosts.
         """
-        if not self.settings.requires_client_certificate:
+        if not self.settings._requires_client_certificate:
             check_allowed(self.settings, engine.peer_names)  # it has none of the allowed names
         names = engine.peer_names
         if self.settings.requires_host and not (names.dns_names or names.ip_addresses):
@@ -118,7 +118,7 @@ class ClientTLS:
         self._is_anonymous = is_anonymous
         self.settings = settings
         self._log, self._deprecations = log, deprecations or DeprecationLog(log)
-        if any(settings.files) or settings.cipher_suites:  # else nothing can be wrong
+        if any(settings._files) or settings.cipher_suites:  # else nothing can be wrong
             _ = self._endpoint
 
     def engine(self, server_name: str, alpn: str = "h2") -> TLSEngine:
@@ -127,11 +127,11 @@ class ClientTLS:
 
     def reload_failures(self) -> list[Sequence[str]]:
         """See `Endpoint.reload_failures`."""
-        return self._endpoint.reload_failures() if any(self.settings.files) else []
+        return self._endpoint.reload_failures() if any(self.settings._files) else []
 
     def expiries(self) -> Iterable[tuple[str, datetime]]:
         """See `Endpoint.expiries`."""
-        return self._endpoint.expiries() if any(self.settings.files) else ()
+        return self._endpoint.expiries() if any(self.settings._files) else ()
 
     @cached_property
     def _endpoint(self) -> Endpoint:

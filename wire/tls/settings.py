@@ -61,19 +61,19 @@ class TLSSettings:
                 object.__setattr__(self, field.name, tuple(texts))
 
     @property
-    def requires_client_certificate(self) -> bool:
+    def _requires_client_certificate(self) -> bool:
         """Whether clients must have a certificate; as in etcd, a trusted CA implies it."""
         return self.client_cert_auth or bool(self.trusted_ca_file)
 
     @property
-    def shown_to_servers(self) -> tuple[str, str]:
+    def _shown_to_servers(self) -> tuple[str, str]:
         """The certificate and key files for outgoing connections; empty if there are none."""
         if self.client_cert_file:
             return self.client_cert_file, self.client_key_file
         return self.cert_file, self.key_file
 
     @property
-    def files(self) -> tuple[str, ...]:
+    def _files(self) -> tuple[str, ...]:
         return (
             self.cert_file,
             self.key_file,

@@ -174,7 +174,7 @@ def test_a_demand_for_certificates_that_keeps_no_caller_out_is_refused(arguments
     ],
 )
 def test_one_url_with_tls_is_enough_for_a_demand_for_certificates(arguments, demand):
-    assert configured(*arguments, demand, CA).listen.client_tls.requires_client_certificate
+    assert configured(*arguments, demand, CA).listen.client_tls._requires_client_certificate
 
 
 def test_a_plain_url_next_to_one_that_requires_certificates_gets_a_warning():
@@ -210,7 +210,7 @@ def test_a_demand_for_certificates_counts_wherever_it_is_next_to_a_file(
 
     with pytest.raises(ConfigError, match="trusted-ca-file under client-transport-security"):
         with_file("")
-    assert with_file("trusted-ca-file: ca.pem").listen.client_tls.requires_client_certificate
+    assert with_file("trusted-ca-file: ca.pem").listen.client_tls._requires_client_certificate
 
 
 def test_empty_and_false_settings_demand_no_certificates():
@@ -218,4 +218,4 @@ def test_empty_and_false_settings_demand_no_certificates():
     variables = {"ETCD_PEER_CLIENT_CERT_AUTH": "false", "ETCD_CA_FILE": ""}
     for flags in (["--config-file=file"], ["--client-cert-auth=false"]):
         config = load(flags, variables, lambda path: text)
-        assert not config.listen.client_tls.requires_client_certificate
+        assert not config.listen.client_tls._requires_client_certificate

@@ -46,7 +46,7 @@ SETTINGS = [Retention, log.LogSettings] + [
 # These exist to be shown in the log or the metrics.  Their flags take effect through other fields.
 ONLY_SHOWN = {
     "ClusterSettings.is_new",
-    "NodeSettings.gates",
+    "NodeSettings._gates",
     "ServerConfig.gates",
     "ServerConfig.remarks",
 }

@@ -291,7 +291,7 @@ async def test_health_checks_are_counted():
 
 @pytest.mark.slow
 async def test_feature_gates_are_shown_with_their_stage():
-    async with open_node(NodeSettings(gates=all_gates({"LeaseCheckpoint": True}))) as node:
+    async with open_node(NodeSettings(_gates=all_gates({"LeaseCheckpoint": True}))) as node:
         found = await scrape(node)
     enabled = "etcd_server_feature_enabled"
     assert found.total(enabled, 'name="LeaseCheckpoint"', 'stage="ALPHA"') == 1

@@ -145,7 +145,7 @@ async def test_a_write_whose_fsync_fails_is_never_applied(
     disk = SimulatedDisk(random.Random(1))
     async with trio.open_nursery() as clients:
         with pytest.raises(BaseExceptionGroup) as caught:  # noqa: PT012
-            async with open_node(NodeSettings(inline_steps=inline_steps), disk=disk) as node:
+            async with open_node(NodeSettings(_inline_steps=inline_steps), disk=disk) as node:
                 await Caller(node).put(b"a", b"0")
                 store, applied_index = node.parts.store, node.parts.rows.applied_index
                 store.change_feed.activate(store.revision)

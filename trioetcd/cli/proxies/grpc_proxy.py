@@ -60,7 +60,7 @@ async def _until_signal(parsed: Parsed) -> None:
 async def _serve(parsed: Parsed, network: Network, log: Log) -> None:
     address = address_of(parsed.text("listen-addr"))
     server_tls, client_tls = _server_tls(parsed, address, log), _client_tls(parsed, log)
-    has_tls = any(client_tls.settings.files) or client_tls.settings.skip_verify
+    has_tls = any(client_tls.settings._files) or client_tls.settings.skip_verify
     remotes = await find_members(parsed, network, log, client_tls.settings, secure=has_tls)
     await refuse_loop(address, remotes, "proxy")
     listeners = await _listen(network, address, server_tls)

@@ -98,7 +98,7 @@ def serve(arguments: Sequence[str], program: str = "trioetcd serve") -> int:
         is_new = _is_new(config.node, log)
         if is_new:
             check_may_bootstrap(config.node, os.environ)
-        searches = config.node.adds_itself or config.cluster.discovery.is_enabled
+        searches = config.node._adds_itself or config.cluster.discovery.is_enabled
         if is_new and not searches:
             check_initial_cluster(config)
     except (ConfigError, BadInitialCluster, BadDataDir, StartError) as error:

@@ -43,7 +43,7 @@ def warn_of_certificates(config: ServerConfig, now: datetime.datetime, log: Log)
         # Other members most likely trust the same authorities as this one.
         trusted = _certificates(peers.trusted_ca_file)
         refusals += _warn(Purpose.SERVER, peers.cert_file, trusted, hosts, now, log)
-        as_client = _warn(Purpose.CLIENT, peers.shown_to_servers[0], trusted, (), now, log)
+        as_client = _warn(Purpose.CLIENT, peers._shown_to_servers[0], trusted, (), now, log)
         refusals += as_client if trusted else []  # else no member asks for it
         _warn_of_authorities(peers.trusted_ca_file, trusted, now, log)
     return refusals

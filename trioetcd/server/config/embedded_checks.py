@@ -25,7 +25,7 @@ NOT_FILES = ("-", "stdout", "stderr", "default", "true", "false")  # as values o
 def log_doubtful_settings(settings: NodeSettings, log: Log) -> None:
     for problem in chain(_numbers(settings), _texts(settings), _urls(settings)):
         log.warning("running with a setting that `trioetcd serve` would refuse", problem=problem)
-    if settings.has_peers and not settings.name:
+    if settings._has_peers and not settings.name:
         log.warning("`name` is empty, but each member of a cluster needs a unique name")
 
 

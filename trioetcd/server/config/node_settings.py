@@ -320,7 +320,7 @@ class NodeSettings:
             flag.experimental("warning-unary-request-duration"),
         )
     )
-    gates: Mapping[str, bool] = field(default_factory=lambda: all_gates({}))  # shown in metrics
+    _gates: Mapping[str, bool] = field(default_factory=lambda: all_gates({}))  # shown in metrics
     audit_log: _OptionalPath = _OptionalPath()  # A file in which the member records each call.
     tracing: TracingSettings | None = None  # Export traces to an OTLP collector.
     profiles: bool = set_by(flag.switch("enable-pprof", False, "Serve /debug/profile."))
@@ -356,9 +356,9 @@ class NodeSettings:
 
     # An idle actor's step may run in the sender's task.  False: every message travels through the
     # actor's memory channel, which is slower and behaves the same.
-    inline_steps: bool = True
+    _inline_steps: bool = True
     # False: h2 reads and writes every frame of HTTP/2, which is slower than the fast path.
-    fast_path: bool = True
+    _fast_path: bool = True
 
     def __post_init__(self) -> None:
         for name in ("peer_urls", "client_urls", "join"):
@@ -380,7 +380,7 @@ class NodeSettings:
     def __repr__(self) -> str:
         """Show no password, even if it was put into `join` or `join_user` by mistake."""
         shown = {one.name: getattr(self, one.name) for one in fields(self) if one.repr}
-        shown |= {"join": self.shown_join, "join_user": str(self.join_user).partition(":")[0]}
+        shown |= {"join": self._shown_join, "join_user": str(self.join_user).partition(":")[0]}
         return f"NodeSettings({', '.join(f'{name}={value!r}' for name, value in shown.items())})"
 
     def _check_types(self) -> None:
@@ -434,25 +434,25 @@ class NodeSettings:
         return 5.0 + 2 * self.election_timeout
 
     @property
-    def shown_join(self) -> tuple[str, ...]:
+    def _shown_join(self) -> tuple[str, ...]:
         """The URLs in `join` without any password, for messages."""
         from trioetcd.client.transport.urls import without_password  # the client is slow to load
 
         return tuple(map(without_password, self.join))
 
     @property
-    def adds_itself(self) -> bool:
+    def _adds_itself(self) -> bool:
         """Whether this member, without data, asks a running cluster to add it."""
         return bool(self.join or self.founders)
 
     @property
-    def has_peers(self) -> bool:
+    def _has_peers(self) -> bool:
         """Whether other members may call this one."""
-        is_open = self.adds_itself or self.joins or self.joinable
+        is_open = self._adds_itself or self.joins or self.joinable
         return is_open or len(self.initial_cluster) > 1
 
     @property
-    def bootstrap_cluster(self) -> dict[str, tuple[str, ...]]:
+    def _bootstrap_cluster(self) -> dict[str, tuple[str, ...]]:
         """The first members: `founders`, `initial_cluster`, or this member alone."""
         return dict(self.founders) or self.initial_cluster or {self.name: self.peer_urls}
 
@@ -462,7 +462,7 @@ class NodeSettings:
 
         With `--initial-cluster-state=existing`, etcd takes them from `--initial-cluster` alone.
         """
-        is_listed = self.joins and not self.adds_itself
+        is_listed = self.joins and not self._adds_itself
         return self.initial_cluster.get(self.name, self.peer_urls) if is_listed else self.peer_urls
 
 

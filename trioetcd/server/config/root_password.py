@@ -43,7 +43,7 @@ def find_root_password(
 
 def requires_auth(listen: ListenSettings, environment: Mapping[str, str]) -> bool:
     """Whether ALLOW_OPEN forbids anonymous clients, and certificates do not keep them out."""
-    has_certificates = listen.client_tls.requires_client_certificate
+    has_certificates = listen.client_tls._requires_client_certificate
     is_protected = has_certificates and not listen.is_open_to_network
     return bool(environment.get(ALLOW_OPEN)) and not (_allows_open(environment) or is_protected)
 

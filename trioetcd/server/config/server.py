@@ -231,7 +231,7 @@ def _node(given: Given, chosen: Mapping[str, bool], root_password: str) -> NodeS
         root_password=root_password,
         client_cert_auth=given.get("client-cert-auth"),
         lease_checkpoints=chosen["LeaseCheckpoint"],
-        gates=chosen,
+        _gates=chosen,
         audit_log=Path(given.get("audit-log")) if given.get("audit-log") else None,
         tracing=_tracing(given) if given.get("enable-distributed-tracing") else None,
         extensive_metrics=given.get("metrics") == "extensive",
@@ -265,7 +265,7 @@ def _join_login(given: Given, root_password: str) -> tuple[str, str]:
 def _join_tls(given: Given) -> TLSSettings | None:
     """TLS for the client ports in `--join`, which are assumed to be set up like this member's."""
     clients, peers = _tls(given, "", "client-"), _tls(given, "peer-", "peer-")
-    candidates = [clients.shown_to_servers, peers.shown_to_servers]
+    candidates = [clients._shown_to_servers, peers._shown_to_servers]
     if clients.trusted_ca_file == peers.trusted_ca_file and not clients.client_cert_file:
         candidates.reverse()  # a peer certificate is valid for clients; a server's may not be
     candidates.insert(0, (given.get("join-cert"), given.get("join-key")))

@@ -47,7 +47,7 @@ class ListenSettings:
     def is_open_to_network(self) -> bool:
         """Whether a client on another machine can connect without a certificate."""
         addresses = map(parse_url, (*self.client_urls, *self.client_http_urls))
-        is_guarded = self.client_tls.requires_client_certificate
+        is_guarded = self.client_tls._requires_client_certificate
         return not all(_is_local(one) or (one.secure and is_guarded) for one in addresses)
 
 

@@ -62,7 +62,7 @@ def identity(member_id: int, settings: NodeSettings, membership: Membership) -> 
         1, server_version=settings.release
     )
     features = gauge("etcd_server_feature_enabled", "Feature gates; 1: enabled.")
-    for gate, is_enabled in settings.gates.items():
+    for gate, is_enabled in settings._gates.items():
         features.add(is_enabled, name=gate, stage=stage_of(gate))
     yield features
     cluster = gauge("etcd_cluster_version", "The version the members have agreed on; 1.")

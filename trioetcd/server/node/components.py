@@ -261,7 +261,7 @@ class Components:
 
     def _build_actors(self, storage: Storage) -> None:
         """Build the actors' handles; the supervision tree starts the actors."""
-        settings, inline = self.settings, self.settings.inline_steps
+        settings, inline = self.settings, self.settings._inline_steps
         self.wal = WalActor(
             SyncPolicy(self.log_writer.is_disk_busy), self._has_peers, inline_steps=inline
         )
@@ -336,7 +336,7 @@ class Components:
             settings.request_timeout,
             self.log,
             self.slow.long_range,
-            inline_steps=settings.inline_steps,
+            inline_steps=settings._inline_steps,
         )
         self.permissions = Permissions(
             self.applier.checks,
@@ -420,7 +420,7 @@ class Components:
             raft, core, links, calls, self.cluster_id, digests, data, self.reads.current
         )
         self.identity_file, self.origins, self.self_report = file, origins, report
-        self.clone_check = CloneCheck(report, inquiries, listens=self.settings.has_peers)
+        self.clone_check = CloneCheck(report, inquiries, listens=self.settings._has_peers)
         self.client_refusal = ClientRefusal(
             self.gate, raft.status, report.facts, silence=links.timeouts.request
         )
@@ -447,7 +447,7 @@ class Components:
             self.self_report,
             self.arbiter,
             GivenUpData(self.backend, self.disk, directory, self.backend_executor, lack, log),
-            may_be_alone=len(settings.bootstrap_cluster) == 1 and not settings.join,
+            may_be_alone=len(settings._bootstrap_cluster) == 1 and not settings.join,
             has_unused_copy=storage.is_copy and core.abstainer is not None,
         )
         self.healer = Healer(
@@ -518,7 +518,7 @@ class Components:
                 initial_urls=() if is_joining else self._initial_urls(),
                 is_replica=self.membership.is_replica,
                 name_of=self._name_of,
-                fast_path=self.settings.fast_path,
+                fast_path=self.settings._fast_path,
             ),
             catch_up,
         )
@@ -541,7 +541,7 @@ class Components:
         if self.member_id in self.membership.members:
             return ()
         others = (
-            urls for name, urls in settings.bootstrap_cluster.items() if name != settings.name
+            urls for name, urls in settings._bootstrap_cluster.items() if name != settings.name
         )
         return tuple(url for urls in others for url in urls)
 

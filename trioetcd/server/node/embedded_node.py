@@ -157,7 +157,7 @@ def peer_tls_of(settings: NodeSettings, log: Log) -> PeerTLS:
     if settings.peer_certs_dir is None:
         return PeerTLS()
     try:
-        require_tls_urls([*settings.peer_urls, *chain(*settings.bootstrap_cluster.values())])
+        require_tls_urls([*settings.peer_urls, *chain(*settings._bootstrap_cluster.values())])
     except ValueError as error:
         raise StartError(f"peer_certs_dir: {error}") from error
     files = certs_in(settings.peer_certs_dir, settings.name)

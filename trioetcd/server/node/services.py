@@ -72,7 +72,7 @@ class Services:
         self.auth = _make_auth(parts, seams)
         self.corruption = _make_corruption_checks(parts, self.maintenance)
         self.comparison = Comparison(parts)
-        fast_path = parts.settings.fast_path
+        fast_path = parts.settings._fast_path
         self.registry = GatedRegistry(parts.gate, parts.permissions, fast_path=fast_path)
         self.peer_registry = Registry(fast_path=fast_path)
         self._serve_clients(parts)

@@ -79,7 +79,7 @@ def bootstrap(plan: Plan, situation: Situation) -> Storage:
             "util snapshot restore --skip-hash-check` and a new directory, or move the file "
             "away to start without data"
         )
-    members = initial_members(settings.bootstrap_cluster, settings.cluster_token)
+    members = initial_members(settings._bootstrap_cluster, settings.cluster_token)
     ids = members[settings.name].id, cluster_id(member.id for member in members.values())
     entries = first_entries(members.values())
     state = HardState(FIRST_TERM, 0, len(entries))

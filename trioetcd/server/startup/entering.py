@@ -50,7 +50,7 @@ class Entrance:
         """Raises StartError."""
         node = self._node
         async with move_on_when(node.stopped):
-            if self._is_copy and self._settings.has_peers:
+            if self._is_copy and self._settings._has_peers:
                 await trio.sleep(LISTEN_SECONDS)  # for later members; see the rule `outgrown`
             await self._gate.until_undamaged()
             await node.defragment_at_start()

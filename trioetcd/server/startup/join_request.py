@@ -191,7 +191,7 @@ class JoinRequest:
         except EtcdError as error:
             if lasting := _lasting_refusal(error, settings):
                 raise StartError(lasting) from error
-            urls = self._settings.shown_join or self._access.urls
+            urls = self._settings._shown_join or self._access.urls
             text = f"{','.join(urls)}: {_describe(error)}"
             await self._pause(_Obstacle(text, self._timeouts.join_progress))
         except _Obstacle as obstacle:

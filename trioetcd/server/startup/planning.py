@@ -93,7 +93,7 @@ class Planner:
             surveyor = Surveyor(urls, settings.initial_peer_urls, self._ask, nursery, with_data)
             lobby = Lobby(settings, surveyor, self._state)
             answers = lobby_answers(lobby, self._seams.unix_seconds)
-            async with serve_lobby(answers) if settings.has_peers else nullcontext():
+            async with serve_lobby(answers) if settings._has_peers else nullcontext():
                 while not _is_complete(plan):
                     survey = await surveyor.refresh()
                     plan = self._decide(survey)
@@ -161,7 +161,7 @@ class Planner:
             return await find_aliases(network, settings.join, peer.client_urls)
         if not settings.joins:
             return Aliases()
-        configured = [url for urls in settings.bootstrap_cluster.values() for url in urls]
+        configured = [url for urls in settings._bootstrap_cluster.values() for url in urls]
         listed = [url for member in view.members for url in member.peer_urls]
         return await find_aliases(network, configured, listed)
 
@@ -169,7 +169,7 @@ class Planner:
         """Whether a peer with a history says that it has no leader.  Raises Refused."""
         settings = self._settings
         is_empty = self._state.condition is Condition.EMPTY
-        could_bootstrap = is_empty and not (settings.joins or settings.adds_itself)
+        could_bootstrap = is_empty and not (settings.joins or settings._adds_itself)
         if not (could_bootstrap and view.has_history and view.responder):
             return False
         if not depends_on_leader(settings, view):

@@ -82,7 +82,7 @@ async def open_running_node(
     log_doubtful_settings(settings, log)
     network = given.network or RealNetwork(reuse_port=False, reuse_address=True)
     certificate = _certificate(tls, log)
-    if listen and settings.client_cert_auth and not (tls and tls.requires_client_certificate):
+    if listen and settings.client_cert_auth and not (tls and tls._requires_client_certificate):
         raise StartError(
             "`client_cert_auth` would keep no client out: use an https URL, and pass `tls` "
             "with a `trusted_ca_file`"
@@ -175,7 +175,7 @@ async def start_node(
     """
     hooks = hooks or StartupHooks()
     secure_urls = [url for url in settings.peer_urls if url.startswith(("https:", "unixs:"))]
-    if secure_urls and tls.server is None and hooks.serve_early is None and settings.has_peers:
+    if secure_urls and tls.server is None and hooks.serve_early is None and settings._has_peers:
         raise StartError(f"the peer URL {secure_urls[0]} needs certificates: give --peer-certs-dir")
     async with AsyncExitStack() as stack:
         directory = stack.enter_context(
@@ -194,7 +194,7 @@ async def start_node(
         node = _assemble(settings, storage, seams, log, is_joining=join_request is not None)
         entrance = Entrance(node, join_request, has_joined=has_joined, is_copy=storage.is_copy)
         hooks.built()
-        if hooks.serve_early is None and settings.has_peers:
+        if hooks.serve_early is None and settings._has_peers:
             places = await stack.enter_async_context(bound(seams.network, settings.peer_urls))
             await start_peer_ports(node.parts, node.services, node.transport, places, tls.server)
         async with _named(node), outer_nursery() as nursery:

@@ -161,7 +161,7 @@ class Channel:
     @property
     def has_certificate(self) -> bool:
         """Whether it shows a client certificate to its server."""
-        return self._tls is not None and bool(self._tls.settings.shown_to_servers[0])
+        return self._tls is not None and bool(self._tls.settings._shown_to_servers[0])
 
     @property
     def proxy_note(self) -> str:

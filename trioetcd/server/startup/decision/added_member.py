@@ -27,7 +27,7 @@ def decide_as_added_member(settings: NodeSettings, survey: Survey) -> Plan:
         aliases = survey.responses[peer].aliases
         configured = {
             name: tuple(aliases.urls.get(url, url) for url in urls)
-            for name, urls in settings.bootstrap_cluster.items()
+            for name, urls in settings._bootstrap_cluster.items()
         }
         own = started_member(view, settings)
         difference = differences(view, configured, settings.name)

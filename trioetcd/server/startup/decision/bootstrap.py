@@ -88,7 +88,7 @@ def _after_all_consent(
     # A blank directory shows that the member has joined a cluster, so one exists.
     may_bootstrap = initial.own is not None and not disk.is_blank
     if may_bootstrap and not missing:
-        return _BOOTSTRAP if survey.finds_no_cluster or not settings.has_peers else ASKING
+        return _BOOTSTRAP if survey.finds_no_cluster or not settings._has_peers else ASKING
     shown = ", ".join(f"{name} ({error})" for name, error in missing.items()) or "the founders"
     reason = (
         f"it has no data, and cannot tell whether a cluster exists without {shown}: start one "

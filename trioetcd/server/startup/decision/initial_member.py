@@ -28,7 +28,7 @@ class InitialCluster:
     """The cluster that the settings describe, with the ids that a bootstrap would assign."""
 
     def __init__(self, settings: NodeSettings) -> None:
-        members = initial_members(settings.bootstrap_cluster, settings.cluster_token)
+        members = initial_members(settings._bootstrap_cluster, settings.cluster_token)
         self._member_ids = [member.id for member in members.values()]
         self.id = cluster_id(self._member_ids)
         self.own = members.get(settings.name)  # None if `--founders` does not name this member
@@ -65,7 +65,7 @@ def depends_on_leader(settings: NodeSettings, view: ClusterView) -> bool:
 
     It need not if the member recovers its data from the peer's cluster in either case.
     """
-    if settings.name not in settings.bootstrap_cluster:
+    if settings.name not in settings._bootstrap_cluster:
         return True
     initial = InitialCluster(settings)
     assert initial.own is not None

@@ -81,7 +81,7 @@ def _running_voters(settings: NodeSettings, disk: DiskState, survey: Survey) -> 
     assert disk.identity is not None
     at_join = survey.responses.get(JOIN_URLS, Response())
     running = (
-        {f"at {','.join(settings.shown_join)} ({at_join.error})"} if at_join.is_final else set()
+        {f"at {','.join(settings._shown_join)} ({at_join.error})"} if at_join.is_final else set()
     )
     for url, view in survey.histories.items():
         responder = view.member(view.responder)

@@ -37,7 +37,7 @@ def decide(settings: NodeSettings, disk: DiskState, survey: Survey, *, is_embedd
             f"deleting {settings.data_dir}; {IF_MAJORITY_IS_LOST}"
         )
         return Plan(Action.REFUSE, "nothing-to-force", reason)
-    if disk.condition is Condition.EMPTY or (disk.is_blank and settings.adds_itself):
+    if disk.condition is Condition.EMPTY or (disk.is_blank and settings._adds_itself):
         return decide_without_data(settings, disk, survey)
     is_checked = checks_replica(settings, disk, is_embedded=is_embedded)
     if is_checked and (plan := decide_for_replica(settings, disk, survey)) is not None:
@@ -53,7 +53,7 @@ def urls_to_ask(settings: NodeSettings, disk: DiskState) -> list[str]:
     urls = [url for peer in disk.peers if not peer.is_replica for url in peer.peer_urls]
     if settings.join:
         return [JOIN_URLS, *urls]
-    others = (some for name, some in settings.bootstrap_cluster.items() if name != settings.name)
+    others = (some for name, some in settings._bootstrap_cluster.items() if name != settings.name)
     return urls + [url for some in others for url in some]
 
 

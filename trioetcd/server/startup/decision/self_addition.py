@@ -40,7 +40,7 @@ def decide_with_join_urls(settings: NodeSettings, disk: DiskState, survey: Surve
         return _find_place(settings, disk, [view])
     if not response.error:
         return ASKING
-    reason = f"{','.join(settings.shown_join)}: {response.error}"
+    reason = f"{','.join(settings._shown_join)}: {response.error}"
     # A member that has restarted opens its client port only with a leader.  If it is one of two
     # voters, it needs this member for that, and is found because it connects to this one.
     for url, view in survey.histories.items():

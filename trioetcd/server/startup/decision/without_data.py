@@ -73,7 +73,7 @@ def _problem_with_settings(settings: NodeSettings) -> str:
         if settings.founders:
             check_founders(settings.founders, settings.name, settings.peer_urls)
         else:
-            check_initial_members(settings.bootstrap_cluster, settings.name)
+            check_initial_members(settings._bootstrap_cluster, settings.name)
     except (BadInitialCluster, BadURL) as error:
         return str(error)
     return ""
