@@ -62,7 +62,7 @@ async def test_a_join_needs_a_majority_and_a_predecessor_that_is_down(
     reports, joins, autojump_clock, monkeypatch
 ):
     cluster = Cluster(reports)
-    client = SimpleNamespace(cluster=cluster)
+    client = SimpleNamespace(cluster=cluster, call=cluster.call)
     monkeypatch.setattr(join_request._Access, "open_client", lambda *_: nullcontext(client))
     settings = NodeSettings(name="new", peer_urls=URLS, join=("http://m1:2379",))
     seams = SimpleNamespace(direct_calls=lambda _: cluster)

@@ -25,7 +25,6 @@ from tests.server.api.gateway.gateways import gateway_of
 from tests.server.api.watch_calls import CANCELED, calling, watching
 from tests.server.node.caller import Caller
 from tests.wire.websockets import WebSocketClient
-from trioetcd import Node
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.permissions import KeyRanges
 from trioetcd.actors.auth.tokens import Principal
@@ -34,6 +33,7 @@ from trioetcd.actors.raft.actor import Propose
 from trioetcd.actors.watch.encoding import DENIED
 from trioetcd.actors.watch.hub import OFFERS_PER_TURN, PLACED_PER_TURN
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.running_node import RunningNode
 from trioetcd.wire.errors import PermissionDenied, Status
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.http1.server import serve_http1
@@ -68,19 +68,19 @@ LOSSES = {
 
 
 @pytest.fixture
-async def open_member() -> AsyncIterator[Node]:
+async def open_member() -> AsyncIterator[RunningNode]:
     async with open_node(SETTINGS, password_worker=InlineExecutor()) as node:
         await people(Caller(node))
         yield node
 
 
 @pytest.fixture
-async def node(open_member: Node) -> Node:
+async def node(open_member: RunningNode) -> RunningNode:
     await done(Caller(open_member), "AuthEnable")
     return open_member
 
 
-async def apply_together(node: Node, *requests) -> None:
+async def apply_together(node: RunningNode, *requests) -> None:
     """Have root's requests applied in one slice."""
     revision, entries = node.parts.auth.revision, []
     for name, request in requests:
