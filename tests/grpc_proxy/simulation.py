@@ -16,7 +16,7 @@ from itertools import cycle
 
 import trio
 
-from tests.grpc_proxy.world import WATCH, Caller, World, receive, run
+from tests.grpc_proxy.world import IDENTIFY, WATCH, Caller, World, receive, run
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb import mvccpb
@@ -248,6 +248,19 @@ async def check_subscribers(world: World, history: History, subscribers: list[Su
     require(world.member_watchers == len(ranges), "sharing", world.member_watchers, ranges)
 
 
+async def unnamed_users(world: World, root: Caller) -> None:
+    """In front of etcd, users share a feed, and only the proxy's check keeps the wrong ones out."""
+    narrow = await world.login("narrow")
+    methods = [node.registry.methods for node in world.nodes]
+    removed = [one.pop(IDENTIFY) for one in methods]
+    allowed, _ = await root.watch(key=b"a", range_end=b"c")
+    refused, response = await narrow.watch(key=b"a", range_end=b"c")
+    async with allowed, refused:
+        require(response.canceled, "credentials", response)
+    for one, method in zip(methods, removed, strict=True):
+        one[IDENTIFY] = method
+
+
 async def compacted_start(world: World, root: Caller) -> None:
     """A compacted start revision fails, even if the shared watch knows that it misses nothing."""
     older, created = await root.watch(key=b"quiet")
@@ -311,7 +324,7 @@ async def revocation(world: World, root: Caller) -> None:
         require(await revisions(outdated, 1, 1) == [], "credentials", "after a failover")
 
 
-PHASES = random_watches, compacted_start, frozen_client, revocation
+PHASES = random_watches, compacted_start, frozen_client, unnamed_users, revocation
 
 
 def simulate(seed: int, phases=PHASES) -> None:

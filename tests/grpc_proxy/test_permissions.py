@@ -6,12 +6,11 @@ import pytest
 import trio
 
 from tests.grpc_proxy.simulation import revisions
-from tests.grpc_proxy.world import World, receive, run, simulated
+from tests.grpc_proxy.world import IDENTIFY, World, receive, run, simulated
 from trioetcd.actors.watch.encoding import DENIED
 from trioetcd.wire.errors import EtcdError, Status
 
 USERS = {"alice": (b"a", b"b"), "bob": (b"a", b"b")}
-IDENTIFY = b"/monitorpb.Monitor/Identify"
 
 
 @pytest.mark.parametrize(("lost", "kept"), [("alice", "bob"), ("bob", "alice")])

@@ -15,6 +15,7 @@ from tests.grpc_proxy.simulation import (
     random_watches,
     revocation,
     simulate,
+    unnamed_users,
 )
 from trioetcd.client.transport import namespace
 from trioetcd.grpc_proxy.upstream import Upstream
@@ -50,6 +51,7 @@ BUGS = {
 }
 # The phase that notices a bug, if it is not `random_watches`.  Only that phase runs, to save time.
 PHASE = {
+    "checks-one-key": unnamed_users,
     "hides-compaction": compacted_start,
     "shares-among-users": revocation,
     **dict.fromkeys(

@@ -25,6 +25,7 @@ from trioetcd.wire.support.tasks import background_tasks
 
 PORT = 2379
 WATCH, KEEP_ALIVE = "/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive"
+IDENTIFY = b"/monitorpb.Monitor/Identify"
 NOTIFY_SECONDS = 3.0  # between a member's progress notifications
 
 
