@@ -45,15 +45,19 @@ async def check(upstream: Upstream, credentials: Headers, range_: Range, start: 
 
 
 async def identify(upstream: Upstream, credentials: Headers) -> User:
-    """Find out with whom a caller may share feeds; see `User`."""
+    """Find out with whom a caller may share feeds (see `User`); waits until a member responds."""
     if not credentials:
         return ""
-    try:
-        response = await upstream.call("/monitorpb.Monitor/Identify", b"", credentials)
-        return decoded(monitorpb.IdentifyResponse, response).user
-    except EtcdError as error:
-        lacks_method = error.status is Status.UNIMPLEMENTED and not isinstance(error, NotGRPC)
-        return "" if lacks_method else credentials
+    while True:
+        try:
+            response = await upstream.call("/monitorpb.Monitor/Identify", b"", credentials)
+            return decoded(monitorpb.IdentifyResponse, response).user
+        except EtcdError as error:
+            if error.status is Status.UNIMPLEMENTED and not isinstance(error, NotGRPC):
+                return ""
+            if not classify(error).is_transient:
+                return credentials
+        await trio.sleep(RETRY_SECONDS)
 
 
 async def _by_transaction(
