@@ -82,7 +82,8 @@ STEADIED: dict[str, str] = {
     'CompactionSettings(pause="2")': "CompactionSettings(pause=2)",  # evaluated during the import
     # These voters have tested their connections, as those of the last release do.
     "one.has_committed = number, True": (
-        "one.has_committed = number, True; one.probed_peers = frozenset(map(int, peers))"
+        "one.has_committed = number, True; "
+        "one.probed_peers = None if GO in metrics else frozenset(map(int, peers))"
     ),
     "replace(voter(3), metrics=None)])": "replace(voter(3), probed_peers=None)])",
     # These restores need the exact state, and the revision jumps by default.
