@@ -841,8 +841,8 @@ class Cluster:
         """Add a member with these peer URLs.  Start the new member after this call.
 
         With `learner=True`, the member does not vote until it is promoted.  With
-        `auto_promote=True` as well, it is promoted as soon as it has caught up.  Go's etcd and
-        trioetcd before 0.3 refuse `auto_promote` with the status UNIMPLEMENTED, and add no member.
+        `auto_promote=True` as well, it is promoted as soon as it has caught up.  Go's etcd
+        refuses `auto_promote` with the status UNIMPLEMENTED, and adds no member.
         """
     def members(self, *, linearizable: bool = True) -> list[Member]:
         """Return all members.  With `linearizable=False`, the list may be stale."""

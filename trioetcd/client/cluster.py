@@ -51,8 +51,8 @@ class Cluster(ClientPart):
         """Add a member with these peer URLs.  Start the new member after this call.
 
         With `learner=True`, the member does not vote until it is promoted.  With
-        `auto_promote=True` as well, it is promoted as soon as it has caught up.  Go's etcd and
-        trioetcd before 0.3 refuse `auto_promote` with the status UNIMPLEMENTED, and add no member.
+        `auto_promote=True` as well, it is promoted as soon as it has caught up.  Go's etcd
+        refuses `auto_promote` with the status UNIMPLEMENTED, and adds no member.
         """
         _refuse_lists(peer_urls)
         if auto_promote and not learner:
