@@ -51,7 +51,7 @@ async def test_data_that_are_moved_as_advised_stay_in_use(home, caplog):
 
 def test_certificate_files_are_in_the_home_directory(home):
     names = [one.name for one in fields(TLSSettings) if one.name.endswith("_file")]
-    assert set(map(Path, TLSSettings(**dict.fromkeys(names, "~/x")).files)) == {home / "x"}
+    assert set(map(Path, TLSSettings(**dict.fromkeys(names, "~/x"))._files)) == {home / "x"}
 
 
 async def test_a_snapshot_is_saved_in_the_home_directory(home):

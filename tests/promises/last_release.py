@@ -52,6 +52,8 @@ RENAMED: dict[str, str] = {
     '"mine")\n        real(': '"mine")\n        return real(',  # `restore._fill` has a result
     **{f"cache.{name}(": f"cache._{name}(" for name in ("close", "take")},
     "chunks.begin(": "chunks._begin(",
+    '"~/x")).files': '"~/x"))._files',
+    '== ["renewed"]': "== []",  # of the public methods
     **{f"{lease}.lose": f"{lease}._lose" for lease in ("lease", "held)", "inner", "outer")},
     **{f"lease.{name}": f"lease._{name}" for name in ("ends_at", "renewed")},
     "client.watch_responses(": "client._watch_responses(",

@@ -42,4 +42,4 @@ def test_the_blocking_client_takes_a_timedelta_as_a_timeout(etcd):
 def test_no_method_takes_only_a_number_of_seconds():
     methods = (ROOT / "trioetcd/blocking/interface.pyi").read_text("utf-8")
     found = re.findall(r"def (\w+)\([^)]*: float(?! \| timedelta)", methods)
-    assert found == ["renewed"]  # which takes the server's response
+    assert found == []
