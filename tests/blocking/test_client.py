@@ -95,7 +95,7 @@ def test_a_client_that_is_forgotten_ends(server):
         ([], {}, ValueError),
         (["ftp://x"], {}, errors.BadURL),
         (["http://127.0.0.1:1"], {"pasword": "x"}, TypeError),
-        ([["http://127.0.0.1:1"]], {}, TypeError),
+        ([{"http://127.0.0.1:1"}], {}, TypeError),
     ],
 )
 def test_bad_arguments_are_rejected_on_open(urls, options, error):

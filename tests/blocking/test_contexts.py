@@ -86,7 +86,7 @@ def test_an_acquired_lock_has_the_attributes_of_its_block(etcd_client):
     lock.proclaim("mine")
     kv = etcd_client.leader("l")
     assert (lock.key, lock.token, lock.lease.id) == (kv.key, kv.create_revision, kv.lease_id)
-    assert (kv.text, lock.is_lost) == ("mine", False)
+    assert (kv.text, lock.is_lost, lock.wait_lost(0)) == ("mine", False, False)
     lock.release()
     with pytest.raises(RuntimeError, match="not acquired"):
         _ = lock.token

@@ -106,6 +106,7 @@ STEADIED: dict[str, str] = {
         '    await archived(NodeSettings(data_dir=(data := world.directory.with_name("empty"))))\n'
         "    await archived(NodeSettings(data_dir=data, backup_to=str(world.directory)))"
     ),
+    '([["http://127.0.0.1:1"]], {}, TypeError)': '([{"http://127.0.0.1:1"}], {}, TypeError)',
     'open_client(["http://a:secret@h:2379"])': 'open_client({"http://a:secret@h:2379"})',
 }
 # Tests of internals, by the beginning of their IDs.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
 from types import FrameType, TracebackType
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -128,6 +129,10 @@ class Lock:
     def is_lost(self) -> bool:
         """Whether the lock is lost or about to be.  If so, stop the work that depends on it."""
         return self.hold.is_lost
+
+    def wait_lost(self, timeout: float | timedelta = inf) -> bool:
+        """Wait until `is_lost` is true, for at most `timeout` seconds, and return `is_lost`."""
+        return self.hold.wait_lost(timeout)
 
     def proclaim(self, value: Value) -> None:
         """Change the value that other programs see for this leader.  See `Hold.proclaim`."""
