@@ -452,7 +452,7 @@ WATCHES = [
         "watch-progress-ahead-of-events",
         MissedEvent,
         "actors/watch/hub.py",
-        "if all(map(self._is_settled, stream.watchers.values())):",
+        "if unsettled is None:",
         "if True:",
         _focus("", "small-buffers", members=1, pause=0.1),
     ),
