@@ -569,5 +569,6 @@ def test_only_one_call_on_files_uses_ctypes():
     folders = "actors", "wire/support", "trioetcd/server", "trioetcd/cli/util"
     assert files_that_match("ctypes", *folders) == [
         "trioetcd/server/memory.py",  # no files
+        "wire/support/portability/linux_guardian.py",  # no files
         "wire/support/portability/os_files.py",
     ]

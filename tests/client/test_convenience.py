@@ -138,7 +138,7 @@ async def test_a_cache_is_read_like_a_mapping(client, autojump_clock):
         assert {key: kv.text for key, kv in cache.items()} == {b"c/a": "1", b"c/b": "2"}
         assert (cache.keys(), [kv.text for kv in cache.values()]) == ([b"c/a", b"c/b"], ["1", "2"])
         assert dict(cache) == dict(cache.items())
-        assert (cache.get("none"), cache.get("none", 7), cache.get("c/a", 7).text) == (None, 7, "1")
+        assert (cache.get("c/x"), cache.get("c/x", 7), cache.get("c/a", 7).text) == (None, 7, "1")
         changes = cache.changes()
         await client.put("c/a", "3")
         assert (await anext(changes)).text == "3"

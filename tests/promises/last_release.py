@@ -65,6 +65,8 @@ RENAMED: dict[str, str] = {
 # Setups that depend on chance or on a corrected fault, as replacements of text.  They must
 # leave the assertions as they are.
 STEADIED: dict[str, str] = {
+    # A cache refuses a key outside its prefix.
+    '(cache.get("none"), cache.get("none", 7),': '(cache.get("c/x"), cache.get("c/x", 7),',
     # These jobs never end, and are to be cut off at once.
     '"job", trio.sleep_forever, every=100)': '"job", trio.sleep_forever, every=100, grace=0)',
     '{number}", job, every=1e9)': '{number}", job, every=1e9, grace=0)',
