@@ -38,6 +38,15 @@ DOCUMENTED = {"_asdict", "_current_frames", "_exit", "_fields", "_getframe", "_m
 DOCUMENTED |= {"_field_defaults", "_get_running_loop", "_thread", "_Database"}
 # The built-in halves of `signal`, which is faster, and of `socket`, which gevent does not patch.
 BUILT_IN = {"_signal", "_socket"}
+# Private members of our own public classes, by the file that defines them.  Their users get the
+# objects from elsewhere, and so do not import that file.
+OURS = {
+    "trioetcd/client/base.py": {"_watch_responses"},
+    "trioetcd/client/lease.py": {"_keep_alive_response"},
+    "trioetcd/client/transport/endpoints.py": {"_pause"},
+    "trioetcd/server/config/node_settings.py": {"_adds_itself", "_bootstrap_cluster", "_has_peers"},
+    "wire/tls/settings.py": {"_files", "_requires_client_certificate", "_shown_to_servers"},
+}
 
 
 def is_private(name: str) -> bool:
@@ -79,9 +88,16 @@ def foreign_private_names(path: Path) -> set[str]:
         if not name.startswith("trioetcd"):
             used |= set(name.split("."))
     found = set(filter(is_private, used)) - DOCUMENTED - BUILT_IN
+    found = found.difference(*OURS.values())
     if found:
         found -= defined_in(path).union(*map(defined_in, imported_files(path, type_only=True)))
     return found | imports_any(path, *INTERNAL_MODULES)
+
+
+def test_our_own_private_names_are_ours():
+    assert {path: names - defined_in(Path(path)) for path, names in OURS.items()} == {
+        path: set() for path in OURS
+    }
 
 
 def test_only_adapters_use_private_names_of_libraries():
