@@ -78,6 +78,7 @@ class Readers:
                 reader.readable = ALL_KEYS
             elif is_certified and user in auth.users:
                 self._narrow(reader, auth)
+                reader.is_presumed = reader in self.losses
             else:
                 self._retire(reader, None)
 

@@ -250,29 +250,42 @@ class WatchSet:
         checked = 0
         while losses:
             reader, readable = losses.popitem()
+            is_presumed, reader.is_presumed = reader.is_presumed, False
             for stream in list(reader.streams):
-                for _ in self._restrict(stream, readable):
+                for _ in self._restrict(stream, readable, is_presumed):
                     checked += 1
                     if checked % PLACED_PER_TURN == 0:
                         yield
 
-    def _restrict(self, stream: Stream, readable: KeyRanges | None) -> Iterator[None]:
-        """Cancel a stream's watches of other keys; None ends the stream.  Yields for each check."""
+    def _restrict(
+        self, stream: Stream, readable: KeyRanges | None, is_presumed: bool
+    ) -> Iterator[None]:
+        """Cancel a stream's watches of other keys; None ends the stream.  Yields for each check.
+
+        A cancellation is final, so if the user is only presumed, the stream ends instead.
+        """
         if stream.is_closed:
             return
         if readable is None:
-            stream.is_closed = True
-            stream.sink.stop(Refused(Status.UNAVAILABLE, UNIDENTIFIED))
-            self.close(stream)
+            self._end_unidentified(stream)
             yield
             return
         denial = canceled_fields(DENIED)
         for watcher in list(stream.watchers.values()):
             end = OPEN_END if watcher.end is None else watcher.end
             if watcher.state is not State.COMPACTED and not readable.cover(watcher.key, end):
+                if is_presumed:
+                    self._end_unidentified(stream)
+                    return
                 self._forget(watcher)
                 self._answer(stream, watcher.id_field + denial)
             yield
+
+    def _end_unidentified(self, stream: Stream) -> None:
+        """End a stream in such a way that its client logs in, and resumes its watches."""
+        stream.is_closed = True
+        stream.sink.stop(Refused(Status.UNAVAILABLE, UNIDENTIFIED))
+        self.close(stream)
 
     # -- Collections of watchers
 

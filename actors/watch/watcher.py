@@ -71,10 +71,12 @@ class State(Enum):
 class Reader:
     """The user of some streams; see `access.py`."""
 
-    __slots__ = ("identity", "readable", "streams")
+    __slots__ = ("identity", "is_presumed", "readable", "streams")
 
     def __init__(self, identity: tuple[str, bool]) -> None:
         self.identity = identity  # the name, and whether it comes from a certificate
+        # `auth enable` has just taken the name from a certificate, but a login may follow.
+        self.is_presumed = False
         self.readable = ALL_KEYS  # for requests that were allowed, and have yet to reach the hub
         self.streams: dict[Stream, None] = {}
 

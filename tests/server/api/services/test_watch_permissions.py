@@ -218,7 +218,7 @@ async def test_enabling_identifies_streams_by_their_certificates_and_ends_the_ot
     with_stale_token = with_certificate(node, "alice", token=b"stale.1")
     async with (
         watching(with_certificate(node, "alice")) as permitted,
-        watching(with_certificate(node, "bob")) as denied,
+        watching(with_certificate(node, "bob")) as denied,  # which may have a login too
         watching(with_certificate(node, "no user")) as unknown,
         watching(with_certificate(node, "alice", grpcgateway_accept=b"*/*")) as by_gateway,
         watching(with_stale_token) as by_token,
@@ -231,8 +231,7 @@ async def test_enabling_identifies_streams_by_their_certificates_and_ends_the_ot
         put = entry(tag_of("put"), PUT[1].SerializeToString(), Principal("root", revision))
         await node.parts.raft.inbox.call(Propose([entry(tag_of("auth_enable"), b""), put]))
         assert await permitted.lines() == ["#0 +a=secret@2"]
-        assert await denied.lines() == [CANCELED]
-        for call in unknown, by_gateway, by_token, anonymous, without_watches:
+        for call in denied, unknown, by_gateway, by_token, anonymous, without_watches:
             assert await call.lines() == []
             assert call.error.status is Status.UNAVAILABLE
         await apply_together(node, REVOKE, PUT)
