@@ -100,7 +100,7 @@ def with_data_dir(
     The default depends on the arguments, which may have changed since the data were written.
 
     Raises:
-        ConfigError: both have data, or the member cannot be told to use the right one.
+        ConfigError: both have data, or neither but a third, or the member cannot be told which.
     """
     ours, etcds = (Path(path or "").absolute() for path in (IMAGE_DATA_DIR, config.node.data_dir))
     remedy = "name the right one with --data-dir, ETCD_DATA_DIR, or data-dir in the config file"
@@ -108,6 +108,10 @@ def with_data_dir(
         raise ConfigError(f"both directories {ours} and {etcds} have a member's data: {remedy}")
     if has_data(etcds) or not (has_defaults or os.path.lexists(ours / "member")):
         return config
+    if not has_data(ours):  # an earlier container may have had a --name
+        named = next(filter(has_data, ours.parent.glob("*.etcd")), None)
+        if named:
+            raise ConfigError(f"the data are in the directory {named}, and not in {ours}: {remedy}")
     os.environ["ETCD_DATA_DIR"] = str(ours)
     changed = member_config(command)
     if changed is None or not changed.names_data_dir:  # a configuration file overrides variables

@@ -109,6 +109,7 @@ def test_other_arguments_hide_no_data(home, full, arguments, chosen):
     [
         (["data", "default.etcd"], [], "--data-dir=default.etcd"),
         (["data", "default.etcd"], ["--auto-reclaim"], "--data-dir=data"),
+        (["a.etcd"], [], "--data-dir=a.etcd"),
         (["data"], ["--config-file=without.yaml"], "--config-file=with.yaml"),
     ],
 )
