@@ -10,7 +10,7 @@ import json
 from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import closing
-from http.client import HTTPConnection
+from http.client import HTTPConnection, HTTPResponse
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -117,10 +117,14 @@ async def test_a_page_of_a_listed_origin_is_served(browser, member, metrics_port
         assert b64encode(VALUE).decode() in await by_socket(page, url)
 
 
-def status(port: int | None, method: str, path: str, **headers: str) -> int:
+def response_to(port: int | None, method: str, path: str, **headers: str) -> HTTPResponse:
     with closing(HTTPConnection("127.0.0.1", port, timeout=30)) as connection:
         connection.request(method, path, headers=headers)
-        return connection.getresponse().status
+        return connection.getresponse()
+
+
+def status(port: int | None, method: str, path: str, **headers: str) -> int:
+    return response_to(port, method, path, **headers).status
 
 
 def test_the_metrics_port_and_the_peer_port_refuse_an_origin(member: Server, metrics_port: int):
@@ -137,7 +141,10 @@ def test_the_metrics_port_and_the_peer_port_refuse_an_origin(member: Server, met
 def test_the_grpc_proxy_refuses_an_origin(member: Server, tmp_path: Path, flags, expected: int):
     with running_proxy(tmp_path, f"--endpoints={member.address}", *flags) as proxy:
         port = proxy.client_port
-        assert status(port, "GET", "/health", Origin="https://page.example") == expected
+        response = response_to(port, "GET", "/health", Origin="https://page.example")
+        assert response.status == expected
+        readable_by = response.getheader("Access-Control-Allow-Origin")
+        assert readable_by == ("https://page.example" if flags else None)
         target = "/debug/compacted?key=00&end=00"
         assert status(port, "GET", target) == 200
         assert status(port, "GET", target, **{"User-Agent": "Mozilla/5.0"}) == 403

@@ -20,6 +20,7 @@ from trioetcd.grpc_proxy.renewals import Renewals
 from trioetcd.grpc_proxy.upstream import Upstream
 from trioetcd.grpc_proxy.watches.feeds import Feeds
 from trioetcd.grpc_proxy.watches.service import watch_method
+from trioetcd.server.api.pages.origin_policy import OriginPolicy
 from trioetcd.server.node.ports import Answers, make_port
 from trioetcd.wire.grpc.client.channel import Backoff, Channel, ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
@@ -129,7 +130,6 @@ class Proxy:
             concurrent_streams=self.settings.concurrent_streams,
         )
         registry = self.registry.without_methods() if only_pages else self.registry
-        answers = Answers(
-            registry, self.pages.handle, limits, self.settings.keep_alive, unix_seconds
-        )
+        access = OriginPolicy(self.pages.handle, None, origins=self.settings.origins)
+        answers = Answers(registry, access.handle, limits, self.settings.keep_alive, unix_seconds)
         await self._nursery.start(make_port(listeners, answers, tls, self._log).run)
