@@ -60,6 +60,14 @@ async def test_corruption_makes_a_member_unready_but_alive():
         assert node.web.probes.outcomes["readyz", "data_corruption", False] == 1
 
 
+async def test_a_lack_of_authentication_makes_a_member_unready_and_is_no_corruption():
+    async with open_node(NodeSettings()) as node:
+        node.parts.client_refusal.note_open_cluster("the cluster is open")
+        status, body = await page(node, "/readyz")
+        assert status == 503
+        assert body.startswith(b"[+]data_corruption ok\n")
+
+
 @pytest.mark.slow
 async def test_a_member_without_a_majority_is_alive_and_not_ready(autojump_clock):
     async with three_members() as cluster:

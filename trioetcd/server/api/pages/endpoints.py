@@ -20,7 +20,7 @@ from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pages.peer_check import PeerCheck
 from trioetcd.server.api.pipeline.admission import Gate
 from trioetcd.server.api.pipeline.reads import Reads
-from trioetcd.wire.errors import EtcdError, MemberDiffers, MemberDiskFull
+from trioetcd.wire.errors import ClusterUnprotected, EtcdError, MemberDiffers, MemberDiskFull
 from trioetcd.wire.http import HTTPRequest, HTTPResponse, not_found
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.pool import word_of
@@ -268,7 +268,9 @@ class Probes:
         await trio.lowlevel.checkpoint()
         if self._alarms.corrupt:
             return "alarm activated: CORRUPT"
-        return self._gate.damage or (MemberDiffers.text if self._gate.is_outvoted else "")
+        if self._gate.damage and self._gate.refusal is not ClusterUnprotected:
+            return self._gate.damage
+        return MemberDiffers.text if self._gate.is_outvoted else ""
 
     async def _local_read(self) -> str:
         """Always passes: the event loop has run it."""
