@@ -267,6 +267,22 @@ def test_an_open_cluster_refuses_clients_until_one_member_has_taken_the_remedy(p
     assert run(play, *[""] * members, seed=2).count(IGNORED_PASSWORD) == members
 
 
+def test_a_member_refuses_until_the_last_step_of_the_remedy():
+    async def play(cluster: Cluster) -> None:
+        await cluster.until_serving(20)
+        await restart_with(cluster, PASSWORD)
+        opened, refusing, _ = cluster.members
+        await restart(opened, root_password="")
+        async with cluster.connect(opened) as connection:
+            await connection.call("Auth/UserAdd", name="root", password=PASSWORD)
+        await trio.sleep(5)
+        async with cluster.connect(refusing) as connection:
+            with pytest.raises(ClusterUnprotected):
+                await connection.call("KV/Put", key=b"a")
+
+    run(play, "", "", "")
+
+
 def test_a_refusing_leader_keeps_its_followers_serving():
     async def play(cluster: Cluster) -> None:
         await cluster.until_serving(20)

@@ -49,7 +49,7 @@ WITHOUT_PASSWORD = f"; that member also needs {ALLOW_OPEN}=yes"
 NO_PROTECTION = (
     "this member needs authentication or client certificates, but its cluster is open: start a "
     f"member with {ALLOW_OPEN}=yes, and to close the cluster, there run "
-    "`trioetcd ctl user add root` and `trioetcd ctl auth enable`"
+    "`trioetcd ctl user add root`, unless that user exists, and `trioetcd ctl auth enable`"
 )
 OTHER_PASSWORD = "the user root has another password than this member's settings, and keeps it"
 
@@ -89,7 +89,7 @@ class RootSetup:
         parts = self._parts
         await self._has_refused.wait()
         with suppress(ActorStopped):  # the member is exiting, and its supervisor reports why
-            while self._why_to_refuse():
+            while not self._auth.enabled:
                 await parts.mvcc.wait_applied(parts.rows.applied_index + 1)
             parts.client_refusal.note_open_cluster("")
 
