@@ -82,7 +82,7 @@ def test_a_member_that_anyone_could_reach_may_not_be_open(home, urls, variables,
 
 
 def with_data(home: Path, *directories: str) -> None:
-    for directory in ("data", "default.etcd"):
+    for directory in {"data", "default.etcd", *directories}:
         (home / directory / "member/snap").mkdir(parents=True)
     for directory in directories:
         (home / directory / "member/snap/db").touch()
