@@ -66,6 +66,16 @@ async def test_a_moved_job_runs_once_a_day(local, autojump_clock, kind, old, new
     assert await runs_at(local, starts, **daily(kind, new)) == [(one, 0) for one in due]
 
 
+async def test_a_moved_job_with_several_runs_does_not_run_twice(local, autojump_clock):
+    assert await runs_at(local, [3, 27], **daily("every", 3)) == [(3, 0), (27, 0)]
+    assert await runs_at(local, [36, 52], **daily("every", 4)) == [(52, 0)]
+
+
+async def test_a_job_that_becomes_rarer_loses_no_run(local, autojump_clock):
+    assert await runs_at(local, [15, 16], every=HOUR) == [(15, 0), (16, 0)]
+    assert await runs_at(local, [17, 27], **daily("cron", 3)) == [(27, 0)]
+
+
 @pytest.mark.parametrize("max_lateness", [None, MINUTE])
 async def test_neither_a_start_nor_a_skipped_period_is_a_run(local, autojump_clock, max_lateness):
     starts = [3.5] if max_lateness is None else [2, 3.5]

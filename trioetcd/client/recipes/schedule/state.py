@@ -20,6 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from math import inf
 
 from trioetcd.client.kv import KV
 from trioetcd.client.recipes.causes import CRASHED
@@ -104,23 +105,24 @@ class ScheduleState:
 
         After a change of times, the last run lies between two periods, and counts for the nearer
         one.  A job that moves from 03:00 to 04:00 thus runs once that day, and so does a job that
-        moves from 04:00 to 03:00.  Raises ValueError.
+        moves from 04:00 to 03:00.  A run never counts for a period that begins after its own has
+        ended, so a daily job that becomes monthly does not lose a month.  Raises ValueError.
         """
         if (last := self.last_period()) is None:
             return None
-        ran = last.due_ms if last.has_run else self._last_recorded_period()
+        ran = last.due_ms if last.has_run else max(self._recorded_periods(), default=None)
         if ran is None:
             return last.due_ms
         before, after = times.latest(ran), times.following(ran)
         # A requested run of a new schedule stores the moment before the period that it leaves open.
-        is_nearer = 1 < after - ran < ran - before
-        return max(last.due_ms, after) if is_nearer else last.due_ms
+        if not 1 < after - ran < ran - before:
+            return last.due_ms
+        old_period = min((ran - due for due in self._recorded_periods() if due < ran), default=inf)
+        return max(last.due_ms, after) if after - ran < old_period else last.due_ms
 
-    def _last_recorded_period(self) -> int | None:
+    def _recorded_periods(self) -> list[int]:
         runs = [one for one in self.recorded_runs() if one.outcome != SKIPPED]
-        return max(
-            (round(one.due * MILLISECONDS) for one in runs if not one.is_requested), default=None
-        )
+        return [round(one.due * MILLISECONDS) for one in runs if not one.is_requested]
 
     def run_numbers(self) -> list[int]:
         """The numbers of the recorded runs, in ascending order."""
