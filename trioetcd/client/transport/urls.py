@@ -95,7 +95,7 @@ def _urls_in(argument: str | Sequence[str]) -> Sequence[str]:
     for url in urls:
         if not isinstance(url, str):
             given = type(url).__name__  # its values may have passwords
-            raise TypeError(f"open_client takes URLs as text, or a list of them, not a {given}")
+            raise TypeError(f"open_client takes URLs as text, but one of them is a {given}")
         if is_list(url):
             shown = "urls" if "@" in url else repr(url)
             raise BadURL(f"each URL is an argument of its own: open_client(*{shown}.split(','))")
