@@ -83,7 +83,7 @@ async def test_each_of_several_members_jumps_by_exactly_a_billion(snapshot, run,
     flags = [f"--name={name}", f"--initial-advertise-peer-urls={urls[name]}"]
     flags += ["--initial-cluster=" + ",".join(map("=".join, urls.items()))]
     done = run("snapshot", "restore", snapshot, f"--data-dir={tmp_path}/data", *flags)
-    assert "the revision jumps from 11 to 1000000011 " in done.err
+    assert "the revision jumps from 11 to 1000000011, " in done.err
 
 
 @pytest.mark.slow

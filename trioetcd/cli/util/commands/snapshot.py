@@ -62,7 +62,7 @@ RESTORE = {
         "clock and at least a billion for one member, exactly a billion for several)",
         kind="uint",
     ),
-    "mark-compacted": Flag(True, "Mark the increased revision as compacted"),
+    "mark-compacted": Flag(True, "Mark the increased revision as compacted; false: no jump"),
 }
 
 
@@ -115,9 +115,10 @@ def restore_snapshot(invocation: Invocation) -> None:
         revision, bump = restore_file(invocation, replace(task, snapshot=file))
     if task.bump_revision is None:
         _log().info(
-            f"the revision jumps from {revision} to {revision + bump} so that none is used twice, "
-            "and earlier revisions are marked as compacted; the snapshot file keeps its history, "
-            "and --bump-revision=0 restores the exact state"
+            f"the revision jumps from {revision} to {revision + bump}, and earlier revisions are "
+            "marked as compacted; check that clients have seen no higher one, as after an earlier "
+            "restore; the snapshot file keeps its history, and --bump-revision=0 restores the "
+            "exact state"
         )
 
 
