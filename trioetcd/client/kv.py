@@ -12,7 +12,7 @@ import trio
 from trioetcd.client.lease import LeasePool
 from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.transport.calls import Streaming
-from trioetcd.client.transport.credentials import STALE
+from trioetcd.client.transport.credentials import NEEDS_TOKEN
 from trioetcd.client.transport.endpoints import LOCAL, READ, WRITE, Endpoints
 from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.client.txn import (
@@ -423,7 +423,7 @@ class Pages(Streaming):
                 self._endpoints.streams_ranges = False
             elif not (
                 classify(error).is_transient
-                or isinstance(error, STALE)
+                or isinstance(error, NEEDS_TOKEN)
                 or self._endpoints.passes_over(error)
             ):
                 self._drop()

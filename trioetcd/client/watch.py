@@ -26,7 +26,7 @@ import trio
 from trioetcd.client.errors import CallTimeout, WatchCompacted
 from trioetcd.client.kv import KV
 from trioetcd.client.transport.calls import Streaming, retry_forever
-from trioetcd.client.transport.credentials import STALE, TokenRefusals
+from trioetcd.client.transport.credentials import NEEDS_TOKEN, TokenRefusals
 from trioetcd.client.transport.endpoints import READ, Endpoints
 from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.client.values import ALL, KeyValue, Listing, key_value
@@ -127,7 +127,6 @@ SILENT_SECONDS = 5.0  # for a silent server to confirm a watch, before another o
 BUSY_SECONDS = 60.0  # the same for a server that sends messages: it may have thousands to confirm
 ASK_AGAIN_SECONDS = 0.25  # between progress requests without an answer; doubled each time
 MAX_ASK_AGAIN_SECONDS = 5.0  # limit of that time
-NEEDS_TOKEN = (*STALE, PermissionDenied)  # etcd 3.4 and early 3.5 deny a watch with a bad token
 T = TypeVar("T")
 _WATCH, _RANGE = "/etcdserverpb.Watch/Watch", "/etcdserverpb.KV/Range"
 ALL_WATCHES = -1  # the watch id in answers to progress requests

@@ -8,7 +8,8 @@ import trio
 from tests.client.transport.logins import with_users
 from tests.interop.processes import GO, Server, running
 from tests.seams import open_client, open_node
-from trioetcd import NodeSettings
+from tests.wire.ca_files import Authority
+from trioetcd import NodeSettings, TLSSettings
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.server.config.node_settings import SimpleTokenSettings
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
@@ -36,6 +37,30 @@ async def test_watches_work_after_authentication_is_enabled(url):
                 assert (await anext(batches)).events[0].value == b"2"
             with pytest.raises((UserEmpty, PermissionDenied)):  # 3.5 says the latter
                 await nobody.watch("a").once()
+
+
+@pytest.mark.slow
+@pytest.mark.realtime
+async def test_a_client_with_a_certificate_logs_in_after_authentication_is_enabled(tmp_path):
+    """Without a token, it is the certificate's user, whose requests are denied."""
+    authority = Authority(tmp_path)
+    server, shared = authority.issue("server"), authority.issue("client", common_name="shared")
+    ca = {"trusted_ca_file": authority.ca_file}
+    tls = TLSSettings(
+        cert_file=server.cert_file, key_file=server.key_file, client_cert_auth=True, **ca
+    )
+    known = TLSSettings(cert_file=shared.cert_file, key_file=shared.key_file, **ca)
+    settings = NodeSettings(bcrypt_cost=4, client_cert_auth=True)
+    async with (
+        open_node(settings, listen=["https://127.0.0.1:0"], tls=tls) as node,
+        open_client(*node.client_urls, tls=known) as nobody,
+        open_client(*node.client_urls, tls=known, user="root", password="first") as client,
+    ):
+        await client.put("a", "1")
+        await with_users(nobody)
+        assert await client.text("a") == "1"
+        with pytest.raises(PermissionDenied):
+            await nobody.get("a")
 
 
 @pytest.fixture(params=KINDS)

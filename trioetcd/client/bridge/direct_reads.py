@@ -13,7 +13,7 @@ from math import inf
 from typing import cast
 
 from trioetcd.client.kv import KV
-from trioetcd.client.transport.credentials import STALE
+from trioetcd.client.transport.credentials import NEEDS_TOKEN
 from trioetcd.client.transport.endpoints import LOCAL, A, CallKind, Endpoints, Kind
 from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.wire.grpc.client.errors import ChannelClosed
@@ -61,7 +61,7 @@ class _DirectEndpoints:
             return endpoints.decode(kind, result)
         if (
             result is None
-            or isinstance(result, (ChannelClosed, *STALE))
+            or isinstance(result, (ChannelClosed, *NEEDS_TOKEN))
             or classify(result).is_transient
         ):
             raise NeedsGeneralPath

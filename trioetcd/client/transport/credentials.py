@@ -23,6 +23,7 @@ from trioetcd.wire.errors import (
     AuthOldRevision,
     EtcdError,
     InvalidAuthToken,
+    PermissionDenied,
     UserEmpty,
 )
 from trioetcd.wire.http2.headers import Headers
@@ -32,6 +33,9 @@ AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
 # Errors after which a new token may help; the last one if authentication was off when the client
 # asked for a token.
 STALE = (InvalidAuthToken, AuthOldRevision, UserEmpty)
+# etcd 3.4 and early 3.5 deny a watch with a bad token, and a call without a token may be denied to
+# the user of its certificate.
+NEEDS_TOKEN = (*STALE, PermissionDenied)
 MAX_AUTH_CHANGES = 20  # of users and roles during a single call
 
 Kind = type[etcdserverpb.AuthenticateResponse]

@@ -42,6 +42,7 @@ from trioetcd.wire.errors import (
     NoAnswer,
     NoLeader,
     NotSupportedForLearner,
+    PermissionDenied,
     Status,
     Unanswered,
 )
@@ -316,6 +317,8 @@ class Endpoints:
                         retries = retries or _RetryState(self, call_kind is WRITE)
                         if given is None and isinstance(error, STALE):
                             metadata = await retries.next_token(error, metadata)
+                        elif given is None and not metadata and isinstance(error, PermissionDenied):
+                            metadata = await self._first_token(error)
                         else:
                             await retries.next_try(error)
             raise CallTimeout(maybe_sent=is_sent) from failure
@@ -325,6 +328,15 @@ class Endpoints:
             if fate is error:
                 raise
             raise fate from error
+
+    async def _first_token(self, denial: PermissionDenied) -> Headers:
+        """Log in after a call without a token was denied, or raise `denial`.
+
+        If authentication was enabled after the last login, the call had the certificate's user.
+        """
+        if self._credentials is None or not (token := await self._credentials.renew(self._ask, ())):
+            raise denial
+        return token
 
     async def logged_in(self, call: Callable[[Headers], Awaitable[T]]) -> T:
         """Make a call with a token, and repeat it while the server refuses the token."""
