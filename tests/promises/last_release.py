@@ -90,6 +90,11 @@ STEADIED: dict[str, str] = {
         "one.probed_peers = None if GO in metrics else frozenset(map(int, peers))"
     ),
     "replace(voter(3), metrics=None)])": "replace(voter(3), probed_peers=None)])",
+    # The sweep has to know every command, and a queue reads the names of keys to find its items.
+    'Case("queue requeue mails --all"),': (
+        'Case("queue put mails d", "OK"), Case("queue requeue mails --all"),'
+    ),
+    '"queue list users", "170000", 200 * KB': '"queue list users", "170000", 10 * MB',
     # These restores need the exact state, and the revision jumps by default.
     **{
         flag: f'{flag}, "--bump-revision=0"'
