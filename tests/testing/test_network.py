@@ -169,9 +169,24 @@ async def test_a_one_way_cut_lets_the_other_direction_pass_until_the_window_is_f
         assert await far.receive_some() == b"more"
 
 
-async def test_a_killed_process_resets_its_connections(autojump_clock):
+async def test_a_killed_process_closes_its_connections_after_what_it_has_sent(autojump_clock):
+    async with running() as network:
+        near, far = await connected(network)
+        await far.send_all(b"!")
+        network.kill("server")
+        await near.send_all(b"too late")
+        await trio.sleep(1)
+        assert await near.receive_some() == b"!"
+        assert await near.receive_some() == b""
+        with pytest.raises(trio.BrokenResourceError):
+            await near.send_all(b"more")
+
+
+async def test_a_killed_process_resets_the_connections_with_unread_input(autojump_clock):
     async with running() as network:
         near, _far = await connected(network)
+        await near.send_all(b"never read")
+        await trio.sleep(1)
         network.kill("server")
         with pytest.raises(trio.BrokenResourceError):
             await near.receive_some()

@@ -133,7 +133,7 @@ class Member:
         self._down()
 
     def kill(self) -> None:
-        """End as by SIGKILL: what was written stays, and connections are reset."""
+        """End as by SIGKILL: what was written stays, and connections are closed."""
         self._note("is killed")
         self._environment.network.kill(self.name)
         self.disk.kill()

@@ -30,7 +30,7 @@ ACCEPT_QUEUE_LENGTH = 128  # connections that wait to be accepted; more are refu
 CONNECT_SECONDS = 127.0  # until connecting gives up: Linux's six repetitions of a SYN
 RETRY_SECONDS = 0.2  # the first pause before what was lost is sent again; doubles each time
 MAX_RETRIES = 8  # losses in a row after which a connection is reset
-FIRST_FREE_PORT = 49152
+FIRST_FREE_PORT, FREE_PORTS = 49152, 16384
 OWN_NAMES = frozenset({"localhost", "127.0.0.1", "::1"})
 
 
@@ -162,12 +162,12 @@ class SimulatedNetwork:
         self._reopen()
 
     def kill(self, name: str) -> None:
-        """End a host's processes; its system resets their connections."""
+        """End a host's processes; its system closes their sockets as if they had done so."""
+        for key in [key for key in self._listeners if key[0] == name]:
+            self._listeners[key].close()
         for pipe in list(self._pipes):
             if pipe.source == name:
-                pipe.stream.reset()
-        for key in [key for key in self._listeners if key[0] == name]:
-            self._listeners.pop(key).die()
+                pipe.stream.close()
 
     def is_open(self, source: str, target: str) -> bool:
         return not self.route(source, target).is_cut and target not in self._down
@@ -332,7 +332,8 @@ class Host:
                 words = f"dial tcp {address}: connect: connection refused"
                 raise NetworkError(errno.ECONNREFUSED, words)
             near, far = network.pair(self.name, target)
-            near.peer_name, far.peer_name = str(address), f"{self.name}:{FIRST_FREE_PORT}"
+            near.local_port = FIRST_FREE_PORT + network.counters.connections % FREE_PORTS
+            near.peer_name, far.peer_name = str(address), f"{self.name}:{near.local_port}"
             listener.arrived(far)
             try:
                 await network.travel(target, self.name)
@@ -375,9 +376,12 @@ class SimulatedListener(trio.abc.Listener[trio.abc.Stream]):
             await self._changed.park()
         return self._waiting.popleft()
 
-    async def aclose(self) -> None:
+    def close(self) -> None:
         self._network.close_port(self)
         for stream in self._waiting:
             stream.reset()
         self.die()
+
+    async def aclose(self) -> None:
+        self.close()
         await trio.lowlevel.checkpoint()

@@ -143,7 +143,7 @@ class SimulatedStream(CheckedStream):
             await pipe.changed.park()
         if self._closed:
             raise trio.ClosedResourceError
-        if self._broken and not pipe.data:
+        if self._broken and not (pipe.data or pipe.at_end):
             raise trio.BrokenResourceError("connection reset by peer")
         return pipe.read(most)
 
@@ -157,16 +157,20 @@ class SimulatedStream(CheckedStream):
             await trio.lowlevel.checkpoint()
 
     async def aclose(self) -> None:
+        self.close()
+        await trio.lowlevel.checkpoint()
+
+    def close(self) -> None:
+        """Close as Linux does: with a FIN after what was sent, or a reset if input is unread."""
         if not self._closed:
             if self.incoming.data:
                 self.reset()
             elif not (self._ended or self._broken):
                 self._outgoing.send(Segment(is_end=True))
             self._close()
-        await trio.lowlevel.checkpoint()
 
     def reset(self) -> None:
-        """End the connection as a system does whose process has died."""
+        """End the connection with a reset."""
         if not self._closed:
             if not self._broken:
                 self.answer_with_reset()

@@ -292,6 +292,7 @@ class CheckedStream(trio.abc.HalfCloseableStream):
 
     def __init__(self) -> None:
         self.peer_name = ""
+        self.local_port = 0
         self.sent_bytes = 0  # accepted by the other side's buffer
         self._sending = False
         self._receiving = False
