@@ -129,6 +129,16 @@ class Unreachable(Notice):
 
 
 @dataclass(frozen=True, slots=True)
+class Exited(Notice):
+    """The processes of these members have exited; see `Raft.report_exit`."""
+
+    peers: frozenset[NodeID]
+
+    def merge(self, older: Exited) -> Exited:
+        return Exited(self.peers | older.peers)
+
+
+@dataclass(frozen=True, slots=True)
 class SnapshotSent(Notice):
     """Finished snapshot transfers: the receiver, and whether the snapshot arrived."""
 
@@ -237,6 +247,9 @@ class RaftActor:
     def unreachable(self, peer: NodeID) -> None:
         self.inbox.notify(Unreachable(frozenset((peer,))))
 
+    def exited(self, peer: NodeID) -> None:
+        self.inbox.notify(Exited(frozenset((peer,))))
+
     def snapshot_sent(self, peer: NodeID, *, arrived: bool) -> None:
         """Report the outcome of a snapshot transfer; until then `peer` is sent nothing more."""
         self.inbox.notify(SnapshotSent(((peer, arrived),)))
@@ -338,6 +351,8 @@ def handle(messages: list[object], driver: Driver, now: float) -> None:
                 core.compact(index, now)
             case Unreachable(peers=peers):
                 driver.unreachable(peers, now)
+            case Exited(peers=peers):
+                driver.exited(peers, now)
             case SnapshotSent(outcomes=outcomes):
                 for peer, arrived in outcomes:
                     core.report_snapshot(peer, now, arrived=arrived)

@@ -159,6 +159,12 @@ class Driver:
                     now, shortest + HASTENED_SHARE * (core.random_timeout() - shortest)
                 )
 
+    def exited(self, peers: Iterable[NodeID], now: float) -> None:
+        """The processes of these members have exited."""
+        for peer in peers:
+            self.proposer.unreachable(peer)  # its last messages may have come after that report
+            self.core.report_exit(peer, now)
+
     def transfer_leadership(self, to: NodeID, reply: ReplySlot[None], now: float) -> None:
         """Start a transfer; `reply` is answered once another member leads."""
         if to == self.core.leader:

@@ -2,6 +2,6 @@
 
 Read `raft` first (the state machine and what it asks for), then `ready` (the order in which to do
 it), then the roles: `follower`, `election`, `leader`. Below them are `log`, `replication` and
-`progress` (the followers as their leader sees them), `read_rounds` (linearizable reads) and
-`configuration` (members and quorums).
+`progress` (the followers as their leader sees them), `read_rounds` (linearizable reads),
+`quick_election` (after the leader's crash) and `configuration` (members and quorums).
 """

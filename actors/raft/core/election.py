@@ -9,6 +9,7 @@ from trioetcd.actors.raft.core.configuration import Vote
 from trioetcd.actors.raft.core.context import RaftContext
 from trioetcd.actors.raft.core.errors import NoLeader, TransferRefused
 from trioetcd.actors.raft.core.follower import Follower
+from trioetcd.actors.raft.core.vote_requests import request_votes
 from trioetcd.actors.raft.types import (
     LEADER_MESSAGES,
     NO_NODE,
@@ -59,37 +60,15 @@ class Candidate:
     # Asking
 
     def ask_for_votes(self, now: float, *, transfer: bool = False) -> None:
-        """Send a request for a vote to every other voter; etcd-io/raft `campaign`.
-
-        `transfer` marks an election that the leader itself has asked for (thesis §3.10).
-        """
+        """Ask the other voters, and vote for this member."""
         raft = self._raft
         pre = self.role is Role.PRE_CANDIDATE
-        kind = MessageType.PRE_VOTE if pre else MessageType.VOTE
-        term = raft.term + 1 if pre else raft.term
-        # A pre-vote binds nothing, so it need not wait for the disk.
-        send = raft.send if pre else raft.send_after_write
-        configuration, commit = raft.configuration, raft.log.safe_commit
-        for voter in sorted(configuration.voters | configuration.outgoing):
-            if voter == raft.id:
-                continue
-            send(
-                Message(
-                    kind,
-                    voter,
-                    term=term,
-                    index=raft.log.last_index,
-                    log_term=raft.log.last_term,
-                    commit=commit,
-                    hint=raft.log.term(commit) or 0,
-                    context=TRANSFER if transfer else 0,
-                )
-            )
+        request_votes(raft, pre=pre, transfer=transfer)
         if pre:
             self._count(raft.id, True, now)
         else:
             # The candidate's own vote is counted when it is on disk, like any other.
-            raft.send_after_write(Message(MessageType.VOTE_REPLY, raft.id, term=term))
+            raft.send_after_write(Message(MessageType.VOTE_REPLY, raft.id, term=raft.term))
 
     def _count(self, voter: NodeID, granted: bool, now: float) -> None:
         """Count a vote and change role if that decides the election; etcd-io/raft `poll`."""
@@ -178,13 +157,15 @@ class Voter:
 
         A member with an active leader neither votes against it nor enters the later term, so a
         removed or disconnected member cannot disturb the cluster (§4.2.3). In a transfer the leader
-        itself wishes the election (§3.10).
+        itself wishes the election (§3.10), and a leader that has exited needs no protection.
         """
+        state = self._raft.role_state
         return (
             message.type in VOTE_REPLY_TYPES
             and message.context != TRANSFER
             and self._raft.config.check_quorum
-            and self._raft.role_state.in_lease(now)
+            and state.in_lease(now)
+            and not (isinstance(state, Follower) and state.quick_election.has_leader_exited)
         )
 
     def vote(self, message: Message, now: float) -> None:
@@ -202,6 +183,8 @@ class Voter:
             raft.vote = message.sender
             if isinstance(raft.role_state, Follower):
                 raft.role_state.postpone_election(now)
+        elif granted and isinstance(raft.role_state, Follower):
+            raft.role_state.quick_election.granted(message)
         self.answer(message, granted=granted)
 
     def answer(self, message: Message, *, granted: bool) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from trioetcd.actors.raft.core.context import RaftContext
 from trioetcd.actors.raft.core.errors import NoLeader, TransferRefused
+from trioetcd.actors.raft.core.quick_election import QuickElection
 from trioetcd.actors.raft.core.replica_reads import ReplicaReads
 from trioetcd.actors.raft.types import (
     IDLE,
@@ -38,12 +39,15 @@ class Follower:
         self._told_to_campaign = False
         self._is_log_checked = False  # by a heartbeat, which shows a loss of entries
         self.replica_reads = ReplicaReads(raft)
+        self.quick_election = QuickElection(raft)
 
     # Time
 
     @property
     def deadline(self) -> float:
-        return min(self._election_deadline, self.replica_reads.deadline)
+        return min(
+            self._election_deadline, self.replica_reads.deadline, self.quick_election.turn_at
+        )
 
     @property
     def _election_deadline(self) -> float:
@@ -59,6 +63,7 @@ class Follower:
     def wake(self, now: float) -> None:
         """Handle overdue reads, and start an election if it is due; etcd-io/raft `tickElection`."""
         self.replica_reads.wake(now)
+        self.quick_election.wake(now)
         if now < self._election_deadline:
             return
         if self._told_to_campaign and self._raft.may_campaign:
@@ -154,6 +159,8 @@ class Follower:
                 self._told_to_campaign = True
                 if self.deadline <= now:
                     self.wake(now)
+            case MessageType.PRE_VOTE_REPLY:
+                self.quick_election.count(message, now)
             case MessageType.READ_INDEX_REPLY:
                 self.replica_reads.responded(message, now)
                 if message.hint != LAST_INDEX:
@@ -170,6 +177,8 @@ class Follower:
         self._raft.leader = leader
         self._heard = now
         self._told_to_campaign = False  # the transfer has failed: the leader is still there
+        if self.quick_election.has_leader_exited:
+            self.quick_election.cancel()
         self.postpone_election(now)
 
     @property

@@ -194,6 +194,11 @@ class Raft:
         elif isinstance(self.role_state, Follower):
             self.role_state.replica_reads.unreachable()
 
+    def report_exit(self, peer: NodeID, now: float) -> None:
+        """The process of `peer` has exited. If it led, a `QuickElection` follows."""
+        if peer == self.leader and isinstance(self.role_state, Follower):
+            self.role_state.quick_election.begin(now)
+
     def report_snapshot(self, peer: NodeID, now: float, *, arrived: bool) -> None:
         """The snapshot for `peer` has arrived, or has failed and will be tried again."""
         if isinstance(self.role_state, Leader):
@@ -509,6 +514,9 @@ class Terms:
             self._answer_outdated(message)
             return False
         if self._voter.ignores(message, now):
+            state = self._raft.role_state
+            if message.type is MessageType.PRE_VOTE and isinstance(state, Follower):
+                state.quick_election.keep(message, now)
             return False
         self._enter_term_of(message, now)
         return True

@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from functools import partial
 
+import trio
+
+from tests.sim.cluster import Cluster
 from tests.sim.feature import Feature, Settings
 from trioetcd.actors.raft.core.election import ELECTION_MESSAGES
 from trioetcd.actors.raft.core.follower import Follower
@@ -79,3 +82,25 @@ class NeedlessMessages(Feature):
             index = self._rng.randrange(log.offset, log.committed)
             return from_leader(MessageType.APPEND, index=index, log_term=log.term(index))
         return None
+
+
+class FalseExits(Feature):
+    """Followers are told that their living leader has exited.  A use is such a report.
+
+    A report may cost an election, but no write and no read.  It is most dangerous while another
+    fault hides the election from the leader.
+    """
+
+    chance, voters = 0.25, 3
+    MEAN_SECONDS, SHARE = 1.0, 0.8  # between two rounds of reports, and of the members in each
+
+    async def work(self, cluster: Cluster) -> None:
+        while True:
+            await trio.sleep(self._rng.expovariate(1 / self.MEAN_SECONDS))
+            for member in cluster.serving:
+                raft = member.node.parts.raft
+                is_following = raft.status.leader and not raft.status.is_leader
+                if is_following and self._rng.random() < self.SHARE:
+                    cluster.trace.note(member.name, "is told that its leader has exited")
+                    raft.exited(raft.status.leader)
+                    self.uses += 1

@@ -197,7 +197,7 @@ RAFT = [
     _bug(
         "vote-sent-before-sync",
         UnsyncedState,
-        f"{CORE}/election.py",
+        f"{CORE}/vote_requests.py",
         "send = raft.send if pre else raft.send_after_write",
         "send = raft.send",
         _focus(),

@@ -67,8 +67,9 @@ class Timekeeper:
         await self.wait_current()
         is_same_leader = self._led_term and self._led_term == self.status.leading_term
         if (times.is_late or not self._has_begun) and not is_same_leader:
-            # A leader that is cut off learns it up to an election timeout after its successor.
-            times.doubt(times.confirmed - (self.election_timeout if self._led_term else 0))
+            # A leader that is cut off steps down within two election timeouts, and a quick
+            # election may give it a successor at once.
+            times.doubt(times.confirmed - (2 * self.election_timeout if self._led_term else 0))
         times.confirm(times.read_clock())
         self._led_term, self._has_begun = self.status.leading_term, True
         return began
