@@ -15,7 +15,7 @@ import socket
 import stat
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple, Protocol, runtime_checkable
 from urllib.parse import urlsplit
@@ -64,6 +64,13 @@ class DialStep(StrEnum):
     ADMISSION = "rejected"  # the server has responded with an error
 
 
+@dataclass(slots=True)
+class Ending:
+    """How an HTTP/2 connection to a server has ended."""
+
+    has_fin: bool = False  # the other end has closed it; False after a reset or a timeout
+
+
 @dataclass(frozen=True, slots=True)
 class Peer:
     """The other end of a connection."""
@@ -71,6 +78,7 @@ class Peer:
     address: str = ""  # "127.0.0.1:54321", or empty for a memory stream
     common_name: str = ""  # of the verified client certificate
     secure: bool = False
+    ending: Ending = field(default_factory=Ending, compare=False, repr=False)
 
 
 class Address(NamedTuple):
@@ -409,6 +417,16 @@ def peer_address(stream: trio.abc.Stream) -> str:
     if isinstance(name, tuple):
         return str(Address(str(name[0]).removeprefix("::ffff:"), int(name[1])))
     return str(name) or "@"
+
+
+def local_port(stream: trio.abc.Stream) -> int:
+    """Return the TCP port of our end; 0 if there is none."""
+    if not isinstance(stream, trio.SocketStream):
+        return int(getattr(stream, "local_port", 0))
+    with suppress(OSError):
+        if stream.socket.family in _TCP_FAMILIES:
+            return int(stream.socket.getsockname()[1])
+    return 0
 
 
 async def first_byte(stream: trio.abc.Stream) -> bytes:

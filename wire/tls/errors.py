@@ -5,6 +5,7 @@ from __future__ import annotations
 from trioetcd.wire.net.network import reason
 
 BAD_CERTIFICATE, CERTIFICATE_EXPIRED, UNKNOWN_CA = 42, 45, 48  # alerts, RFC 8446 §6
+UNEXPECTED_EOF = "unexpected EOF"  # the transport was closed without a closing alert
 
 
 class TLSError(Exception):

@@ -20,7 +20,7 @@ from trioetcd.wire.net.streams import (
     socket_receiver,
     transport_sender,
 )
-from trioetcd.wire.tls.errors import TLSFailure
+from trioetcd.wire.tls.errors import UNEXPECTED_EOF, TLSFailure
 from trioetcd.wire.tls.settings import RECORD_BYTES
 
 if TYPE_CHECKING:  # pyOpenSSL is slow to import, and most programs use no TLS
@@ -129,7 +129,7 @@ class TLSStream(trio.abc.HalfCloseableStream):
         if received:
             self.engine.feed(received)
         elif received is not None:
-            raise _eof_error("unexpected EOF")
+            raise _eof_error(UNEXPECTED_EOF)
         try:
             data = self.engine.read(limit)
         except TLSFailure as failure:

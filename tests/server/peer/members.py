@@ -59,6 +59,7 @@ class FakeRaft:
     def __init__(self) -> None:
         self.messages: list[Message] = []
         self.lost: list[NodeID] = []
+        self.exits: list[NodeID] = []
         self.snapshots: list[tuple[NodeID, bool]] = []
         self.is_full = False
         self._changed = trio.lowlevel.ParkingLot()
@@ -76,6 +77,9 @@ class FakeRaft:
     def unreachable(self, peer: NodeID) -> None:
         self.lost.append(peer)
         self._changed.unpark_all()
+
+    def exited(self, peer: NodeID) -> None:
+        self.exits.append(peer)
 
     def snapshot_sent(self, peer: NodeID, *, arrived: bool) -> None:
         self.snapshots.append((peer, arrived))

@@ -33,6 +33,7 @@ from trioetcd.server.peer.protocol import (
     Objection,
     TooOld,
     etcd_name,
+    source_port_header,
 )
 from trioetcd.server.peer.send_queue import PeerSendQueue
 from trioetcd.server.peer.snapshot_turns import Pause
@@ -360,6 +361,7 @@ class PeerLink(MemberLink):
     async def _run_stream(self, channel: Channel, url: str, queue: PeerSendQueue) -> str:
         """Open a stream and send on it until it closes; return the reason."""
         reason, headers = _CANCELLED, self._settings.stream_introduction(self.peer)
+        headers = (*headers, source_port_header(channel.local_port))
         if queue is self.bulk:
             headers, self._is_introduced = (*headers, ENTRIES), True
         try:
@@ -432,6 +434,7 @@ class PeerLink(MemberLink):
         if queue is self.control:
             self._rpc_channel, self._is_changing_over = channel, False
             self._became_active()
+            self._settings.exits.control_opened(self.peer)
             if channel in self.connector.tunneled:
                 self._log.info("cannot dial the peer; using connections that it has opened")
             else:
@@ -446,7 +449,7 @@ class PeerLink(MemberLink):
         if not queue.is_open:
             return
         queue.close()
-        del self._channels[queue]
+        channel = self._channels.pop(queue)
         self._stream_lost("writer", reason, for_entries=queue is self.bulk)
         self._settings.raft.unreachable(self.peer)
         if queue is self.control:
@@ -455,6 +458,8 @@ class PeerLink(MemberLink):
             self.connector.renew_offers()
             self._close_data_channels()
             self._became_inactive(error=reason)
+            address = "" if channel in self.connector.tunneled else channel.remote_address
+            self._settings.exits.control_closed(self.peer, address)
 
     async def _measure_round_trips(self) -> None:
         """Measure the round trip at intervals."""

@@ -56,6 +56,7 @@ class Links:
         self.timeouts = settings.timeouts
         self.traffic = TrafficBook()
         self.tunnel_listeners = settings.tunnel_listeners
+        self.exits = settings.exits
         self._kinds = MemberKinds(settings)
         self._links: dict[NodeID, AnyLink] = {}
         self._wanted: dict[NodeID, tuple[str, ...]] = {}
@@ -339,6 +340,7 @@ class Links:
             if is_replica_id(link.peer) and link.peer not in self._wanted:  # they come and go
                 self.traffic.members.pop(link.peer, None)
                 self._settings.formats.forget(link.peer)
+                self.exits.forget(link.peer)
 
     async def run(
         self, start_child: Callable[[Child], None], *, task_status: trio.TaskStatus[Links]
@@ -347,7 +349,7 @@ class Links:
         try:
             self._reconcile(start_child)
             task_status.started(self)
-            async with background_tasks(self._find_members):
+            async with background_tasks(self._find_members, self.exits.run):
                 while True:
                     await self._changed.wait()
                     self._reconcile(start_child)

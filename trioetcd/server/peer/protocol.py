@@ -59,6 +59,7 @@ _CLUSTER, _FROM, _TO = b"trioetcd-cluster-id", b"trioetcd-from", b"trioetcd-to"
 _VERSION, _URLS = b"trioetcd-version", b"trioetcd-peer-urls"
 _FORMAT, _STANDING = b"trioetcd-format", b"trioetcd-standing"
 _LISTED_URLS = b"trioetcd-listed-urls"
+_SOURCE_PORT = b"trioetcd-source-port"
 ENTRIES = (b"trioetcd-entries", b"1")  # marks the stream of APPENDs, for the receiver's log
 TOKEN = b"token"  # of the client for which a promotion is forwarded
 _ETCD_NAMES = {"APPEND": "App", "REPLY": "Resp", "PROPOSE": "Prop", "SNAPSHOT": "Snap"}
@@ -121,6 +122,19 @@ class Introduction(NamedTuple):
                 Status.INVALID_ARGUMENT,
                 "the request lacks valid peer metadata; only cluster members can call this method",
             ) from None
+
+
+def source_port_header(port: int) -> tuple[bytes, bytes]:
+    """Names the sender's end of a stream's connection, by which the receiver notices a proxy."""
+    return _SOURCE_PORT, b"%d" % port
+
+
+def source_port_in(metadata: Metadata) -> int:
+    """The port in `source_port_header`; 0 if there is none."""
+    try:
+        return int(metadata[_SOURCE_PORT.decode()][0])
+    except (KeyError, IndexError, ValueError):
+        return 0
 
 
 def _split_urls(header: bytes) -> tuple[str, ...]:

@@ -18,6 +18,7 @@ from trioetcd.actors.raft.codec import MalformedMessage
 from trioetcd.actors.raft.types import Message, NodeID
 from trioetcd.actors.snapshot.transfer import SnapshotTarget
 from trioetcd.server.peer.dialing.tunnels import TunnelEnd
+from trioetcd.server.peer.exits import ExitDetector
 from trioetcd.server.peer.link import log_stream
 from trioetcd.server.peer.protocol import (
     ENTRIES,
@@ -29,6 +30,7 @@ from trioetcd.server.peer.protocol import (
     Introduction,
     Removed,
     greeting,
+    source_port_in,
     split_messages,
 )
 from trioetcd.server.peer.snapshots import receive_announcement, receive_database
@@ -58,6 +60,9 @@ class CallerLinks(Protocol):
 
     @property
     def timeouts(self) -> PeerTimeouts: ...
+
+    @property
+    def exits(self) -> ExitDetector: ...
 
     def add_caller(self, peer: NodeID, urls: Sequence[str], commit: int) -> None:
         """Record a member of this cluster that has called."""
@@ -215,9 +220,10 @@ class PeerService:
 
         for_entries = ENTRIES[0].decode() in stream.context.metadata
         log_stream(self._log, caller.sender, "reader", for_entries=for_entries)
-        reason = "EOF"
+        reason, port = "EOF", source_port_in(stream.context.metadata)
         try:
-            await consume(stream, deliver, self._pass_to_raft)
+            with self._links.exits.incoming_stream(caller.sender, stream.context.peer, port):
+                await consume(stream, deliver, self._pass_to_raft)
         except EtcdError as error:
             reason = str(error)
             raise

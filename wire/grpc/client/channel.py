@@ -35,7 +35,7 @@ from trioetcd.wire.grpc.client.errors import (
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.http1.proxy import proxy_note, with_proxy_note
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.net.network import Address, DialStep, Network, look_up, peer_address
+from trioetcd.wire.net.network import Address, DialStep, Network, local_port, look_up, peer_address
 from trioetcd.wire.support.tasks import checkpoint_if_late
 from trioetcd.wire.tls.errors import handshake_words
 from trioetcd.wire.tls.factory import ClientTLS
@@ -118,6 +118,7 @@ class Channel:
         self.address = address
         self.step = DialStep.LOOKUP  # how far the latest attempt to connect has come
         self.remote_address = ""  # IP address and port of the latest connection
+        self.local_port = 0  # of that connection, if it uses TCP
         self._network = network
         self._rng = rng
         self._tls = tls
@@ -423,6 +424,7 @@ class Channel:
         self.step = DialStep.CONNECTION
         stream = await self._network.connect(self.address)
         self.step, self.remote_address = DialStep.RESPONSE, peer_address(stream)
+        self.local_port = local_port(stream)
         if self._tls is None:
             return stream
         given = self._options.server_name or self._tls.settings.server_name

@@ -12,6 +12,7 @@ from trioetcd.actors.cluster.versions import Formats
 from trioetcd.actors.raft.types import Message, NodeID
 from trioetcd.actors.snapshot.transfer import SnapshotSource
 from trioetcd.server.peer.dialing.tunnels import TunnelListeners
+from trioetcd.server.peer.exits import ExitDetector
 from trioetcd.server.peer.protocol import Introduction, Objection
 from trioetcd.server.peer.snapshot_turns import SnapshotTurns
 from trioetcd.server.peer.timeouts import PeerTimeouts
@@ -32,6 +33,8 @@ class Raft(Protocol):
     def step(self, messages: Sequence[Message]) -> bool: ...
 
     def unreachable(self, peer: NodeID) -> None: ...
+
+    def exited(self, peer: NodeID) -> None: ...
 
     def snapshot_sent(self, peer: NodeID, *, arrived: bool) -> None: ...
 
@@ -72,6 +75,10 @@ class LinkSettings:
     @cached_property
     def tunnel_listeners(self) -> TunnelListeners:
         return TunnelListeners(self.listed_urls)
+
+    @cached_property
+    def exits(self) -> ExitDetector:
+        return ExitDetector(self.network, self.raft.exited, self.election_timeout)
 
     def introduction(self, peer: NodeID) -> Headers:
         """The metadata of every call to a member."""
