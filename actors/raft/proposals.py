@@ -111,6 +111,7 @@ class Proposer:
         self.lost_leader: NodeID | None = None
         # Leader and term of the last forwarded proposal.
         self._sent_to, self._sent_term = NO_NODE, 0
+        self._has_connection_broken = False  # to that leader, since that proposal
         self._previous = _PreviousLeader()
 
     def propose(self, proposal: Proposal, now: float, since: float | None = None) -> None:
@@ -183,6 +184,7 @@ class Proposer:
         """Recognize these entries by their request ids when they are applied here."""
         core = self._core
         self._sent_to, self._sent_term = core.leader, core.term
+        self._has_connection_broken = False
         self.forwarded.expect(core.forwarder.token, proposals, core.term, reply, now)
 
     def declined(self, message: Message, now: float) -> None:
@@ -210,6 +212,8 @@ class Proposer:
         """The connection to `peer` broke, so it cannot decline anything."""
         if peer == self._core.leader:
             self.lost_leader = peer
+        if peer == self._sent_to:
+            self._has_connection_broken = True
         if peer == self._previous.leader:
             self._forget_previous()
 
@@ -240,9 +244,8 @@ class Proposer:
         Proposals that went to the previous leader will soon be declined, or are lost.
         """
         if leader and self._sent_to and self._sent_term < self._core.term:
-            is_lost = self._sent_to == self.lost_leader
             self._remember_previous(now)
-            if is_lost:
+            if self._has_connection_broken:
                 self._forget_previous()
         if leader != self.lost_leader:
             self.lost_leader = None

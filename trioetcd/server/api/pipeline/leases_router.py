@@ -54,7 +54,7 @@ from trioetcd.wire.errors import (
 from trioetcd.wire.grpc.client.errors import ChannelClosed, TimedOut, Unavailable
 from trioetcd.wire.pb import etcdserverpb
 
-RETRY_SECONDS = 0.05  # between attempts without a reachable leader; etcd's
+RETRY_SECONDS = 0.05  # between attempts, unless the leader changes; etcd's
 BATCH_QUERIES = 1024  # in one RPC: a step of a few milliseconds at the leader
 SINGLE_RPCS = 512  # under way at a time; each one to an etcd leader takes a connection
 
@@ -178,7 +178,8 @@ class LeasesRouter:
         """Repeat queries; during an election they only wait, since there may be very many."""
         status = self._status
         while True:
-            await trio.sleep(RETRY_SECONDS)
+            with trio.move_on_after(RETRY_SECONDS):
+                await self._reads.raft.leader_waiters.park()
             queries = self._to_retry = list(filter(self._deadlines.__contains__, self._to_retry))
             if not queries or status.is_leader or self._links.channel(status.leader) is not None:
                 break

@@ -44,6 +44,7 @@ from trioetcd.wire.errors import (
 from trioetcd.wire.go import show_duration
 from trioetcd.wire.grpc.server.service import UnaryCall
 from trioetcd.wire.support.log import Log
+from trioetcd.wire.support.tasks import background_tasks
 
 INBOX_CALLS = 65_536  # reads that arrive between two steps
 LONG_READS = 8  # lists that are read concurrently, each with its response in memory; others wait
@@ -78,6 +79,11 @@ class AttemptFailed(Notice):
 
     def merge(self, older: AttemptFailed) -> AttemptFailed:
         return self if self.attempt > older.attempt else older
+
+
+@dataclass(frozen=True, slots=True)
+class LeaderKnown(Notice):
+    """Raft has a new leader, so the next attempt need not wait."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,8 +206,16 @@ async def run_reads(
     reads: Reads, *, task_status: trio.TaskStatus[Reads] = trio.TASK_STATUS_IGNORED
 ) -> None:
     with reads.inbox:
-        task_status.started(reads)
-        await reads.inbox.serve(_PendingReads(reads))
+        async with background_tasks(partial(_announce_leaders, reads)):
+            task_status.started(reads)
+            await reads.inbox.serve(_PendingReads(reads))
+
+
+async def _announce_leaders(reads: Reads) -> None:
+    while True:
+        await reads.raft.leader_waiters.park()
+        if reads.raft.status.leader:
+            reads.inbox.notify(LeaderKnown())
 
 
 @dataclass(slots=True)
@@ -265,6 +279,8 @@ class _PendingReads:
                     self._confirm(attempt, index, now)
                 case AttemptFailed(attempt=attempt, error=error):
                     self._fail(attempt, error, now)
+                case LeaderKnown():
+                    self._paused_until = -math.inf
                 case ApplyWaitOver():
                     self._awaits_apply = False
         if arrived:
