@@ -4,9 +4,15 @@
 leader (`ForwardedProposals`), and without a leader they are queued (`ProposalQueue`). A caller gets
 its results when this member has applied the entries.
 
-An entry that may be in a log is never proposed again. A follower retries only what another member
-has declined: a forwarded entry is at one member at a time, and a member that declines it forgets
-it. If the leader that received an entry is lost, the entry's outcome is unknown.
+A follower proposes an entry again only if the first attempt can never be committed:
+
+- Another member has declined it. A forwarded entry is at one member at a time, and a member that
+  declines it forgets it.
+- It was bound to its term (PROPOSE_IN_TERM), and this member has applied the log up to an entry of
+  a later term without meeting it. Terms never fall in the log. A snapshot hides entries, so it
+  ends all proposals.
+
+Otherwise, if the leader that received an entry is lost, the entry's outcome is unknown.
 Source: etcd server/etcdserver/v3_server.go (processInternalRaftRequestOnce, parseProposeCtxErr).
 """
 
@@ -71,7 +77,7 @@ class Proposal(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class _ResentProposal:
-    """A proposal that another member has declined."""
+    """A proposal whose earlier attempt can never be committed."""
 
     entries: Sequence[bytes]
     reply: ReplySlot[Results]
@@ -103,8 +109,8 @@ class Proposer:
         """`request_id` returns the id in an entry's data, or 0 if it has none."""
         self._core = core
         self._status = status
-        timeout = REQUEST_TIMEOUT_SECONDS + 2 * core.config.election_timeout
-        self._queue: ProposalQueue[Proposal | _ConfChangeProposal] = ProposalQueue(timeout)
+        self._timeout = REQUEST_TIMEOUT_SECONDS + 2 * core.config.election_timeout
+        self._queue: ProposalQueue[Proposal | _ConfChangeProposal] = ProposalQueue(self._timeout)
         self.appended = AppendedProposals()
         self.forwarded = ForwardedProposals(request_id)
         # A leader whose connection broke, until it sends a message again.
@@ -169,7 +175,11 @@ class Proposer:
         if self.appended.batches:
             self.appended.answer(entries, results, now)
         if self.forwarded.groups:
-            self.forwarded.answer(entries, results)
+            for proposal in self.forwarded.answer(entries, results):
+                if now - proposal.since < self._timeout:
+                    self._propose_again(proposal, now)
+                else:  # its client has given up, and would not expect it any more
+                    proposal.reply.refuse(RequestTimeout())
 
     def give_up(self) -> None:
         """Refuse what may be in a log: a leader's snapshot hides whether it was applied."""
@@ -185,7 +195,8 @@ class Proposer:
         core = self._core
         self._sent_to, self._sent_term = core.leader, core.term
         self._has_connection_broken = False
-        self.forwarded.expect(core.forwarder.token, proposals, core.term, reply, now)
+        token, is_bound = core.forwarder.token, bool(core.forwarder.term)
+        self.forwarded.expect(token, proposals, core.term, reply, now, is_bound=is_bound)
 
     def declined(self, message: Message, now: float) -> None:
         """Propose the entries of a declined message again, or refuse them if that is of no use.
@@ -197,16 +208,20 @@ class Proposer:
         if refusal is None and message.sender == core.leader and message.term == core.term:
             # It has stopped leading, and the next leader is not known yet.
             self.lost_leader = core.leader
-        for proposals, reply, since in self.forwarded.withdraw(message.context):
-            if refusal is not None:
-                reply.refuse(refusal.client_error())
-                continue
-            for change in proposals:
-                if isinstance(change, ConfChange):  # a change travels alone
-                    self.propose_conf_change(change, reply, now, since)
-            entries = [entry for entry in proposals if isinstance(entry, bytes)]
-            if entries:
-                self.propose(_ResentProposal(entries, reply), now, since)
+        for proposal in self.forwarded.withdraw(message.context):
+            if refusal is None:
+                self._propose_again(proposal, now)
+            else:
+                proposal.reply.refuse(refusal.client_error())
+
+    def _propose_again(self, proposal: DeclinedProposal, now: float) -> None:
+        proposals, reply, since = proposal
+        for change in proposals:
+            if isinstance(change, ConfChange):  # a change travels alone
+                self.propose_conf_change(change, reply, now, since)
+        entries = [entry for entry in proposals if isinstance(entry, bytes)]
+        if entries:
+            self.propose(_ResentProposal(entries, reply), now, since)
 
     def unreachable(self, peer: NodeID) -> None:
         """The connection to `peer` broke, so it cannot decline anything."""
@@ -404,7 +419,7 @@ class AppendedProposals:
 
 
 class DeclinedProposal(NamedTuple):
-    """Proposals of one caller that another member received and did not append."""
+    """Proposals of one caller that were forwarded, and can never be committed."""
 
     proposals: Sequence[bytes | ConfChange]
     reply: ReplySlot[Results]
@@ -418,6 +433,7 @@ class _Group(NamedTuple):
     proposals: Sequence[bytes | ConfChange]
     request_ids: Sequence[int]
     term: int  # term in which they were sent
+    is_bound: bool  # no leader of another term appends them
     reply: ReplySlot[Results]
     since: float
     found: dict[int, Result]  # results so far, by request id
@@ -427,7 +443,8 @@ class ForwardedProposals:
     """The batches that this member forwarded to a leader, in the order of their messages.
 
     An applied entry is recognized by its request id. A lost leader takes proposals with it: once an
-    entry of a later term is applied, their outcome is unknown.
+    entry of a later term is applied, those that were bound to their term can be proposed again, and
+    the outcome of the others is unknown.
 
     Invariant: a group is dropped as a whole, answered or forgotten; terms ascend.
     """
@@ -446,6 +463,8 @@ class ForwardedProposals:
         term: int,
         reply: ReplySlot[Results],
         now: float,
+        *,
+        is_bound: bool = False,
     ) -> None:
         """Add proposals that were sent in `term`, in the message `token`."""
         self._forget_old(now)
@@ -453,7 +472,7 @@ class ForwardedProposals:
             one.id if isinstance(one, ConfChange) else self._request_id(one) for one in proposals
         ]
         first = ids[0]
-        self.groups[first] = _Group(token, proposals, ids, term, reply, now, {})
+        self.groups[first] = _Group(token, proposals, ids, term, is_bound, reply, now, {})
         for one in ids:
             self._group_of[one] = first
 
@@ -473,6 +492,9 @@ class ForwardedProposals:
                 break
             if group.token == token:
                 found[first] = group
+        return self._take(found)
+
+    def _take(self, found: dict[int, _Group]) -> list[DeclinedProposal]:
         for first in found:
             self._forget(first)
         return [
@@ -488,15 +510,30 @@ class ForwardedProposals:
         self.groups.clear()
         self._group_of.clear()
 
-    def answer(self, entries: Sequence[Entry], results: Sequence[Result]) -> None:
-        """Pass the results of applied entries to the callers that wait."""
+    def answer(self, entries: Sequence[Entry], results: Sequence[Result]) -> list[DeclinedProposal]:
+        """Pass the results of applied entries to the callers that wait.
+
+        Removes and returns the proposals that these entries show can never be committed.
+        """
         for entry, result in zip(entries, results, strict=True):
             one = self._id_of(entry)
             first = self._group_of.get(one)
             if first is not None:
                 self._add_result(first, one, result)
-        self._applied_term = entries[-1].term
+        before, self._applied_term = self._applied_term, entries[-1].term
+        outdated = self._take_outdated() if self._applied_term > before else []
         self._give_up_lost()
+        return outdated
+
+    def _take_outdated(self) -> list[DeclinedProposal]:
+        """Remove the groups that were bound to an earlier term, unless a part was applied."""
+        return self._take(
+            {
+                first: group
+                for first, group in self.groups.items()
+                if group.is_bound and group.term < self._applied_term and not group.found
+            }
+        )
 
     def _add_result(self, first: int, one: int, result: Result) -> None:
         group = self.groups[first]

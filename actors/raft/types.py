@@ -128,7 +128,8 @@ class MessageType(IntEnum):
     # F: durable through `index`, knows `commit`; or a rejection with a hint. `context` stays 0: a
     # leader of format version 2 would expect this follower to commit entries by itself.
     APPEND_REPLY = 2
-    # L: keeps followers from campaigning; `context` is the newest round of reads, or 0
+    # L: keeps followers from campaigning; `context` is the newest round of reads, or 0; `hint` may
+    # be CHECKS_TERM
     HEARTBEAT = 3
     # F: returns `context`, knows `commit`, has applied `index`. With `reject` it has no room for
     # entries, but for a snapshot of fewer than `hint` bytes; etcd ignores
@@ -145,9 +146,13 @@ class MessageType(IntEnum):
     READ_INDEX_REPLY = 13  # L: `index` is the answer to the read `context`
     TRANSFER_LEADER = 14  # F: asks to transfer the leadership to member `context`; no term
     PROPOSE_REPLY = 15  # any: the PROPOSE `context` was not appended; `hint` is a DeclineReason
+    # F: a PROPOSE that is appended in its `term` or never. Releases up to 0.11.0 reject this type
+    # as malformed, and etcd is not sent it, so no member can append it without that check.
+    PROPOSE_IN_TERM = 16
 
 
 LEADER_MESSAGES = frozenset({MessageType.APPEND, MessageType.HEARTBEAT, MessageType.SNAPSHOT})
+PROPOSALS = frozenset({MessageType.PROPOSE, MessageType.PROPOSE_IN_TERM})
 TERMLESS = frozenset({MessageType.PROPOSE, MessageType.READ_INDEX, MessageType.TRANSFER_LEADER})
 
 
@@ -169,6 +174,8 @@ REPAIR = 1
 HEALING = 2
 # `hint` of a replica's READ_INDEX to a follower, and of the reply, whose `index` is the log's last
 LAST_INDEX = 1
+# `hint` of a HEARTBEAT whose sender understands PROPOSE_IN_TERM
+CHECKS_TERM = 1
 # `log_term` of a HEARTBEAT_REPLY whose sender would accept entries, and has none left to store.
 # etcd neither sends nor reads it.
 IDLE = 1

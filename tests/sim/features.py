@@ -536,6 +536,7 @@ FEATURES: dict[str, type[Feature]] = {
     "small-buffers": SmallBuffers,
     "old-messages": messages.OldMessages,
     "needless-messages": messages.NeedlessMessages,
+    "late-proposals": messages.LateProposals,
     "false-exits": messages.FalseExits,
     "distance": Distance,
     "short-log": ShortLog,

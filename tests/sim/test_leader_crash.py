@@ -67,7 +67,7 @@ def test_writes_continue_after_one_quick_election(members, round_trip, seconds):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("call", [get, renew])
+@pytest.mark.parametrize("call", [get, renew, put])
 @pytest.mark.parametrize("follower", [0, 1])
 def test_a_call_under_way_is_answered_as_soon_as_there_is_a_leader(
     call: Callable[[Connection], Awaitable[None]], follower: int
@@ -82,10 +82,14 @@ def test_a_call_under_way_is_answered_as_soon_as_there_is_a_leader(
                 nursery.start_soon(call, connection)
                 await trio.sleep(0.01)
                 leader.kill()
-                cluster.network.route(followers[0].name, leader.name).is_cut = False
-                cluster.network.route(followers[1].name, leader.name).is_cut = False
+                for one in followers:  # `heal` would wait for the next retransmission
+                    cluster.network.route(one.name, leader.name).is_cut = False
                 killed = trio.current_time()
             assert trio.current_time() - killed < SOON
+            await trio.sleep(3)
+            assert (await connection.call("KV/Range", key=b"key")).header.revision == 1 + (
+                call is put
+            )
 
     run_scenario(1, play)
 

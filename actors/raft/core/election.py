@@ -13,6 +13,7 @@ from trioetcd.actors.raft.core.vote_requests import request_votes
 from trioetcd.actors.raft.types import (
     LEADER_MESSAGES,
     NO_NODE,
+    PROPOSALS,
     TRANSFER,
     AnyConfChange,
     Message,
@@ -121,7 +122,7 @@ class Candidate:
             # Another member has won the election of this term.
             self._raft.terms.become_follower(message.term, message.sender, now)
             self._raft.step(message, now)
-        elif message.type is MessageType.PROPOSE:
+        elif message.type in PROPOSALS:
             self._raft.decline(message)
         elif message.type is expected:
             if message.sender == self._raft.id:

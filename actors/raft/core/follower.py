@@ -10,6 +10,7 @@ from trioetcd.actors.raft.core.errors import NoLeader, TransferRefused
 from trioetcd.actors.raft.core.quick_election import QuickElection
 from trioetcd.actors.raft.core.replica_reads import ReplicaReads
 from trioetcd.actors.raft.types import (
+    CHECKS_TERM,
     IDLE,
     LAST_INDEX,
     NO_NODE,
@@ -38,6 +39,7 @@ class Follower:
         self._grace_given = False
         self._told_to_campaign = False
         self._is_log_checked = False  # by a heartbeat, which shows a loss of entries
+        self._leader_checks_term = False  # of proposals, as its heartbeats say
         self.replica_reads = ReplicaReads(raft)
         self.quick_election = QuickElection(raft)
 
@@ -122,7 +124,8 @@ class Follower:
 
     def _send_proposal(self, entries: list[Entry]) -> None:
         """Send entries to the leader with those that wait to be sent, or raise NoLeader."""
-        message = self._raft.forwarder.add(entries, self._known_leader())
+        term = self._raft.term if self._leader_checks_term else 0
+        message = self._raft.forwarder.add(entries, self._known_leader(), term)
         if message is not None:
             self._raft.send(message)
 
@@ -168,7 +171,7 @@ class Follower:
             case MessageType.READ_INDEX if message.hint == LAST_INDEX:
                 if self._is_log_checked:
                     self._tell_last_index(message)
-            case MessageType.PROPOSE if message.context:
+            case MessageType.PROPOSE | MessageType.PROPOSE_IN_TERM if message.context:
                 self._raft.decline(message)
             case MessageType.PROPOSE | MessageType.READ_INDEX | MessageType.TRANSFER_LEADER:
                 self._forward(message)
@@ -225,6 +228,7 @@ class Follower:
             self._raft.abstain(reason, now)
             return
         self._is_log_checked = True
+        self._leader_checks_term = message.hint == CHECKS_TERM
         self._raft.log.commit_to(message.commit)
         self._raft.send(
             Message(

@@ -22,27 +22,31 @@ class ProposalForwarder:
         A message holds at most `max_bytes` of entries; the next entry begins another one.
         """
         self.token = token  # the number of the newest message
+        self.term = 0  # to which the newest message is bound, or 0
         self._max_bytes = max_bytes
         self._leader = NO_NODE
         self._entries: list[Entry] = []
         self._bytes = 0
 
-    def add(self, entries: list[Entry], leader: NodeID) -> Message | None:
+    def add(self, entries: list[Entry], leader: NodeID, term: int = 0) -> Message | None:
         """Return a new message with `entries`, or None if they were added to the newest one.
 
-        A change of configuration travels alone, because the leader accepts or declines whole
+        With a `term`, normal entries are bound to it: no leader of another term appends them. A
+        change of configuration travels alone, because the leader accepts or declines whole
         messages.
         """
         is_normal = entries[0].type == EntryType.NORMAL
         size = data_bytes(entries)
-        if is_normal and self._leader == leader and self._bytes + size <= self._max_bytes:
+        is_alike = is_normal and self._leader == leader and self.term == term
+        if is_alike and self._bytes + size <= self._max_bytes:
             self._entries += entries
             self._bytes += size
             return None
-        self._leader = leader if is_normal else NO_NODE
+        self._leader, self.term = (leader, term) if is_normal else (NO_NODE, 0)
         self._entries, self._bytes = entries, size
         self.token += 1
-        return Message(MessageType.PROPOSE, leader, entries=entries, context=self.token)
+        kind = MessageType.PROPOSE_IN_TERM if self.term else MessageType.PROPOSE
+        return Message(kind, leader, term=self.term, entries=entries, context=self.token)
 
     def sent(self) -> None:
         """Close the newest message: it was sent and accepts no more entries."""

@@ -26,6 +26,7 @@ from trioetcd.actors.raft.core.replication import Replication
 from trioetcd.actors.raft.types import (
     IDLE,
     NO_NODE,
+    PROPOSALS,
     AnyConfChange,
     ConfChange,
     ConfChangeMalformed,
@@ -53,7 +54,7 @@ STUCK_APPLY_TIMEOUTS = 10
 STUCK_SEND_TIMEOUTS = 10
 
 # Globals are faster to look up than members of an enum.
-_PROPOSE, _APPEND_REPLY = MessageType.PROPOSE, MessageType.APPEND_REPLY
+_APPEND_REPLY = MessageType.APPEND_REPLY
 
 
 class Leader:
@@ -278,7 +279,7 @@ class Leader:
         """Handle a message of this term, or one without a term; etcd-io/raft `stepLeader`."""
         progress = self.replication.progress.get(message.sender)
         kind = message.type
-        if kind is _PROPOSE:
+        if kind in PROPOSALS:
             self._append_forwarded(message)
         elif progress is None:
             return  # the sender is no member

@@ -546,6 +546,8 @@ class Terms:
             raft.send(Message(MessageType.APPEND_REPLY, message.sender, term=raft.term))
         elif message.type is MessageType.PRE_VOTE:
             self._voter.answer(message, granted=False)
+        elif message.type is MessageType.PROPOSE_IN_TERM:
+            self._raft.decline(message)
 
     # Roles
 

@@ -18,6 +18,7 @@ from trioetcd.actors.raft.core.progress import (
 )
 from trioetcd.actors.raft.core.ready import PeerStatus
 from trioetcd.actors.raft.types import (
+    CHECKS_TERM,
     NO_REPLY,
     ConfChangeType,
     Entry,
@@ -208,7 +209,7 @@ class Replication:
         raft, commit = self._raft, self._raft.log.safe_commit
         for peer, progress in self._replicas:
             heartbeat = Message(MessageType.HEARTBEAT, peer, term=raft.term, index=commit)
-            heartbeat.commit = min(progress.match, commit)
+            heartbeat.commit, heartbeat.hint = min(progress.match, commit), CHECKS_TERM
             raft.send(heartbeat)
 
     def send_heartbeats(self, context: int) -> None:
@@ -226,6 +227,7 @@ class Replication:
                     # No more than the follower is known to have: its later entries may be another
                     # leader's.
                     commit=min(progress.match, raft.log.safe_commit),
+                    hint=CHECKS_TERM,
                     context=context,
                 )
             )

@@ -39,7 +39,14 @@ class Tracker:
         return [one for sent in self.sent.values() for each in sent for one in each.proposals]
 
     def expect(
-        self, token: int, proposals: Sequence[bytes], term: int, reply: Reply[object], now: float
+        self,
+        token: int,
+        proposals: Sequence[bytes],
+        term: int,
+        reply: Reply[object],
+        now: float,
+        *,
+        is_bound: bool,
     ) -> None:
         self.sent.setdefault(token, []).append(DeclinedProposal(proposals, reply, now))
 

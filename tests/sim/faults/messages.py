@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict, deque
+from dataclasses import replace
 from functools import partial
 
 import trio
@@ -11,6 +12,7 @@ from tests.sim.cluster import Cluster
 from tests.sim.feature import Feature, Settings
 from trioetcd.actors.raft.core.election import ELECTION_MESSAGES
 from trioetcd.actors.raft.core.follower import Follower
+from trioetcd.actors.raft.core.leader import Leader
 from trioetcd.actors.raft.core.raft import Raft
 from trioetcd.actors.raft.types import Message, MessageType, Snapshot, SnapshotMetadata
 from trioetcd.server.peer.links import Links
@@ -82,6 +84,33 @@ class NeedlessMessages(Feature):
             index = self._rng.randrange(log.offset, log.committed)
             return from_leader(MessageType.APPEND, index=index, log_term=log.term(index))
         return None
+
+
+class LateProposals(Feature):
+    """Proposals that are bound to a term reach the leader of a later one.  A use is such a message.
+
+    A real link does that only if its member is elected again while a proposal waits.  These are
+    copies without a number, so their proposers are not told that they were declined.
+    """
+
+    chance, voters = 0.3, 3
+    KEPT = 12
+
+    def configure(self, members: Settings) -> Settings:
+        sent: deque[Message] = deque(maxlen=self.KEPT)
+
+        def keep(links: Links, messages: list[Message]) -> None:
+            sent.extend(one for one in messages if one.type is MessageType.PROPOSE_IN_TERM)
+
+        def deliver(leader: Leader, message: Message, now: float) -> None:
+            raft = leader._raft
+            while sent and sent[0].term < raft.leading_term:
+                raft.step(replace(sent.popleft(), to=raft.id, context=0), now)
+                self.uses += 1
+
+        self._after(Links, "send", keep)
+        self._after(Leader, "step", deliver)
+        return members
 
 
 class FalseExits(Feature):

@@ -19,6 +19,7 @@ from tests.sim.checks.violations import (
     Stall,
     TwoLeaders,
     UnconfirmedRead,
+    UnrequestedWrite,
     UnsafeCommit,
     UnsafeElection,
     UnsyncedState,
@@ -98,6 +99,14 @@ READS = [
 ]
 
 RAFT = [
+    _bug(
+        "proposal-appended-in-later-term",
+        UnrequestedWrite,
+        "actors/raft/types.py",
+        "TERMLESS = frozenset({MessageType.PROPOSE, ",
+        "TERMLESS = frozenset({*PROPOSALS, ",
+        _focus("move-leader", "late-proposals", pause=0.1),
+    ),
     _bug(
         "follower-acknowledges-before-sync",
         LostWrite,

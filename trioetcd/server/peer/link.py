@@ -20,7 +20,14 @@ from typing import TYPE_CHECKING, Literal, Protocol
 import trio
 
 from trioetcd.actors.kernel import ActorStopped
-from trioetcd.actors.raft.types import HEALING, Message, MessageType, NodeID, SnapshotMetadata
+from trioetcd.actors.raft.types import (
+    HEALING,
+    PROPOSALS,
+    Message,
+    MessageType,
+    NodeID,
+    SnapshotMetadata,
+)
 from trioetcd.server.peer.dialing.addresses import Addresses, Contact
 from trioetcd.server.peer.dialing.connector import PeerConnector, failure_of_call
 from trioetcd.server.peer.dialing.link_settings import LinkSettings
@@ -48,7 +55,7 @@ if TYPE_CHECKING:  # a member without others needs no client: imported where it 
     from trioetcd.wire.grpc.client.calls import ClientStreamingCall
     from trioetcd.wire.grpc.client.channel import Channel
 
-BULK = frozenset({MessageType.APPEND, MessageType.PROPOSE})
+BULK = PROPOSALS | {MessageType.APPEND}
 WAITING_PROPOSALS = 1024  # messages that wait for a connection
 STABLE_SECONDS = 2.0  # a stream that has lasted so long resets the pause
 ROUND_TRIP_INTERVAL = 30.0  # seconds between measurements of the round trip; etcd's value
@@ -237,9 +244,7 @@ class PeerLink(MemberLink):
 
     def send(self, message: Message) -> None:
         """Never waits; may drop the message."""
-        if message.type is MessageType.PROPOSE and (
-            self._is_changing_over or not self.bulk.is_open
-        ):
+        if message.type in PROPOSALS and (self._is_changing_over or not self.bulk.is_open):
             # Raft does not resend proposals, so use the control stream, or wait for a connection.
             is_sent = not self._is_changing_over and self.control.put(message)
             if not is_sent and len(self._proposals) < WAITING_PROPOSALS:

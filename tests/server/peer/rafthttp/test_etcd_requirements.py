@@ -261,3 +261,8 @@ def test_v2_requests_in_the_log_are_sent_as_v3_requests():
 @pytest.mark.parametrize("kind", [MessageType.PROPOSE, MessageType.READ_INDEX])
 def test_messages_that_etcd_forwards_have_no_term(kind: MessageType):
     assert to_etcd(Message(kind, 2, 1, term=5)).term == 0
+
+
+def test_etcd_is_sent_no_proposal_that_is_bound_to_a_term():
+    """It would append the proposal in any term, although the proposer may repeat it."""
+    assert to_etcd(Message(MessageType.PROPOSE_IN_TERM, 2, 1, term=5)) is None
