@@ -90,7 +90,7 @@ class SimulatedCluster:
     # -- Faults of members
 
     def kill(self, *names: str) -> None:
-        """Kill members as SIGKILL does.  Their connections are reset, and their files survive."""
+        """Kill members as SIGKILL does.  Their connections are closed, and their files survive."""
         for member in self._stopping(names):
             member.kill()
 
