@@ -31,26 +31,16 @@ async def test_a_token_from_a_follower_is_valid_at_every_member(autojump_clock):
 
 
 @pytest.mark.slow
-async def test_a_member_waits_until_it_has_applied_the_entry_of_a_token(autojump_clock):
+async def test_a_follower_refuses_a_token_of_an_entry_that_does_not_exist(autojump_clock):
+    """`test_permissions.py` has the follower that has to wait for the entry."""
     async with three_members(bcrypt_cost=CHEAP) as cluster:
         leader = await cluster.leader()
         await enable(leader.caller)
         await cluster.settled()
-        late = next(one for one in cluster.running if one is not leader)
-        # The token is made of an entry that this member gets only as its call waits.
-        token = f"abcdefghijklmnop.{late.node.parts.rows.applied_index + 2}"
-        answers = []
-
-        async def ask() -> None:
-            answers.append(await with_token(late.node, token).put(b"a"))
-
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(ask)
-            await trio.sleep(0.5)
-            assert not answers
-            for _ in range(3):
-                await (await log_in(leader.node, "root")).put(b"z")
-        assert answers == [InvalidAuthToken.text]  # it exists no more than before
+        follower = next(one for one in cluster.running if one is not leader)
+        token = f"abcdefghijklmnop.{follower.node.parts.rows.applied_index + 2}"
+        with trio.fail_after(0.5):
+            assert await with_token(follower.node, token).put(b"a") == InvalidAuthToken.text
 
 
 @pytest.mark.slow
