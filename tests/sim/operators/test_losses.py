@@ -113,7 +113,7 @@ async def an_empty_member_meets_one_that_is_behind(operator, site):
     await expect_no_write(site, behind, LostWrite)
 
 
-@shows("other-seed", LostWrite, otherwise=Action.ADOPT)
+@shows("other-seed", Stall, otherwise=Action.ADOPT)  # without the restored keys, it is outvoted
 async def a_member_bootstraps_before_the_others_are_restored(operator, site):
     snapshot, (empty, *restored) = await snapshot_of(site.cluster), site.machines
     await stop(*restored)
