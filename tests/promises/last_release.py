@@ -51,6 +51,7 @@ RENAMED: dict[str, str] = {
     "connected_peers=frozenset": "probed_peers=frozenset",
     '"mine")\n        real(': '"mine")\n        return real(',  # `restore._fill` has a result
     **{f"cache.{name}(": f"cache._{name}(" for name in ("close", "take")},
+    '"logger trioetcd.client: filters" in changes': '"fork handlers" in changes',
     "chunks.begin(": "chunks._begin(",
     '"~/x")).files': '"~/x"))._files',
     '== ["renewed"]': "== []",  # of the public methods

@@ -13,8 +13,8 @@ from tests.client.lifecycle.process import CLIENTS, PROGRAMS, output_of
 
 pytestmark = pytest.mark.realtime
 
-IMPORTED = {"exit handlers", "fork handlers", "logger trioetcd.client: filters"}
-CLOSED = {"logger trioetcd.node: filters", "thread Trio thread"}
+IMPORTED = {"exit handlers", "fork handlers"}
+CLOSED = {"thread Trio thread"}
 OPEN = {
     "trio": {"signal SIGINT", "signal SIGTERM"},
     "asyncio": {"signal SIGTERM", "context variable bodies", "thread trioetcd"},
@@ -27,7 +27,7 @@ OPEN = {
 def test_the_process_stays_as_it_was(server, client, is_embedded):
     url = "" if is_embedded else server.url.replace("127.0.0.1", "localhost")
     changes = json.loads(output_of(PROGRAMS / "global_state.py", client, url))
-    assert "logger trioetcd.client: filters" in changes["imported"]  # so the program sees changes
+    assert "fork handlers" in changes["imported"]  # so the program sees changes
     assert set(changes["imported"]) <= IMPORTED
     assert set(changes["open"]) <= CLOSED | OPEN[client]
     assert set(changes["closed"]) <= CLOSED
