@@ -292,6 +292,7 @@ async def test_setting_a_quota_does_not_wait_for_a_commit_that_lacks_space(autoj
         async with node_of(leader).client() as client:
             with trio.fail_after(SECONDS):
                 await client.maintenance.set_quota("a", max_keys=1)
+        await trio.sleep(SECONDS)  # until the next commit
         assert backend.is_stalled
         leader.engine.commit = commit
         await set_free(members, PLENTY)
