@@ -1,6 +1,7 @@
 """Warns an embedded member about values that `serve` refuses, but with which a member can run.
 
 Programs may rely on such values, so `NodeSettings` accepts them.  It refuses only what cannot work.
+Whether client certificates can be checked depends on `tls` too, so that is refused here.
 """
 
 from __future__ import annotations
@@ -12,10 +13,12 @@ from itertools import chain
 from trioetcd.actors.cluster.urls import check_urls
 from trioetcd.server.config.flag import parse_release
 from trioetcd.server.config.node_settings import TOLERATED_COUNTS, NodeSettings
+from trioetcd.server.errors import StartError
 from trioetcd.wire.errors import BadURL
 from trioetcd.wire.go import BadValue
 from trioetcd.wire.net.network import parse_url
 from trioetcd.wire.support.log import Log
+from trioetcd.wire.tls.settings import TLSSettings
 
 MAX_ELECTION_SECONDS = 50  # as in etcd
 MIN_HEARTBEATS = 5  # in an election timeout, as in etcd
@@ -27,6 +30,15 @@ def log_doubtful_settings(settings: NodeSettings, log: Log) -> None:
         log.warning("running with a setting that `trioetcd serve` would refuse", problem=problem)
     if settings._has_peers and not settings.name:
         log.warning("`name` is empty, but each member of a cluster needs a unique name")
+
+
+def check_client_certificates(settings: NodeSettings, tls: TLSSettings | None) -> None:
+    """Raise StartError if a member that listens could not demand the certificates it is told to."""
+    if settings.client_cert_auth and not (tls and tls._requires_client_certificate):
+        raise StartError(
+            "`client_cert_auth` would keep no client out: use an https URL, and pass `tls` "
+            "with a `trusted_ca_file`"
+        )
 
 
 def _numbers(settings: NodeSettings) -> Iterator[str]:

@@ -22,7 +22,7 @@ import trio
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.auth.tokens import BadTokenOptions
-from trioetcd.server.config.embedded_checks import log_doubtful_settings
+from trioetcd.server.config.embedded_checks import check_client_certificates, log_doubtful_settings
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error
 from trioetcd.server.healing.obstacles import StartAgain
@@ -82,11 +82,8 @@ async def open_running_node(
     log_doubtful_settings(settings, log)
     network = given.network or RealNetwork(reuse_port=False, reuse_address=True)
     certificate = _certificate(tls, log)
-    if listen and settings.client_cert_auth and not (tls and tls._requires_client_certificate):
-        raise StartError(
-            "`client_cert_auth` would keep no client out: use an https URL, and pass `tls` "
-            "with a `trusted_ca_file`"
-        )
+    if listen:
+        check_client_certificates(settings, tls)
     async with bound(network, listen) as places:
         client_urls = tuple(url for place in places for url in place.urls)
         settings = _with_defaults(settings, client_urls)
