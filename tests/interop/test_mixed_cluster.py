@@ -6,12 +6,12 @@ import json
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from urllib.request import urlopen
 
-import lmdb
 import pytest
 import trio
 from packaging.version import Version
@@ -23,9 +23,10 @@ from tests.interop.moving_cluster import MovingCluster, moving_cluster
 from tests.interop.peer_cut import PeerCut
 from tests.interop.processes import GO, READY_SECONDS, Server
 from tests.polling import wait_until
-from trioetcd.actors.backend.lmdb_environment import LIB_VERSION
+from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.blocking import open_client
-from trioetcd.cli.tools.doctor import mixed_cluster
+from trioetcd.cli.ctl import programs
 from trioetcd.errors import EtcdError
 
 INITIAL_CHECK = "--experimental-initial-corrupt-check"
@@ -75,26 +76,25 @@ def test_corruption_is_detected_by_either_kind(
 def change(server: Server, old: bytes, new: bytes) -> None:
     """Other bytes of the same length in a stopped member's database, which it cannot notice.
 
-    etcd has no checksums, and ours are computed anew after a commit by a release without them.
+    etcd has no checksums, and ours are kept up to date by a commit of the engine.
     """
-    changed = 0
-    for path in server.data_dir.glob("member/snap/**/*"):
-        data = path.read_bytes() if path.is_file() else b""
-        if old in data:
-            path.write_bytes(data.replace(old, new))
-            changed += 1
-    assert changed
-    for path in server.data_dir.glob("member/snap/db.lmdb"):
-        with lmdb.open(str(path), subdir=False, max_dbs=1, lib_version=LIB_VERSION) as database:
-            meta = database.open_db(b"meta")
-            with database.begin(meta, write=True) as commit:
-                commit.put(b"term", commit.get(b"term"))
+    folder = server.data_dir / "member/snap"
+    if not (folder / "db.lmdb").exists():
+        data = (folder / "db").read_bytes()
+        assert old in data
+        (folder / "db").write_bytes(data.replace(old, new))
+        return
+    with closing(LMDBEngine(folder)) as engine:
+        [(key, row)] = [one for one in engine.scan(KEY, b"", None, 1 << 30) if old in one[1]]
+        engine.begin()
+        engine.write(KEY, [(key, row.replace(old, new))])
+        engine.commit()
 
 
 async def test_mixed_operation_is_reported_only_at_a_terminal(
     cluster: MovingCluster, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr(mixed_cluster, "PAGE_SECONDS", READY_SECONDS)
+    monkeypatch.setattr(programs, "PAGE_SECONDS", READY_SECONDS)
     arguments = ("--endpoints", ",".join(cluster.endpoints), "member", "list")
     shown = await Terminal(None, is_terminal=True).run(*arguments)
     assert shown.err == (
