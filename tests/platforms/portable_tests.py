@@ -20,8 +20,9 @@ from trioetcd.wire.support import portability
 
 def test_every_module_can_be_imported():
     need_torch = [f"trioetcd.compat.torchrun.{name}" for name in ("backend", "handler", "store")]
+    programs = ["trioetcd.__main__", "trioetcd.wire.support.portability.linux_guardian"]
     for module in pkgutil.walk_packages(trioetcd.__path__, "trioetcd."):
-        if module.name not in ("trioetcd.__main__", *need_torch):
+        if module.name not in (*programs, *need_torch):
             importlib.import_module(module.name)
 
 

@@ -14,6 +14,7 @@ from trioetcd.actors.raft.actor import (
     Abstain,
     Applied,
     CompactTo,
+    Exited,
     HastenElection,
     Persisted,
     RoomChanged,
@@ -40,6 +41,7 @@ TOGETHER = [
         Applied(9, (SECOND,), [2], [20]),
         Applied(9, (FIRST, SECOND), [1, 2], [10, 20]),
     ),
+    (Exited(frozenset({2})), Exited(frozenset({3})), Exited(frozenset({2, 3}))),
     (Unreachable(frozenset({2})), Unreachable(frozenset({3})), Unreachable(frozenset({2, 3}))),
     (
         SnapshotSent(((2, True),)),
