@@ -156,6 +156,9 @@ CORRECTED: dict[str, list[str]] = {
     "snapshot save succeeded at a member that did not confirm its data within five seconds": [
         "tests/cli/ctl/test_slow_server.py::test_work_within_its_limit_logs_no_progress[snapshot",
     ],
+    "the simulated network reset every connection of a killed process, unlike Linux": [
+        "tests/testing/test_network.py::test_a_killed_process_resets_its_connections"
+    ],
     "a list of URLs was refused": [
         "tests/client/test_embedded.py::test_urls_in_a_list_are_refused_with_the_way_to_give_them"
     ],
