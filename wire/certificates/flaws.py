@@ -88,11 +88,12 @@ def deprecation_warning(certificate: Certificate, *, is_root: bool = False) -> s
 
 def replacement_command(certificate: Certificate, hosts: Sequence[str] = ()) -> str:
     """Return the command that issues a valid certificate with the same names, and for `hosts`."""
-    owner = OwnerNames()
+    owner, flag = OwnerNames(), ""
     with suppress(Malformed):
         owner = certificate.owner
+        flag = "" if owner.common_name else " --no-common-name"
     name = shlex.quote(printable(owner.common_name) or "NAME")
     wanted = dict.fromkeys((*owner.dns_names, *owner.ip_addresses, *hosts))
     if not wanted:
-        return f"trioetcd util certs client {name}"
+        return f"trioetcd util certs client {name}{flag}"
     return f"trioetcd util certs node {name} --hosts {shlex.quote(printable(','.join(wanted)))}"

@@ -181,6 +181,16 @@ def test_a_renewal_keeps_the_subject_the_names_and_the_uses(certs, subject, exte
     assert [line[:7] for line in set(before) ^ set(after)] == ["serial="] * 2
 
 
+def test_a_certificate_for_the_json_api_has_no_common_name_even_after_a_renewal(certs):
+    for command in (("client", "patroni", "--no-common-name"), ("renew", "patroni")):
+        assert certs(*command).status == 0
+        subject = openssl("x509", "-in", certs.folder / "patroni.pem", "-noout", "-subject")
+        assert subject.replace(" ", "") == "subject=O=patroni\n"
+    assert certs("check").status == 0
+    files = (str(certs.folder / name) for name in ("patroni.pem", "ca.pem"))
+    assert "certs client NAME --no-common-name`" in certs("check", "--days=400", *files).err
+
+
 def test_several_are_renewed_at_once_or_none_of_them(certs):
     files = [certs.folder / "root.pem", certs.folder / "infra0.pem"]
     before = [path.read_bytes() for path in files]

@@ -90,8 +90,11 @@ def issue(
     key: Key,
     days: int,
     now: datetime.datetime,
+    has_common_name: bool = True,
 ) -> KeyPair:
     """Issue a certificate for a client, or for a member, which is server and client to others.
+
+    Without a common name, `name` is the subject's organization, which stands for no user.
 
     Raises:
         UnusableCertificate: the CA's files or a host are unusable.
@@ -101,7 +104,8 @@ def issue(
     ]
     if hosts:
         extensions.append(x509.SubjectAlternativeName([_host(host) for host in hosts]))
-    return _signed(ca, _named(name), extensions, key, days, now)
+    subject = _named(name, NameOID.COMMON_NAME if has_common_name else NameOID.ORGANIZATION_NAME)
+    return _signed(ca, subject, extensions, key, days, now)
 
 
 def renewed(
@@ -197,10 +201,10 @@ def _builder(
     )
 
 
-def _named(name: str) -> x509.Name:
+def _named(name: str, attribute: x509.ObjectIdentifier = NameOID.COMMON_NAME) -> x509.Name:
     """Raises UnusableCertificate: it is empty, or too long."""
     try:
-        return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
+        return x509.Name([x509.NameAttribute(attribute, name)])
     except ValueError as error:
         raise UnusableCertificate(str(error)) from error
 

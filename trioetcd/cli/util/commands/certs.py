@@ -63,12 +63,9 @@ def node(invocation: Invocation) -> None:
 
 
 def client(invocation: Invocation) -> None:
-    _issue(
-        invocation,
-        _only_name(invocation, "certs client requires the user's name"),
-        (),
-        server=False,
-    )
+    name = _only_name(invocation, "certs client requires the user's name")
+    has_common_name = not invocation.parsed.is_on("no-common-name")
+    _issue(invocation, name, (), server=False, has_common_name=has_common_name)
 
 
 def _only_name(invocation: Invocation, misuse: str) -> str:
@@ -79,7 +76,14 @@ def _only_name(invocation: Invocation, misuse: str) -> str:
     return invocation.only_argument(misuse)
 
 
-def _issue(invocation: Invocation, name: str, hosts: tuple[str, ...], *, server: bool) -> None:
+def _issue(
+    invocation: Invocation,
+    name: str,
+    hosts: tuple[str, ...],
+    *,
+    server: bool,
+    has_common_name: bool = True,
+) -> None:
     if name == CA or "/" in name or not name:
         raise CommandFailed(
             f"invalid certificate name {name!r}: it must not be empty, contain a slash, or be the "
@@ -88,7 +92,14 @@ def _issue(invocation: Invocation, name: str, hosts: tuple[str, ...], *, server:
     key, days = new_key(_algorithm(invocation)), _days(invocation)
     try:
         pair = issue(
-            _read(invocation, CA), name, hosts, server=server, key=key, days=days, now=_now()
+            _read(invocation, CA),
+            name,
+            hosts,
+            server=server,
+            key=key,
+            days=days,
+            now=_now(),
+            has_common_name=has_common_name,
         )
     except UnusableCertificate as error:
         raise CommandFailed(str(error)) from error
@@ -299,7 +310,15 @@ COMMANDS = [
         "Creates a client certificate, whose common name is the user name",
         client,
         "<user>",
-        flags={**_DIR, **_ALGORITHM, **_DAYS, **_FORCE},
+        flags={
+            **_DIR,
+            **_ALGORITHM,
+            **_DAYS,
+            **_FORCE,
+            "no-common-name": Flag(
+                False, "Name no user: for clients of the JSON API, which log in with a password"
+            ),
+        },
     ),
     Command(
         ("certs", "renew"),
