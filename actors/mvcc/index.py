@@ -25,6 +25,7 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 
 from trioetcd.actors.mvcc.key_set import KeySet
+from trioetcd.actors.mvcc.page_counts import PageCounts
 from trioetcd.actors.mvcc.revision_sizes import RevisionSizes
 from trioetcd.actors.mvcc.rows import sub_of
 from trioetcd.actors.mvcc.step_limits import DISTRIBUTED_ITEMS, Slices, merge_in_slices
@@ -84,6 +85,7 @@ class KeyIndex:
         self._created = _Journal()
         self._deleted = _Journal()
         self.sizes = RevisionSizes()  # the store reports those above 1
+        self.page_counts = PageCounts()
         self.last = 0  # main revision of the last change
         # The newest record of a key, or None; bound, because every request calls it.
         self.get = self._newest.get

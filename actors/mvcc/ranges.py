@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from enum import Enum, auto
+from itertools import islice
 from operator import attrgetter, itemgetter
 from typing import Any, Protocol
 
@@ -115,6 +116,7 @@ class RangePlan:
         else:
             self.max_rows = NO_LIMIT
         is_reversed = self.descending and self.sort_target == _KEY
+        self.is_page = limit > 0 and not sorts and self.filter is None and not self.count_only
         self.wants_last_keys = is_reversed and limit > 0 and self.filter is None
 
 
@@ -181,6 +183,12 @@ class RangeCursor:
         )
         self._count = index.count(self._start, self._stop) if self._counted else 0
         self._uncounted = turnover if self._counted else 0  # turnover that `_count` still includes
+        self._saves_count = turnover > SLICE_KEYS and plan.is_page  # for the client's next page
+        self._next_page = b""  # where that page starts
+        if self._saves_count:
+            known = index.page_counts.get(self.revision, self._start, self._stop)
+            if known is not None:
+                self._counted, self._count, self._uncounted = True, known, 0
         if self._uncounted:
             self._growth = index.growth(self._start, self._stop, self.revision, SLICE_KEYS)
         # The last keys at the revision are among so many of the present ones.
@@ -297,7 +305,7 @@ class RangeCursor:
             examined = index.keys(self._start, self._stop, keys)
         else:
             examined = index.all_keys(self._start, self._stop, keys, self.revision)
-        records = index.records(examined)
+        records, wanted = index.records(examined), response.remaining
         if is_current or _are_unchanged(index, examined, records, self.revision):
             found = len(examined)
             if not self._count_only:
@@ -308,7 +316,10 @@ class RangeCursor:
             found = len(entries)
             self._skipped += len(examined) - found
             if not self._count_only:
-                self._unread = entries[: response.remaining]
+                self._unread = entries[:wanted]
+        if self._saves_count and 0 < wanted <= found:
+            alive = (key for key in examined if index.at(key, self.revision))
+            self._next_page = next(islice(alive, wanted - 1, None)) + b"\0"
         if not self._counted:
             self._count += found
         if len(examined) < keys:
@@ -349,6 +360,9 @@ class RangeCursor:
         if self._response.finish(0 if self._count_only else count):
             self._is_searched = True
             return True
+        if self._next_page:
+            rest = count - self._response.matched
+            self._index.page_counts.add(self.revision, self._next_page, self._stop, rest)
         if count:
             self._response.pieces.append(b"\x20" + encode_length(count))  # field 4, count
         return False
@@ -365,7 +379,7 @@ class _ResponseBody:
     def __init__(self, plan: RangePlan, store: ReadableStore) -> None:
         self._plan = plan
         self._store = store
-        self._matched = 0  # number of rows that passed the filter
+        self.matched = 0  # number of rows that passed the filter
         self.pieces: list[bytes] = []  # encoded rows: one each if they are sorted
         self._filter = plan.filter  # None if only rows that pass it come
         self._sort_key = plan.sort_key  # None if the rows come in the order of the response
@@ -375,12 +389,12 @@ class _ResponseBody:
     def remaining(self) -> int:
         """The number of further rows that the response can use."""
         plan = self._plan
-        return NO_LIMIT if plan.filter is not None else plan.max_rows - self._matched
+        return NO_LIMIT if plan.filter is not None else plan.max_rows - self.matched
 
     @property
     def is_full(self) -> bool:
         """Whether further rows change nothing.  With a filter, one beyond the limit sets `more`."""
-        return self._matched >= self._plan.max_rows + (self._plan.filter is not None)
+        return self.matched >= self._plan.max_rows + (self._plan.filter is not None)
 
     def add_from_index(
         self, keys: list[bytes], records: list[Record], is_whole: bool
@@ -396,7 +410,7 @@ class _ResponseBody:
                 self._filter = self._sort_key = None
                 self._has_more, chosen = len(chosen) > plan.limit, chosen[: plan.limit]
             keys, records = [keys[at] for at in chosen], [records[at] for at in chosen]
-        elif len(keys) > (remaining := plan.max_rows - self._matched):
+        elif len(keys) > (remaining := plan.max_rows - self.matched):
             keys, records = keys[:remaining], records[:remaining]
         if not (plan.keys_only and keys) or plan.sort_target == _VALUE:
             return records
@@ -409,7 +423,7 @@ class _ResponseBody:
     def add_framed(self, rows: list[bytes], size: int) -> None:
         """Like `add`, for framed rows of `size` bytes in total."""
         if self._sort_key is None and self._filter is None and not self._plan.keys_only:
-            self._matched += len(rows)
+            self.matched += len(rows)
             self.known_bytes += size
             if size >= LARGE_ROW_BYTES * len(rows):
                 self.pieces += rows
@@ -423,8 +437,8 @@ class _ResponseBody:
         plan = self._plan
         if self._filter is not None:
             kvs = list(filter(self._filter.passes, kvs))
-        remaining = max(0, plan.max_rows - self._matched)
-        self._matched += len(kvs)
+        remaining = max(0, plan.max_rows - self.matched)
+        self.matched += len(kvs)
         kvs = kvs[:remaining]
         if self._sort_key is not None:
             self._order += map(self._sort_key, map(parse_row, kvs))
@@ -450,7 +464,7 @@ class _ResponseBody:
         plan = self._plan
         if len(self._order) > 1 and self._is_sorting():
             return True
-        matched = count if plan.filter is None else self._matched
+        matched = count if plan.filter is None else self.matched
         if matched > plan.limit or self._has_more:
             self.pieces.append(b"\x18\x01")  # field 3, more
         return False

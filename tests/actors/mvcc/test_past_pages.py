@@ -117,6 +117,43 @@ def test_streamed_pages_equal_the_models(seed: int):
         world.check(request, body)
 
 
+@pytest.mark.parametrize("seed", range(3))
+def test_consecutive_pages_equal_the_models(seed: int, monkeypatch):
+    monkeypatch.setattr(ranges, "SLICE_KEYS", 3)
+    world = World(seed)
+    for _ in range(40):
+        for _ in range(4):
+            world.change()
+        request = world.request()
+        while request.revision >= world.store.compact_revision:
+            body = world.store.cursor(request, ranges.Reading.AT_ONCE).body
+            world.check(request, body)
+            if not (response := pb.RangeResponse.FromString(body)).more:
+                break
+            request.key = response.kvs[-1].key + b"\0"
+            world.change()
+
+
+@pytest.mark.parametrize("since", ["deleted", "replaced", "created elsewhere"])
+def test_a_listing_counts_its_range_once(since: str, monkeypatch):
+    monkeypatch.setattr(ranges, "SLICE_KEYS", 10)
+    store = new_store()
+    for number in range(400):
+        put(store, b"a%03d" % number)
+    request = pb.RangeRequest(key=b"a", range_end=b"b", limit=10, revision=store.revision)
+    if since != "created elsewhere":
+        delete(store, b"a", b"b")
+    for number in range(0 if since == "deleted" else 200):
+        put(store, (b"a%03d+" if since == "replaced" else b"z%03d") % number)
+    steps = 0
+    for left in range(400, 0, -10):
+        cursor = store.cursor(request)
+        steps += 1 + len(list(iter(lambda: cursor.step(10), False)))  # noqa: B023
+        assert cursor.count == left
+        request.key = pb.RangeResponse.FromString(cursor.body).kvs[-1].key + b"\0"
+    assert steps < 4 * 40
+
+
 def test_a_page_does_not_see_a_deletion_that_is_not_published():
     store = new_store()
     for number in range(2000):
