@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import difflib
+from collections.abc import Iterator
 from contextlib import suppress
 
 from trioetcd.cli.ctl.command import Command, Invocation
@@ -15,6 +15,7 @@ from trioetcd.cli.formatting import one_line, printable, shortened, unsupported_
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.progress import Progress
 from trioetcd.cli.tools.values.kubernetes import Undecodable, is_kubernetes, to_yaml
+from trioetcd.cli.tools.values.line_matching import LineMatcher
 from trioetcd.cli.tools.values.value_views import READABLE_BYTES
 from trioetcd.client import KeyValue
 from trioetcd.client.values import prefix_range
@@ -85,10 +86,26 @@ def _changed(old: bytes, new: bytes) -> str:
         before, after = (value.decode().splitlines() for value in (old, new))
     except UnicodeDecodeError:
         before = after = []
-    lines = list(difflib.unified_diff(before, after, n=1, lineterm=""))[3:]
+    lines = list(_unified(before, after))[1:]
     if not lines:  # binary values, or only line breaks differ
         return f"  {len(old)} bytes, now {len(new)} bytes\n"
     return "".join(f"  {printable(line.encode())}\n" for line in lines)
+
+
+def _unified(old: list[str], new: list[str]) -> Iterator[str]:
+    """The hunks of `diff -U1`."""
+    for hunk in LineMatcher(old, new).get_grouped_opcodes(1):
+        yield f"@@ -{_span(hunk[0][1], hunk[-1][2])} +{_span(hunk[0][3], hunk[-1][4])} @@"
+        for kind, i1, i2, j1, j2 in hunk:
+            if kind == "equal":
+                yield from (f" {line}" for line in old[i1:i2])
+            else:
+                yield from (f"-{line}" for line in old[i1:i2])
+                yield from (f"+{line}" for line in new[j1:j2])
+
+
+def _span(start: int, stop: int) -> str:
+    return str(stop) if stop - start == 1 else f"{start + (stop > start)},{stop - start}"
 
 
 def _prefixed(sign: str, value: bytes) -> str:

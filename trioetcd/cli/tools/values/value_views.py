@@ -5,7 +5,6 @@ Text and hex are made from the requested piece only, however long the value is.
 
 from __future__ import annotations
 
-import difflib
 import json
 import re
 from collections.abc import Iterator
@@ -13,6 +12,7 @@ from dataclasses import dataclass
 
 from trioetcd.cli.formatting import printable
 from trioetcd.cli.tools.values.kubernetes import Undecodable, is_kubernetes, to_yaml
+from trioetcd.cli.tools.values.line_matching import LineMatcher
 
 TEXT_BYTES = 64 << 10  # bytes of text in one piece
 HEX_BYTES = 16 << 10
@@ -120,7 +120,7 @@ def indented(text: str) -> str:
 
 # Differences, by lines
 
-MAX_LINES = 4_000  # differing lines on each side; the time to compare grows with their square
+MAX_LINES = 4_000  # differing lines on each side, each of which is a row on the web page
 CONTEXT = 3  # equal lines that are shown around a difference
 
 
@@ -133,7 +133,7 @@ class Line:
 
 
 def compare(old: str, new: str) -> list[Line] | None:
-    """The lines that differ; None if there are too many to compare."""
+    """The lines that differ; None if there are too many to show."""
     before, after = old.split("\n"), new.split("\n")
     start = _common(before, after)
     end = _common(before[start:][::-1], after[start:][::-1])
@@ -151,7 +151,7 @@ def _common(one: list[str], other: list[str]) -> int:
 def _lines(before: list[str], after: list[str], start: int, end: int) -> Iterator[Line]:
     left, right = max(start - CONTEXT, 0), max(end - CONTEXT, 0)
     old, new = before[left : len(before) - right], after[left : len(after) - right]
-    for group in difflib.SequenceMatcher(None, old, new).get_grouped_opcodes(CONTEXT):
+    for group in LineMatcher(old, new).get_grouped_opcodes(CONTEXT):
         if group[0][1] + left > 0:
             yield Line("gap", "")
         for kind, i1, i2, j1, j2 in group:
