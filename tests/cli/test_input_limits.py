@@ -83,6 +83,7 @@ def test_an_endless_configuration_file_is_rejected(capsys):
 
 
 ALIASES = "a0: &a0 [x, x]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(40))
+MERGES = ALIASES.replace("[x, x]", "{x: x}").replace("[", "{<<: [").replace("]", "]}")
 
 
 @pytest.mark.slow
@@ -91,9 +92,11 @@ ALIASES = "a0: &a0 [x, x]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" f
     [
         ("#" * (text_lines.CONFIGURATION_BYTES + 1), "larger than the limit"),
         ("[" * 1000, "is not valid YAML"),
-        (ALIASES + "p: {user: *a40}", "needs a value that the flag --user accepts"),
+        (ALIASES + "p: {user: *a40}", "its aliases expand to more than"),
+        (MERGES + "p: *a40", "its aliases expand to more than"),
+        (f"a: &a {'x' * 10**4}\np: {{endpoints: [{'*a, ' * 200}]}}", "its aliases expand"),
     ],
-    ids=["long", "deep", "aliases"],
+    ids=["long", "deep", "aliases", "merges", "repeated text"],
 )
 async def test_an_oversized_profile_is_rejected(text: str, said: str, tmp_path):
     (tmp_path / "trioetcd").mkdir()

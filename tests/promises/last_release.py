@@ -52,6 +52,7 @@ RENAMED: dict[str, str] = {
     '"mine")\n        real(': '"mine")\n        return real(',  # `restore._fill` has a result
     **{f"cache.{name}(": f"cache._{name}(" for name in ("close", "take")},
     '"logger trioetcd.client: filters" in changes': '"fork handlers" in changes',
+    '*a40}", "needs a value that the flag --user accepts"': '*a40}", "its aliases expand"',
     "chunks.begin(": "chunks._begin(",
     '"~/x")).files': '"~/x"))._files',
     '== ["renewed"]': "== []",  # of the public methods

@@ -55,6 +55,13 @@ def test_certificates_are_found_from_the_file(home: Path):
     assert parsed.seconds("command-timeout") == 7.0
 
 
+def test_many_profiles_can_share_settings(home: Path):
+    shared = f"base: &base {{user: me, cacert: /{'x' * 2000}}}\n"
+    environ = write(home, shared + "".join(f"p{n}: {{<<: *base}}\n" for n in range(100)))
+    parsed, _ = with_profile(parse_flags(GLOBAL, ["--profile=p99"]), environ)
+    assert parsed.text("user") == "me"
+
+
 def test_what_is_advised_names_the_profile(home: Path):
     environ = write(home, "p: {endpoints: a:1}") | {"ETCDCTL_ENDPOINTS": "elsewhere:1"}
     parsed, _ = with_profile(parse_flags(GLOBAL, ["--profile=p"]), environ)
@@ -70,6 +77,15 @@ def test_what_is_advised_names_the_profile(home: Path):
         ("p: [a]", "must be a mapping of settings"),
         ("- p", "must be a mapping from profile names"),
         ("p: {", "is not valid YAML"),
+        ("p: {user: !!bool maybe}", "is not valid YAML: found an invalid bool"),
+        ("p: {user: !!timestamp now}", "is not valid YAML: found an invalid timestamp"),
+        ("p: {user: !!float ''}", "is not valid YAML: found an invalid float"),
+        (r'p: {user: "\U99999999"}', "is not valid YAML"),
+        ("p: {}\n---\nq: {}", "must be a mapping from profile names"),
+        (r'p: {cacert: "~\0"}', "`cacert` needs a value"),
+        (r'p: {user: "\ud800"}', "`user` needs a value"),
+        ("p: {user: !!set {a}}", "`user` needs a value"),
+        pytest.param(f"? 0x{'7' * 5000}\n: {{}}", "there is no profile 'p'", id="huge number"),
         ("p: {password: x}", "has a secret in `password`, which profiles must not contain"),
         ("p: {user: 'a:x'}", "has a secret in `user`"),
         ("p: {endpoint: a}", "unknown setting `endpoint`; did you mean `endpoints`"),

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import difflib
 import os.path
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
@@ -207,23 +208,31 @@ def read_profile(name: str, environ: Mapping[str, str]) -> dict[str, Value]:
 def _read(path: str) -> dict[str, Any]:
     import yaml  # a slow import that only profiles need
 
+    from trioetcd.wire.support.yaml_files import read_yaml
+
     try:
         text = read_configuration(path)
     except OSError as error:
         raise CommandFailed(f"cannot read the profiles file {path}: {error.strerror}") from error
     try:
-        found = yaml.safe_load(text) or {}
-    except (yaml.YAMLError, RecursionError, ValueError) as error:
+        found, *others = [document or {} for document in read_yaml(text)] or [{}]
+    except yaml.YAMLError as error:
         raise CommandFailed(f"{path} is not valid YAML: {error}") from error
-    if not isinstance(found, dict):
+    if others or not isinstance(found, dict):
         raise CommandFailed(f"{path} must be a mapping from profile names to settings")
     return {str(name): settings for name, settings in found.items()}
 
 
+def _fits_command_line(word: object) -> bool:
+    """Whether a YAML value could be an argument: quoted YAML can also spell NUL and surrogates."""
+    if isinstance(word, str):
+        return not re.search("[\0\ud800-\udfff]", word)
+    return word is None or isinstance(word, int | float)
+
+
 def _value(name: str, value: object, folder: str, where: str) -> Value:
     words = value if isinstance(value, list) else [value]
-    # Before any `str`: with YAML's aliases, a small file has nested lists of gigabytes.
-    if any(isinstance(word, dict | list | tuple) for word in words):
+    if not all(map(_fits_command_line, words)):
         raise CommandFailed(f"{where}: `{name}` needs a value that the flag --{name} accepts")
     if name in SECRETS or (name == "user" and ":" in str(value)):
         raise CommandFailed(
