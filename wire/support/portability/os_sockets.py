@@ -8,10 +8,7 @@ import select
 import socket
 import struct
 import sys
-from typing import TYPE_CHECKING, Protocol
-
-if TYPE_CHECKING:
-    pass
+from typing import Protocol
 
 if sys.platform != "win32":
     import fcntl
