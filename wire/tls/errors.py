@@ -5,7 +5,6 @@ from __future__ import annotations
 from trioetcd.wire.net.network import reason
 
 BAD_CERTIFICATE, CERTIFICATE_EXPIRED, UNKNOWN_CA = 42, 45, 48  # alerts, RFC 8446 §6
-UNEXPECTED_EOF = "unexpected EOF"  # the transport was closed without a closing alert
 
 
 class TLSError(Exception):
@@ -14,6 +13,10 @@ class TLSError(Exception):
 
 class TLSFailure(Exception):
     """A handshake has failed, or a connection has broken."""
+
+
+class TransportClosed(TLSFailure):
+    """The peer has closed the transport without a closing alert."""
 
 
 class PeerRefused(TLSFailure):

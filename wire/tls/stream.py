@@ -20,7 +20,7 @@ from trioetcd.wire.net.streams import (
     socket_receiver,
     transport_sender,
 )
-from trioetcd.wire.tls.errors import UNEXPECTED_EOF, TLSFailure
+from trioetcd.wire.tls.errors import TLSFailure, TransportClosed
 from trioetcd.wire.tls.settings import RECORD_BYTES
 
 if TYPE_CHECKING:  # pyOpenSSL is slow to import, and most programs use no TLS
@@ -129,7 +129,7 @@ class TLSStream(trio.abc.HalfCloseableStream):
         if received:
             self.engine.feed(received)
         elif received is not None:
-            raise _eof_error(UNEXPECTED_EOF)
+            raise _eof_error("unexpected EOF")
         try:
             data = self.engine.read(limit)
         except TLSFailure as failure:
@@ -303,5 +303,5 @@ class TLSStream(trio.abc.HalfCloseableStream):
 def _eof_error(message: str) -> trio.BrokenResourceError:
     """Return the error for a transport that was closed without a closing alert."""
     error = trio.BrokenResourceError(message)
-    error.__cause__ = TLSFailure(message)
+    error.__cause__ = TransportClosed(message)
     return error

@@ -38,7 +38,7 @@ from trioetcd.wire.port.io_loop import Input
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.timing import long_steps
-from trioetcd.wire.tls.errors import UNEXPECTED_EOF
+from trioetcd.wire.tls.errors import TransportClosed
 
 BURST_BYTES = 256 * 1024  # of the send queue, in one write
 OPENING_SECONDS = 10.0  # for preface and SETTINGS; the TLS handshake has its own deadline
@@ -191,7 +191,7 @@ class Connection:
             try:
                 self._peer.ending.has_fin = not await io.feed(source, self, initial)
             except trio.BrokenResourceError as error:
-                self._peer.ending.has_fin = str(error) == UNEXPECTED_EOF
+                self._peer.ending.has_fin = isinstance(error.__cause__, TransportClosed)
             except ConnectionFault as fault:
                 self._log.debug("connection fault", peer=self._peer.address, reason=fault.why)
                 self._protocol.send_goaway(fault.code, fault.why)
