@@ -73,6 +73,7 @@ TOO_LARGE = f"the ranges of one transaction are limited to {MAX_RESPONSE_BYTES >
 # Field 1 of a response, a ResponseHeader that has the revision alone (its field 3), up to the
 # revision's value; indexed by the length of that value.
 _HEADERS = tuple(b"\x0a" + encode(1 + size) + b"\x18" for size in range(11))
+_EMPTY_HEADER = b"\x0a\x00"  # of a nested transaction
 # ResponseOp: response_range = 1, response_put = 2, response_delete_range = 3, response_txn = 4.
 _RANGE, _PUT, _DELETION, _TXN = b"\x0a", b"\x12", b"\x1a", b"\x22"
 
@@ -300,8 +301,8 @@ class TxnRun:
                     body = store.delete_range(request)
             elif kind == "request_txn":
                 nested = yield from self.execute(request)
-                body = b"".join((b"\x0a\x00", *nested))  # its header is empty
-                pieces += _framing(_TXN, len(body)), body
+                length = len(_EMPTY_HEADER) + sum(map(len, nested))
+                pieces += _framing(_TXN, length), _EMPTY_HEADER, *nested
                 continue
             else:  # an empty RequestOp, which is refused before it is proposed
                 pieces.append(b"\x1a\x00")

@@ -258,3 +258,19 @@ def test_a_transaction_stops_reading_at_the_limit_of_its_response(form, reads, m
     assert store.revision == before + form.startswith("writes")
     assert not store.pins
     assert not store.has_unpublished
+
+
+def test_nested_transactions_do_not_copy_what_they_have_read(monkeypatch):
+    limit = 4 * SLICE_BYTES
+    monkeypatch.setattr("trioetcd.actors.mvcc.txn.MAX_RESPONSE_BYTES", limit)
+    store, _ = large_store()
+    nearly_all = txn([Range(key=b"k0001")] * (limit // len(LARGE) - 1))
+    with pytest.raises(NeedsIncrementalRun) as long:
+        apply_txn(store, txn([txn([nearly_all]), nearly_all]))
+    tracemalloc.start()
+    try:
+        with pytest.raises(Refused, match="the ranges of one transaction are limited"):
+            run_to_end(long.value.work)
+        assert tracemalloc.get_traced_memory()[1] < limit + SLICE_BYTES
+    finally:
+        tracemalloc.stop()
