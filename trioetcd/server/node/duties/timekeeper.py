@@ -41,7 +41,8 @@ class Timekeeper:
         times, status = self.times, self.status
         patience = max(LATE_SECONDS, LATE_HEARTBEATS * self.heartbeat_interval)
         task_status.started()
-        seen_at, commit = times.confirmed, 0  # a steady time, and the commit index by then
+        # A steady time, the commit index by then, and the term in which this member led then.
+        seen_at, commit, led_term = times.confirmed, 0, 0
         while True:
             times.patience = patience
             if times.is_late or not self._has_begun:
@@ -49,10 +50,12 @@ class Timekeeper:
                     await self.wait_leader()  # else every read would log its timeout
                     await self.confirm()
             elif self.applied_index() >= commit:
-                times.confirm(seen_at)
-                self._led_term = status.leading_term
+                if seen_at > times.confirmed:  # a deposed leader has not heard of another yet
+                    times.confirm(seen_at)
+                    self._led_term = led_term
                 silence = 0 if status.is_leader else trio.current_time() - status.leader_heard_at
                 seen_at, commit = times.read_clock() - silence, status.commit_index
+                led_term = status.leading_term
             # The only voter misses no commit, so it may rest.
             times.patience = math.inf if status.reads_open else patience
             await trio.sleep(ALONE_SECONDS if status.reads_open else patience / LOOKS)
