@@ -5,6 +5,17 @@ may read at that point of the log.  The hub deals with all such losses before it
 again (`WatchSet.enforce`).  So a watch gets no later change, even if the same slice of entries
 restores the permission, or creates another user of the same name.
 
+A *reader* is a user with open streams.  A *loss* is a note that a reader's permission may have
+shrunk, with the keys that are left to it.  For each stream of that reader, the result is one of:
+
+    nothing changes          Its watches are all within those keys.
+    watches are cancelled    They cover other keys.  That is final: clients do not retry.
+    the stream ends          Its user is unknown or only guessed.  The client logs in, and resumes.
+
+A user is guessed after `auth enable`.  A stream that was opened without a token then counts as the
+user in its client's certificate.  But that client may also have a password, which it has had no
+reason to use yet.  So if the certificate's user may not read a watch's keys, the stream ends.
+
 A stream belongs to a user by name, so the age of its token does not matter.  A change costs time
 only for the streams of the users whose permissions it may have narrowed.
 """
@@ -32,13 +43,19 @@ class Readers:
         self._readers: dict[tuple[str, bool], Reader] = {}  # by `Reader.identity`
 
     def add(self, stream: Stream, certified_name: str) -> None:
-        """Add a new stream.  Until `identify`, at most its certificate says whose it is."""
+        """Add a stream of which no request has been checked, as while authentication is off.
+
+        `certified_name` is the user in the client's certificate; empty if there is none, or if the
+        stream has a token.
+        """
         self._join(stream, (certified_name, bool(certified_name)))
 
     def identify(self, stream: Stream, user: str, is_certified: bool, readable: KeyRanges) -> None:
-        """Note that a request of the stream was allowed, and what its user may read at present.
+        """Assign a stream to the user whose request for a watch has just passed the check.
 
-        `is_certified`: a certificate names the user, and not a token.
+        `is_certified`: a certificate names the user, and not a token.  `readable`: the keys that
+        this user may read at present.  The hub checks the request against `Reader.readable` again
+        when it arrives there, in case the permission has shrunk in between.
         """
         self._join(stream, (user, is_certified)).readable = readable
 
@@ -73,12 +90,13 @@ class Readers:
                     self._narrow(reader, auth)
 
     def switched(self, auth: AuthStore) -> None:
+        """After `auth enable`, only the streams whose certificates name a user can continue."""
         for (user, is_certified), reader in list(self._readers.items()):
             if not auth.enabled:
                 reader.readable = ALL_KEYS
             elif is_certified and user in auth.users:
                 self._narrow(reader, auth)
-                reader.is_presumed = reader in self.losses
+                reader.is_guessed = reader in self.losses  # `enforce` clears it with that loss
             else:
                 self._retire(reader, None)
 
@@ -99,7 +117,7 @@ class Readers:
             self._on_loss()
 
     def _retire(self, reader: Reader, loss: KeyRanges | None) -> None:
-        """Let later streams with the same name have another reader."""
+        """Take all access from a reader for good.  Later streams of that name get a new reader."""
         del self._readers[reader.identity]
         reader.readable, self.losses[reader] = NO_KEYS, loss
         self._on_loss()

@@ -250,19 +250,20 @@ class WatchSet:
         checked = 0
         while losses:
             reader, readable = losses.popitem()
-            is_presumed, reader.is_presumed = reader.is_presumed, False
+            is_guessed, reader.is_guessed = reader.is_guessed, False
             for stream in list(reader.streams):
-                for _ in self._restrict(stream, readable, is_presumed):
+                for _ in self._restrict(stream, readable, is_guessed):
                     checked += 1
                     if checked % PLACED_PER_TURN == 0:
                         yield
 
     def _restrict(
-        self, stream: Stream, readable: KeyRanges | None, is_presumed: bool
+        self, stream: Stream, readable: KeyRanges | None, is_guessed: bool
     ) -> Iterator[None]:
         """Cancel a stream's watches of other keys; None ends the stream.  Yields for each check.
 
-        A cancellation is final, so if the user is only presumed, the stream ends instead.
+        A cancellation is final.  So if `auth enable` has only guessed the user from a certificate,
+        the stream ends instead, and its client can log in and resume.
         """
         if stream.is_closed:
             return
@@ -274,7 +275,7 @@ class WatchSet:
         for watcher in list(stream.watchers.values()):
             end = OPEN_END if watcher.end is None else watcher.end
             if watcher.state is not State.COMPACTED and not readable.cover(watcher.key, end):
-                if is_presumed:
+                if is_guessed:
                     self._end_unidentified(stream)
                     return
                 self._forget(watcher)

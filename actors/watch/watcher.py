@@ -71,12 +71,13 @@ class State(Enum):
 class Reader:
     """The user of some streams; see `access.py`."""
 
-    __slots__ = ("identity", "is_presumed", "readable", "streams")
+    __slots__ = ("identity", "is_guessed", "readable", "streams")
 
     def __init__(self, identity: tuple[str, bool]) -> None:
         self.identity = identity  # the name, and whether it comes from a certificate
-        # `auth enable` has just taken the name from a certificate, but a login may follow.
-        self.is_presumed = False
+        # True from `auth enable` until its watches have been checked: the name is only that of a
+        # certificate, and the client may log in as another user if its stream ends.
+        self.is_guessed = False
         self.readable = ALL_KEYS  # for requests that were allowed, and have yet to reach the hub
         self.streams: dict[Stream, None] = {}
 
