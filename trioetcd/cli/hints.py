@@ -123,6 +123,7 @@ def _meant(word: str, place: Path) -> list[Path]:
     synonyms = [one for typed, names in _SYNONYMS.items() if word in typed for one in names]
     first_words = [path for path in elsewhere if len(path) <= 2]
     tasks = [_TASKS[word]] if word in _TASKS and place in ((), ("ctl",)) else []
+    # The first choice that has a command wins: the word, its beginning, and last a typo of it.
     choices = (
         _named(here, {word}) or _named(here, synonyms),
         [path for path in here if path[-1].startswith(word)] if len(word) > 2 or place else [],

@@ -1,13 +1,24 @@
 """Tells whether a `with` statement is still running, even if its `__exit__` has never run.
 
-A signal handler can raise before the first line of `__exit__`, so no code in there can be relied
-on.  But a statement looks `__exit__` up just before it calls `__enter__`, and holds the result
-until it ends, however it ends.  `tracked_exit` makes that result a new object each time, and a weak
-reference to it shows the end.  A traceback that the program keeps does not refer to the object.
+In `with client.lock("a"): ...`, a signal handler can raise after the body, but before the first
+line of `__exit__`.  Python then leaves the statement without any cleanup, and the client's thread
+would renew the lock forever.  So the lock creates a `Statement` in `__enter__`, and that thread
+asks it regularly.  The answer is one of these:
 
-This needs reference counting, so on PyPy a statement never seems to end.  The same is true of code
-that calls `__enter__` itself, such as `ExitStack`, which may mean to keep the block open.  It can
-look `__exit__` up just as a statement does, so only the running instruction tells the two apart.
+    running     The statement has begun, and has not been left.
+    ended       The statement has been left, whether or not `__exit__` has run.
+    untracked   There is no way to tell, so `has_ended` stays false.  That is the case on PyPy, and
+                if code such as `ExitStack` calls `__enter__` itself, to keep the block open.
+
+The end shows in the lifetime of an object, which needs CPython's reference counting:
+
+1. A `with` statement looks up `__exit__` just before it calls `__enter__`.  With `tracked_exit`,
+   the lookup returns a new object, and leaves a weak reference to it in a thread-local variable.
+2. `Statement(manager)`, in `__enter__`, takes the weak reference from there.
+3. The interpreter holds the object until the statement ends, however it ends.  The weak reference
+   is then dead.  A traceback that the program keeps does not refer to the object.
+
+`ExitStack` looks up `__exit__` too, so step 1 checks which instruction the caller is running.
 """
 
 from __future__ import annotations
@@ -24,7 +35,7 @@ from typing import Any, TypeVar, cast
 
 WITH_INSTRUCTIONS = ("BEFORE_WITH", "LOAD_SPECIAL")  # before Python 3.14, and since then
 F = TypeVar("F", bound=Callable[..., Any])
-_latest = threading.local()  # its `exit` refers to what the thread's latest statement looked up
+_latest = threading.local()  # its attribute `exit` carries the weak reference from step 1 to step 2
 
 
 class _State(Enum):
@@ -68,6 +79,8 @@ def tracked_exit(method: F) -> F:
 
 
 class _TrackedExit:
+    """A descriptor that stands for `__exit__`, and returns a new callable for each lookup."""
+
     def __init__(self, method: Callable[..., Any]) -> None:
         self._method = method
 
@@ -82,13 +95,14 @@ class _TrackedExit:
 
 
 def _is_beginning_a_statement(frame: FrameType | None) -> bool:
+    """Whether the frame is at the instruction with which `with` looks up `__exit__`."""
     if frame is None:
         return False
     return dis.opname[frame.f_code.co_code[frame.f_lasti]] in WITH_INSTRUCTIONS
 
 
 def calling_frame() -> FrameType:
-    """The frame of the function that has called into the caller's module."""
+    """The nearest frame outside the caller's module, such as the program's call of `acquire`."""
     frame = sys._getframe(1)
     module = frame.f_globals
     while frame.f_globals is module and frame.f_back is not None:

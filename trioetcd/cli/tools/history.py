@@ -34,7 +34,11 @@ Change = tuple[Version, Attribution]
 
 
 async def history(invocation: Invocation) -> None:
-    """Print the versions since the last compaction or --from-rev, the oldest first."""
+    """Print the versions since the last compaction or --from-rev, the oldest first.
+
+    They come from the cluster, and with --from also from a backup archive.  With --history, which
+    names a timeline of the archive, they come only from there.
+    """
     key = encoded(invocation.only_argument("history needs one argument, a key"))
     parsed, session = invocation.parsed, invocation.session
     if not parsed.text("from") and parsed.given & {"backup-key-file", "history"}:
@@ -56,12 +60,12 @@ async def history(invocation: Invocation) -> None:
             _explain_no_versions(invocation, key)
         await _explain_missing_deletion(invocation, key, found)
         return
-    told = await attributions(session, key, [one.revision for one in found])
-    by_revision = {one.revision: (one, told[one.revision]) for one in found}
+    from_members = await attributions(session, key, [one.revision for one in found])
+    by_revision = {one.revision: (one, from_members[one.revision]) for one in found}
     if parsed.text("from"):
         for version, archived in await _archived(invocation, key):
             if first <= version.revision <= (last or math.inf):
-                known = archived.completed_by(told.get(version.revision, archived))
+                known = archived.completed_by(from_members.get(version.revision, archived))
                 by_revision[version.revision] = version, known
     changes = [by_revision[revision] for revision in sorted(by_revision)][-limit:]
     session.show(

@@ -1,5 +1,10 @@
 """Finds the point of a backup archive that a user names, and replays the archive up to it.
 
+A *point* is a revision, a time, or the archive's end.  The archive has a folder for each *history*,
+which the manual calls a timeline, and a *chain* is a listing of that folder.  Gaps divide a chain
+into *stretches* of consecutive log entries.  A stretch can be restored from its first snapshot on,
+so a point becomes a stretch, and the log index in it at which the replay stops (`Target`).
+
 Messages name the cause when a point cannot be restored, and the nearest point that can.
 """
 

@@ -118,6 +118,10 @@ def _contradiction(
     compacted: int,
     was_seen: bool,
 ) -> str:
+    """Why the row of revision `main` cannot follow the key's previous row; empty if it can.
+
+    `before` is None if that row is a deletion, or if the key has no earlier row (not `was_seen`).
+    """
     if is_tombstone(row):
         is_known = before is not None or main <= compacted or (not was_seen and compacted > 0)
         return "" if is_known else "the row deletes a key that did not exist"
@@ -147,7 +151,7 @@ def compare(
 ) -> int:
     """Compare the rows of a bucket (of keys, those after a revision) and return their number."""
     pending = _pending_compaction(found) if bucket == KEY else -1
-    left, right = _kept(found, bucket, since), _kept(expected, bucket, since)
+    left, right = _comparable_rows(found, bucket, since), _comparable_rows(expected, bucket, since)
     ours, theirs = next(left, None), next(right, None)
     count = 0
     while ours is not None or theirs is not None:
@@ -167,7 +171,8 @@ def compare(
     return count
 
 
-def _kept(engine: Engine, bucket: str, since: int) -> Iterator[Row]:
+def _comparable_rows(engine: Engine, bucket: str, since: int) -> Iterator[Row]:
+    """The rows that a replay has to reproduce: not its own progress, and no keys up to `since`."""
     for key, value in rows_of(engine, bucket):
         if bucket == META and key in _POSITIONS:
             continue
@@ -226,11 +231,13 @@ def _shown(key: bytes) -> str:
 STEP_ENTRIES = 10_000  # that are applied at once
 GUESSES = 8  # guesses of the revision at a snapshot
 # Buckets whose present rows are in the base.
-_STANDING = (*USERS, CLUSTER, MEMBERS, MEMBERS_REMOVED)
+_UNCHANGED_BUCKETS = (*USERS, CLUSTER, MEMBERS, MEMBERS_REMOVED)
 _AUTH_REQUEST = "auth_"
 
 
 class Replay:
+    """Applies log entries to a database in memory, and compares that with the member's `engine`."""
+
     def __init__(
         self,
         engine: Engine,
@@ -316,7 +323,9 @@ class Replay:
 def _base(engine: Engine, revision: int, entries: Sequence[Entry]) -> Engine:
     """The base: the store as it was at a revision, and other buckets as they are."""
     base = MemoryEngine()
-    rows: dict[str, list[Row]] = {bucket: list(rows_of(engine, bucket)) for bucket in _STANDING}
+    rows: dict[str, list[Row]] = {
+        bucket: list(rows_of(engine, bucket)) for bucket in _UNCHANGED_BUCKETS
+    }
     rows[ALARM] = list(filter(is_quota, rows_of(engine, ALARM)))
     compaction = engine.get(META, SCHEDULED_COMPACTION)
     if compaction is not None and revision_of(compaction) <= revision:
@@ -329,19 +338,20 @@ def _base(engine: Engine, revision: int, entries: Sequence[Entry]) -> Engine:
         rows[KEY].append((row, value))
         lease = mvccpb.KeyValue.FromString(value).lease
         if lease:
-            _know(leases, lease)
+            _assume_lease(leases, lease)
     granted = {lease for entry in entries for lease in _leases_of(entry, "lease_grant")}
     revoked = {lease for entry in entries for lease in _leases_of(entry, "lease_revoke")}
     for lease in granted:
         leases.pop(_lease_key(lease), None)
     for lease in sorted(revoked - granted):
-        _know(leases, lease)
+        _assume_lease(leases, lease)
     rows[LEASE] = sorted(leases.items())
     store_rows(base, rows)
     return base
 
 
-def _know(leases: dict[bytes, bytes], lease: int) -> None:
+def _assume_lease(leases: dict[bytes, bytes], lease: int) -> None:
+    """Add a stand-in for a lease that existed at the snapshot, and has ended since."""
     leases.setdefault(_lease_key(lease), leasepb.Lease(ID=lease, TTL=1).SerializeToString())
 
 

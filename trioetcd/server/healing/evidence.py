@@ -1,10 +1,23 @@
-"""What a member has found out about other machines, and could not find out again without them.
+"""What a member has found out about other machines, and has to remember across restarts.
 
-A verdict needs the other machine to be running.  But machines reboot, and a member that forgot its
-verdict meanwhile would accept writes that its cluster never gets.  So the evidence is kept in
-`member/identity`.  Neither silence nor a restart ends it, but only better evidence, or an operator
-who deletes that file, or forces, restores or empties the directory.  `decision/records.py` says
-when it changes.
+For example, A has lost its disk and has bootstrapped an empty cluster.  B, of the real cluster,
+connects, so A refuses clients.  If both reboot and A starts first, A must not serve its empty
+store again.  So such findings are saved in the file `member/identity`, each with its effect:
+
+    is_twin           This data directory is a copy of a member that runs elsewhere, a *twin*.  The
+                      member says so to its peers, which keep it out.
+    twins             Other processes are such copies.  They stay refused if the original is down.
+    left_histories    This member was restored from a backup.  It refuses the peers that still have
+                      the data from before the restore.
+    diverged          A peer knows voters that this member's cluster never had.  It stays refused.
+    real_cluster      The cluster in which this member belongs has writes that this member lacks.
+                      The member refuses clients.
+    peers_with_data   This member is empty, but a peer has data.  It bootstraps no new cluster.
+    is_outvoted       A majority of the voters has other keys.  The member refuses clients.
+
+Neither a restart nor the other machine's silence ends a finding.  Only a later finding does
+(`decision/records.py`), or an operator who deletes the file, starts the member with
+`--force-new-cluster`, or restores or empties the data directory.
 
 Pure.
 """
@@ -21,7 +34,9 @@ from trioetcd.actors.raft.types import NodeID
 class RealCluster(NamedTuple):
     """This member's own cluster, which has writes that this member and its quorum lack."""
 
-    rule: str  # `older-history` or `outgrown`
+    # The rule that has found this out.  `older-history`: this member has bootstrapped again.
+    # `outgrown`: it runs on a copy of its files from before the cluster got more voters.
+    rule: str
     witness: NodeID  # the member of that cluster which this member has met
     witness_urls: tuple[str, ...]
     voters: Mapping[NodeID, tuple[str, ...]]  # with their peer URLs
@@ -36,18 +51,18 @@ class PeersWithData(NamedTuple):
 
 @dataclass(frozen=True)
 class Evidence:
-    # A member of its cluster has found another process at this member's listed URL.
+    """The findings that the module's docstring lists.  Their names are the keys in the file."""
+
     is_twin: bool = False
-    # The twins that this member has refused, and that do not say so themselves; see `Peer.marks`.
+    # For each twin that does not admit to being one: its process's random ID, or its URLs' digest.
     twins: tuple[int, ...] = ()
-    # The first requests of the histories that this member has left by a restore.
+    # For each cluster from before a restore: the digest of the first request in its log.
     left_histories: tuple[int, ...] = ()
-    # The peers that still knew more voters after a linearizable read here, with those voters.
+    # The voters that each such peer knew, even after a linearizable read had updated this member.
     diverged: Mapping[NodeID, frozenset[NodeID]] = field(default_factory=dict)
     real_cluster: RealCluster | None = None
     peers_with_data: PeersWithData | None = None
-    # A majority of the voters has other keys; `node/duties/majority.py` says when this changes.
-    is_outvoted: bool = False
+    is_outvoted: bool = False  # set and cleared by `node/duties/majority.py`
 
     def to_json(self) -> dict[str, object]:
         """Only the fields that are set, so that the file usually fits into one sector."""

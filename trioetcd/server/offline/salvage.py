@@ -232,10 +232,15 @@ def _copy_bucket(file: DamagedFile, commit: Commit, bucket: str, found: Salvaged
 
 
 def _copy_keys(file: DamagedFile, commit: Commit, found: Salvaged) -> None:
-    """Copy the tree of revisions, and fill its gaps from pages to which it does not lead."""
+    """Copy the rows of all keys' revisions from LMDB's B-tree.
+
+    A damaged page hides the pages below it, which leaves a *gap* in the revisions.  Their rows may
+    still be found as *stray* rows, by reading the pages of the file that the tree does not lead to.
+    """
     engine, gaps = found.engine, list[tuple[bytes, bytes]]()
     _store(engine, KEY, _noting_gaps(file.rows(commit, KEY), gaps))
     if gaps:
+        # The "t" marks a deletion, so this bound includes a deletion at the compacted revision.
         compacted = (engine.get(META, SCHEDULED_COMPACTION) or b"") + b"t"
 
         def is_missing(key: bytes, is_free: bool) -> bool:
@@ -313,7 +318,11 @@ class _ReadableLog:
         self.doubts: list[str] = []  # about the end of the log, once it is read
 
     def entries(self, first: int) -> Iterator[Entry]:
-        """Yield those from index `first` on that no later record replaces."""
+        """Yield the entries from index `first` on that no later record replaces.
+
+        A new leader can overwrite uncommitted entries, so each entry waits until a record shows it
+        to be committed, or the log ends.
+        """
         waiting: deque[Entry] = deque()
         applied, commit, last, term = first, 0, 0, 0
         metadata = b""

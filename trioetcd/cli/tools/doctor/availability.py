@@ -250,5 +250,6 @@ def _failing_dials(facts: ClusterFacts, members: list[MemberFacts]) -> list[Find
 
 
 def _added_findings(view: ClusterFacts, wider: ClusterFacts) -> list[Finding]:
+    """The failing connections that involve a member which `wider` has, and `view` lacks."""
     reported = list(peers.findings(view))
     return [one for one in peers.findings(wider) if one not in reported]

@@ -123,6 +123,9 @@ def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
 
     An alarm blames no member: a corrupt leader that runs etcd raises alarms
     for its healthy followers.  Only hashes of the same revision and compaction are compared.
+
+    If no hashes differ, the findings come from the leader's own comparison of the members, or else
+    from members that refuse clients because an earlier leader found their keys wrong (*outvoted*).
     """
     if histories.have_split(facts):
         return

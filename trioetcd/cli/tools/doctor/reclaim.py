@@ -1,7 +1,15 @@
 """reclaim: compacts and defragments a full database, or shows what fills it.
 
 Each step depends on the one before: a database that is still full raises its alarm again at the
-next write, so the alarm is disarmed only when there is free space.
+next write, so the alarm is disarmed only when there is free space.  The command ends in one of
+these ways:
+
+    success               Space was freed where possible, and writes are accepted.
+    the database is full  Live keys fill the quota.  The error lists the largest prefixes.
+    a disk is full        The error says how to free space on it.
+    an alarm stays        Its member runs, but cannot be asked from here whether it has space.
+
+A member is *aside* while it has stopped writing for lack of disk space.  It applies no compaction.
 """
 
 from __future__ import annotations
@@ -99,8 +107,8 @@ async def reclaim(invocation: Invocation) -> None:
     for one in facts.members:
         if one.error:
             session.console.complain(f"skipping {name_of(one)}: {one.error}")
-    at_first = [member for member, kind in facts.alarms if kind == "NOSPACE"]
-    was_measured = False  # because space is short, and no member tells its history's share
+    alarmed_at_start = [member for member, kind in facts.alarms if kind == "NOSPACE"]
+    was_measured = False  # the old revisions had to be measured, because space is short
     if not invocation.parsed.is_on("keep-history"):
         was_measured = await add_history(session, facts) is not None
         if compaction_helps(facts):
@@ -124,7 +132,7 @@ async def reclaim(invocation: Invocation) -> None:
         report.show()
         raise CommandFailed(await _what_fills(invocation, full))
     short = [one for one in facts.members if _is_disk_full(one)]
-    unseen, is_refused = await _disarm(session, facts, short, report, at_first)
+    unseen, is_refused = await _disarm(session, facts, short, report, alarmed_at_start)
     report.show()
     if short:
         outcome = "writes stay refused" if is_refused else "its member may stop writing"
@@ -265,12 +273,12 @@ async def _disarm(
     facts: ClusterFacts,
     short: Sequence[MemberFacts],
     report: Report,
-    at_first: list[int],
+    alarmed_at_start: list[int],
 ) -> tuple[list[MemberFacts], bool]:
     """Disarm the NOSPACE alarms whose cause has ended; the `short` members have full disks.
 
     A member that is down or aside must not stop the others; it raises its alarm again if it has to.
-    `at_first` had an alarm when the command began; the leader may have cleared it since.
+    `alarmed_at_start` had an alarm when the command began; the leader may have cleared it since.
     Returns the members whose alarm stays because it is unknown whether they have space, and whether
     any alarm stays.
     """
@@ -283,15 +291,15 @@ async def _disarm(
     owners = [known[member] for member in alarmed if member in known]
     unseen = [one for one in owners if _runs_unseen(one, serving)]
     staying = {one.member_id for one in unseen}
-    roomy = [one for one in serving if one not in short]
-    if short and 2 * len(roomy) <= sum(not one.is_learner for one in facts.members):
+    with_space = [one for one in serving if one not in short]
+    if short and 2 * len(with_space) <= sum(not one.is_learner for one in facts.members):
         staying.add(DISKS)
     for member in alarmed:
         if member not in staying:
             request = _Alarm(action=_Alarm.DEACTIVATE, memberID=member, alarm=etcdserverpb.NOSPACE)
             await _alarm(session, endpoint, request)
     is_refused = not staying.isdisjoint(alarmed)
-    ended = [one for one in dict.fromkeys(alarmed + at_first) if one not in staying]
+    ended = [one for one in dict.fromkeys(alarmed + alarmed_at_start) if one not in staying]
     names = {DISKS: "the disks", **{member: name_of(one) for member, one in known.items()}}
     report.disarmed = [names.get(member, f"{member:x}") for member in ended]
     for name, (_, size, quota) in report.sizes.items():

@@ -1,7 +1,17 @@
 """The records of what is known about a cluster and its members, for `doctor`, `top` and the page.
 
-`gathering.py` fills them in.  A fact belongs to a member only if that member provably gave it.
-The errors are reasons, whose `cause_of` tells what has happened.
+`gathering.py` fills them in by asking each member.  The result for a member is one of these:
+
+    it answers       `status` is set.  Each further request has either its result or its own error,
+                     such as `metrics` or `metrics_error`.
+    it does not      `error` says why: it is down, refuses clients, or rejects this user.
+    another answers  Its URL leads to other members too, as through a load balancer (`is_shared`).
+                     Only the responses that name this member are kept.
+    other history    It has the right ID, but was bootstrapped or restored without the others, so
+                     its data are unrelated to theirs.  That counts as an `error`.
+
+Each error is a text for people, and is empty if there is none.  To act on an error, pass it to
+`cause_of`, which returns a constant such as `Cause.DISK_FULL`.
 """
 
 from __future__ import annotations
@@ -44,7 +54,7 @@ class MemberFacts:
     peer_urls: tuple[str, ...] = ()
     has_own_url: bool = False  # whether this member, and no other, advertises `endpoint`
     is_shared: bool = False  # whether another member has responded at `endpoint`
-    spare_endpoints: tuple[str, ...] = ()  # to try in that case
+    spare_endpoints: tuple[str, ...] = ()  # other URLs of the member, to try if `is_shared`
     error: str = ""  # why it does not answer
     status: etcdserverpb.StatusResponse | None = None
     metrics: Samples | None = None  # None: unknown
@@ -52,9 +62,10 @@ class MemberFacts:
     clients: list[ClientStats] = field(default_factory=list)  # the heaviest first
     clients_error: str = ""  # why they are missing
     probe_seconds: float | None = None  # duration of a read at this member
-    has_committed: bool = False  # a request to it has passed through the log, and was applied
-    commit_error: str = ""  # why not, if it was asked
-    alarms: list[tuple[int, str]] = field(default_factory=list)  # in its response to that request
+    # Listing the alarms goes through Raft's log, so that request also tests whether writes work.
+    has_committed: bool = False  # the request has succeeded
+    commit_error: str = ""  # why it has failed; empty if it was not sent
+    alarms: list[tuple[int, str]] = field(default_factory=list)  # member ID and kind, as "NOSPACE"
     # Hash of keys, its revision, the compaction's revision.
     hash: tuple[int, int, int] | None = None
     hash_error: str = ""  # why the hash is missing, if it was asked for
@@ -65,8 +76,8 @@ class MemberFacts:
     uptime_seconds: float = 0.0  # of its process; 0: unknown
     asked_at: float = 0.0  # when the metrics were read, on Trio's clock
     earlier: MemberFacts | None = None  # a previous look, to see which counters are still rising
-    # See `doctor/voter_links.py`; None: unknown.
-    probed_peers: frozenset[int] | None = None  # that it has reached just now
+    # The IDs of the peers that it has just reached in a test of its connections; None: not tested.
+    probed_peers: frozenset[int] | None = None
 
     def labels(self, metric: str, label: str) -> list[str]:
         """The values of a label in all samples of a metric."""
@@ -79,12 +90,12 @@ class MemberFacts:
 
     @property
     def origin(self) -> str:
-        """The origin of its history; empty if that is unknown."""
+        """The ID of the bootstrap or restore from which its data descend; empty if unknown."""
         return "".join(self.labels("trioetcd_origin_info", "origin"))
 
     @property
     def foreign_members(self) -> list[str]:
-        """The IDs, in hexadecimal, of the members that it refuses because of their history."""
+        """The IDs, in hexadecimal, of the members that it refuses for having another origin."""
         return self.labels("trioetcd_foreign_member", "id")
 
     @property
@@ -104,6 +115,7 @@ class MemberFacts:
 
     @property
     def disk_stall(self) -> float | None:
+        """The seconds for which its slowest disk has been stalled; None if that is unknown."""
         return disk_stall(self.metrics)
 
     @property
@@ -123,6 +135,8 @@ class MemberFacts:
 
 @dataclass
 class ClusterFacts:
+    """What is known about the whole cluster.  `members` has its voters and learners."""
+
     members: list[MemberFacts] = field(default_factory=list)
     # Members that were added and have not started: they have no name.
     unstarted: list[etcdserverpb.Member] = field(default_factory=list)
@@ -131,15 +145,15 @@ class ClusterFacts:
     alarms: list[tuple[int, str]] = field(default_factory=list)
     auth_enabled: bool | None = None  # None: unknown
     silent: dict[str, str] = field(default_factory=dict)  # URLs that do not answer, and why
-    # See `doctor/contents.py`: the part of the database that old revisions take; None: unknown.
-    history_share: float | None = None
+    # What fills the database.  `doctor/contents.py` adds these three if space is short.
+    history_share: float | None = None  # the part that old revisions take; None: unknown
     largest_prefixes: list[str] = field(default_factory=list)
-    is_kubernetes: bool = False  # whether its objects take the space
-    # Apart from the members, since the cluster depends on none.  One may have no `endpoint`.
+    is_kubernetes: bool = False  # whether Kubernetes' objects take the space
+    # Read replicas, which the quorum does not need.  One without a client port has no `endpoint`.
     replicas: list[MemberFacts] = field(default_factory=list)
-    # Endpoints of the flags that are no member's, and whether each answers.
+    # The URLs in --endpoints that belong to no member, and whether each of them answers.
     outsiders: dict[str, bool] = field(default_factory=dict)
-    proxies: list[str] = field(default_factory=list)  # endpoints of the flags that are gRPC proxies
+    proxies: list[str] = field(default_factory=list)  # the URLs in --endpoints of gRPC proxies
 
     @property
     def has_leader(self) -> bool:
@@ -158,7 +172,7 @@ class ClusterFacts:
 
     @property
     def voter_count(self) -> int:
-        """Without a member list the endpoints count; with one, those of another history do not."""
+        """The listed voters, even if they are down.  Without a list, the endpoints count."""
         listed = [one for one in self.members if one.member_id or self.list_error]
         return sum(not one.is_learner for one in listed) + len(self.unstarted_voters)
 
@@ -166,7 +180,8 @@ class ClusterFacts:
 def of_other_histories(facts: ClusterFacts) -> list[MemberFacts]:
     """The members that have given a status, but were bootstrapped or restored without the others.
 
-    Of the origins in the listed cluster, the one with a leader and more members counts.
+    That shows in another cluster ID, or else in another `origin`.  If the members have several
+    origins, the cluster's is the one with the most members that have a leader, and then overall.
     """
     statuses = {one: one.status for one in facts.members if one.status and facts.cluster_id}
     listed = [one for one in statuses if statuses[one].header.cluster_id == facts.cluster_id]

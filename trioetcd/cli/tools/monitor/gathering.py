@@ -1,7 +1,11 @@
 """Asks every member of a cluster over gRPC and HTTP, and fills in `ClusterFacts`.
 
-A member of another history has the right ID, but its status cannot be compared with the others',
-so it is recorded as an error.
+The member list gives an endpoint for each member.  There, the member is asked for its status, a
+read, its alarms, its metrics and its clients.  A failure is recorded in the facts, and not raised.
+An endpoint may be *shared*, as a load balancer's is, so each response is checked for its sender.
+
+A member that was bootstrapped or restored without the others has *another history*.  Its ID is
+right, but its status cannot be compared with the others', so it is recorded as an error.
 """
 
 from __future__ import annotations
@@ -72,10 +76,10 @@ async def gather_facts(session: Session, *, hashes: bool = False) -> ClusterFact
 
 async def _ask_members(session: Session) -> ClusterFacts:
     facts = ClusterFacts()
-    places = await locate_members(session, facts)
+    located = await locate_members(session, facts)
     replicas = [replica for replica in facts.replicas if replica.endpoint]
-    asked = await ask_all([*places, *replicas], partial(_ask_member, session, facts))
-    facts.members = [asked[one] for one in places]
+    asked = await ask_all([*located, *replicas], partial(_ask_member, session, facts))
+    facts.members = [asked[one] for one in located]
     facts.replicas = [asked.get(one, one) for one in facts.replicas]
     for one in of_other_histories(facts):
         one.status, one.error = None, reason_of(OtherHistory())
@@ -146,28 +150,29 @@ def _add_lags(facts: ClusterFacts) -> None:
                 replica.error = "the leader cannot reach it"
 
 
-async def _ask_member(session: Session, facts: ClusterFacts, place: MemberFacts) -> MemberFacts:
+async def _ask_member(session: Session, facts: ClusterFacts, listed: MemberFacts) -> MemberFacts:
     """Ask a member at its endpoint or, if that leads to other members too, at a spare one."""
-    one = replace(place)
+    one = replace(listed)
     await _ask(session, one, facts)
     has_failed = one.member_id and (one.error or one.has_commit_timeout)
     if has_failed and not await remembered_unreachable_reason(session, one.endpoint, facts):
         await check_endpoint(session, one)
     if not one.is_shared:
         return one
-    if place.spare_endpoints:
-        endpoint, *rest = place.spare_endpoints
-        spare = replace(place, endpoint=endpoint, spare_endpoints=tuple(rest), status=None)
+    if listed.spare_endpoints:
+        endpoint, *rest = listed.spare_endpoints
+        spare = replace(listed, endpoint=endpoint, spare_endpoints=tuple(rest), status=None)
         spare = await _ask_member(session, facts, spare)
-        if is_same_member(spare, place):
+        if is_same_member(spare, listed):
             return spare
-    one.status = one.status or place.status
+    one.status = one.status or listed.status
     one.error = "" if one.status else OTHER_MEMBER
     one.commit_error = "" if one.has_committed else OTHER_MEMBER
     return one
 
 
 async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
+    """Fill in a member's facts from its endpoint.  Without a status, its metrics may say why."""
     status = await status_or_reason(session, facts, one.endpoint)
     if isinstance(status, str):
         one.status, one.error = None, status

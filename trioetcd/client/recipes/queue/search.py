@@ -1,4 +1,15 @@
-"""Finds the next items if a view does not show them, at a cost that does not grow with a queue."""
+"""Finds a queue's next items by further reads, at a cost that does not grow with the queue.
+
+A consumer first reads a *view*: all claims, and the first few keys of each kind of item.  Usually
+those are the next items to deliver.  The kinds are these:
+
+    sequenced   Items of `Queue.put`.  Their keys sort in the order of delivery, as in the view.
+    delayed     Items that wait for a time.  They sort by priority first, so a due item may come
+                after many that are not due.  The search reads the first of each priority.
+    plain       Items of priority queues and of Go's recipe.  They share the *mixed range* of keys
+                with the program's own keys, which may hide them.  The search reads that range in
+                the order of writing, and remembers the items and its progress in a *survey*.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +39,11 @@ class QueueSearch:
         self._memory = memory
 
     async def heads(self, view: View, needed: int, *, can_wait: bool) -> Heads:
-        """If the caller `can_wait`, its watch will find the items that are the only free ones."""
+        """Return the first `needed` items of each kind, or all if there are fewer.
+
+        If the caller `can_wait`, the newest plain items may be left out, provided that no item in
+        the result should come after them.  The caller's watch, from `Heads.revision`, finds them.
+        """
         plain, revision = view.plain, view.revision
         if not view.shows_plain_items(needed):
             plain, revision = await self._surveyed(view, needed, can_wait=can_wait)
@@ -84,7 +99,7 @@ class QueueSearch:
             await self._extend(survey, view)
 
     async def _valid_survey(self, view: View) -> Survey:
-        """A restore can bring items back that the survey has passed."""
+        """The client's survey, or a new one after a restore, which can bring old items back."""
         known, current = self._memory.survey.revision, view.revision
         if current < known:  # another consumer may only have a newer view
             current = (await self._client.range(self._keys.items, b"", keys_only=True)).revision

@@ -3,6 +3,14 @@
 A dataclass is constructed from the converted values.  A pydantic model validates them, and also
 gets the values that could not be converted, since its own types and validators may accept them.
 The exception is a value at whose meaning pydantic would guess, such as the duration `10:30`.
+
+The conversion descends through the type and the stored keys together.  These names recur:
+
+    hint      A type annotation, such as `list[int] | None`.
+    kind      A class, or one alternative of a union.
+    entry     What is stored for a field: a key's value or a part of its JSON, and the keys below.
+    source    An entry together with the field's name for messages, such as `Config.db.port`.
+    default   The value that the field has without keys.  A key for one part changes only that part.
 """
 
 from __future__ import annotations
@@ -57,7 +65,7 @@ class _Ambiguous(Exception):
 
 @dataclass(frozen=True)
 class _Conversion:
-    """Each method takes a type, the source of its value, and the default that parts change."""
+    """One pass over the stored values.  The fields say who gets the result, and in which form."""
 
     for_pydantic: bool = False  # the result is input for pydantic, so models stay dictionaries
     is_lenient: bool = False  # a value that cannot be converted is passed on as it is
@@ -83,6 +91,7 @@ class _Conversion:
         return source.entry.untyped()
 
     def _union(self, kinds: list[Any], source: Source, default: Any) -> Any:
+        """Convert to the first of these types that accepts the value, the likeliest first."""
         entry = source.entry
         stored = float(entry.value) if isinstance(entry.value, float) else entry.value
         if isinstance(stored, bytes | str | int | float | None) and type(stored) in kinds:
@@ -141,6 +150,7 @@ class _Conversion:
             raise
 
     def _kept(self, hint: Any, source: Source) -> Any:
+        """Leave a single value for pydantic to convert, and note if it would misread the value."""
         entry = source.entry
         is_key = isinstance(entry.value, bytes)
         kept = scalars.trimmed(hint, entry.text()) if is_key else entry.untyped()
@@ -280,6 +290,7 @@ class _Conversion:
         return self._for(field).value(field.hint, source, default)
 
     def _for(self, field: Field) -> _Conversion:
+        """The pass for one field, which keeps the text if a validator of the field parses it."""
         keeps_text = self.keeps_text or (self.text_for_validators and field.parses_input)
         return replace(self, keeps_text=keeps_text)
 

@@ -15,6 +15,10 @@ it the data.  That loses nothing either, because B has no write of its own.
 A read replica or a removed member may have writes that the voters lack, as after a restore of the
 voters.  Such a peer is refused, so that its log, which may be the last copy, stays as it is.
 
+Each rule compares this member (`own`) with a peer, and returns a verdict, or None if it has no
+objection.  A *standing* is what a member says about its log, and a *view* is its member list.  A
+listed member `has_published` once it has run in that cluster, and announced its client URLs.
+
 Pure.
 """
 
@@ -175,6 +179,7 @@ def why_to_refuse_clients(own: Own, rivals: Mapping[NodeID, Verdict], *, is_led:
     If half of the voters are rivals, this member has no quorum anyway.  It then also refuses
     serializable reads, which would show data that the cluster does not have.
     """
+    # Outgrown: this member runs on a copy of its files from before the cluster got more voters.
     if outgrown := [verdict for verdict in rivals.values() if verdict.rule == "outgrown"]:
         return outgrown[0].reason
     counted = {peer: verdict for peer, verdict in rivals.items() if counts_as_rival(own, peer)}

@@ -9,6 +9,12 @@ the twin while the real member is down.
 A member that has lost its log is *healed*: a leader sends it a snapshot, and it votes again.  If
 its old disk then turns up, the healed process counts, because only it has the later entries.
 
+Each rule compares this member (`own`) with a caller (`peer`).  It returns a verdict, or a question
+after whose answer it runs again, or None if it has no objection.  A *standing* is what a member
+says about itself, including `process`, a random ID that differs after each startup.  Two facts say
+who really is at the caller's listed URLs: `peer.process_at_urls` is the process that was last seen
+there, and `peer.responders` are those that respond there when this member asks.
+
 Pure.
 """
 

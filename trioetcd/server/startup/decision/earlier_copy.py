@@ -8,6 +8,10 @@ wins, and no member has applied an entry that the leader lacks.  The other copie
 A copy that has resumed reports an intact log.  That does not change which of the others resume, so
 the members may decide at different moments.
 
+The *survey* has two things from each peer.  Its *view* is its member list, whose `responder` is the
+peer's own ID, or 0 from etcd and from a member without data.  Its *standing* describes its log:
+the last entry, the leader, and the *origin*, which identifies the bootstrap or restore it began at.
+
 Pure.
 """
 
@@ -104,6 +108,7 @@ def _obstacle(peer: Member, disk: DiskState, survey: Survey) -> str:
 
 
 def _has_log(standing: Standing, disk: DiskState) -> bool:
+    """Whether a member has a usable log of this cluster.  A `token` asks a leader for a new log."""
     return not standing.token and relation(disk.origin, standing.origin) is Relation.SAME
 
 

@@ -1,7 +1,18 @@
 """Decides how a member starts, from its settings, its data directory, and its peers' responses.
 
-Pure.  The first call gets an empty survey; while the plan is to wait, the member asks its peers and
-calls again.  docs/internals/startup.md has all rules in one table, under the names used here.
+The state of the data directory selects the rules:
+
+    unusable           The member refuses to start.
+    no data            It bootstraps, joins or recovers (`without_data.py`).  That includes a
+                       *blank* directory, of a member that has added itself but received nothing.
+    intact             It resumes, or with `--force-new-cluster` becomes a cluster of its own.
+    damaged database   It keeps its log, and recovers the database.
+    incomplete log     It may have forgotten a write or a vote, so it gets a new log from a leader.
+                       If no leader can exist, it continues with what it has, or refuses to start.
+
+Pure.  The *survey* has the peers' responses.  The first call gets an empty one; while the plan is
+to wait, the member asks its peers and calls again.  docs/internals/startup.md has all rules in one
+table, under the names that are the second argument of each `Plan`.
 """
 
 from __future__ import annotations
@@ -113,6 +124,7 @@ def _without_log(settings: NodeSettings, disk: DiskState, survey: Survey) -> Pla
 
 
 def _next_to_other_copies(settings: NodeSettings, disk: DiskState, survey: Survey) -> Plan:
+    """The files are an earlier copy, and there is no leader: the others may be copies too."""
     found = f"its log is incomplete or an earlier copy ({disk.problem})"
     if not has_heard_most(settings, survey):
         return Plan(Action.WAIT, "asking", f"{found}, and it asks the other members for theirs")
@@ -122,6 +134,7 @@ def _next_to_other_copies(settings: NodeSettings, disk: DiskState, survey: Surve
 
 
 def _listed_identities(settings: NodeSettings, survey: Survey) -> Iterator[Identity]:
+    """The IDs that the peers' member lists have for this member, whose files have lost them."""
     for view in survey.views.values():
         if own := started_member(view, settings):
             yield Identity(own.id, view.cluster_id)
