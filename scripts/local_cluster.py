@@ -112,13 +112,16 @@ class Cluster:
             start_new_session=True,
         )
         self._processes.append(process)
+        pid_file = trio.Path(self.data, f"{member.name}.pid")  # for people who try out a crash
         task_status.started()
         try:
+            await pid_file.write_text(f"{process.pid}\n")
             await self._read_log(member, process)
         finally:
             with trio.CancelScope(shield=True):
                 process.terminate()
                 await process.wait()
+                await pid_file.unlink(missing_ok=True)
         if not self._is_ready:
             self._fail(f"the cluster did not start: {member.name} has exited")
         elif all(one.poll() is not None for one in self._processes):

@@ -148,6 +148,7 @@ def enter_folder(folder: str) -> None:
     os.chdir(folder)
     programs = str(Path(sys.executable).parent)
     os.environ["PATH"] = os.pathsep.join([programs, os.environ["PATH"]])
+    os.environ["BROWSER"] = "true"  # so that `ctl ui` opens no window
 
 
 if __name__ == "__main__":

@@ -31,6 +31,7 @@ GROUPS = {  # the pages of a group are short, and share a process
 OWN_NETWORK = ("unshare", "--net", *(["--map-root-user"] if os.getuid() else []))
 NOT_RUN = [  # blocks that need another machine
     ("README.md", "package index"),
+    ("README.md", "package index"),
     ("docs/tutorial.md", "package index"),
     ("docs/library/clients.md", "package index"),
     ("docs/library/other-clients.md", "torch"),
