@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 import grpc
 import pytest
 
+from tests.architecture.source import ROOT
+from tests.docs.blocks import file_in
 from tests.interop.processes import running
 from trioetcd import open_node
+from trioetcd.testing import serve
 from trioetcd.wire.errors import RequestTooLarge
 from trioetcd.wire.pb import etcdserverpb as pb
 
@@ -24,6 +29,19 @@ async def test_a_key_can_be_as_long_as_a_request():
         assert await client.text(longest) == "found"
         with pytest.raises(RequestTooLarge):
             await client.put(b"k" * REQUEST_BYTES, "")
+
+
+@pytest.mark.realtime
+def test_the_program_for_run_as_leader_leads_until_it_is_stopped():
+    program = file_in(ROOT / "docs/library/recipes.md", "dispatcher.py")
+    with serve() as server:
+        command = [sys.executable, "-c", program.replace("http://127.0.0.1:2379", server.url)]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+            try:
+                assert process.stdout.readline().startswith("dispatching, with token ")
+                assert process.poll() is None
+            finally:
+                process.kill()
 
 
 def memory_of(pid: int) -> int:
