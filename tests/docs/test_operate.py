@@ -45,6 +45,7 @@ SESSIONS = {
         "install.md",
         "backup.md#Save a snapshot",
         "backup.md#Read one key of a snapshot",
+        "backup.md#Clone a cluster",
         "../../tests/docs/pages/clones.md",
     ),
     "tls": (
