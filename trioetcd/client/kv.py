@@ -55,6 +55,8 @@ if TYPE_CHECKING:
     from datetime import timedelta
 
 PAGE_KEYS = 1000
+FIRST_SCAN_KEYS, SCAN_NAMES = 8, 2000  # in the first page of a scan, and in pages without values
+SCAN_BYTES = 4 << 20  # of a scan's page, if its keys are as large as the largest of the page before
 ONE_BYTE = 127  # the largest length that protobuf writes in one byte
 _RANGE, _PUT = "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Put"
 _DELETE, _TXN = "/etcdserverpb.KV/DeleteRange", "/etcdserverpb.KV/Txn"
@@ -199,7 +201,17 @@ class KV:
         Raises:
             Compacted: the revision was compacted during the iteration.
         """
-        return Pages(self._endpoints, prefix, page_keys, revision)
+        return Pages(self._endpoints, prefix_range(prefix), page_keys, revision)
+
+    def _scan(self, start: bytes, end: bytes, revision: int = 0, keys_only: bool = False) -> Pages:
+        """Like `pages`, with pages of a few megabytes, however large the values are.
+
+        Only a stream guarantees that.  Without one, the size is estimated from the page before.
+        """
+        page_keys = SCAN_NAMES if keys_only else PAGE_KEYS
+        return Pages(
+            self._endpoints, (start, end), page_keys, revision, keys_only=keys_only, is_scan=True
+        )
 
     async def put(
         self,
@@ -349,12 +361,24 @@ class Pages(Streaming):
     Invariant: all keys before `_next` were returned or are in `_ready`.
     """
 
-    def __init__(self, endpoints: Endpoints, prefix: Data, page_keys: int, revision: int) -> None:
+    def __init__(
+        self,
+        endpoints: Endpoints,
+        span: tuple[bytes, bytes],
+        page_keys: int,
+        revision: int,
+        *,
+        keys_only: bool = False,
+        is_scan: bool = False,
+    ) -> None:
         super().__init__(endpoints)
         if page_keys < 1:
             raise ValueError(f"`page_keys` must be 1 or more, not {page_keys}")
-        self._next, self._end = prefix_range(prefix)
+        self._next, self._end = span
         self._page_keys = page_keys
+        self._keys_only = keys_only
+        self._is_scan = is_scan  # a page ends with each response, even if it is not full
+        self._limit = FIRST_SCAN_KEYS if is_scan else page_keys  # of the next range
         self._revision = revision  # 0: set by the first page
         self._left: int | None = None  # keys that were not returned yet; None: not known yet
         self._ready: deque[KeyValue] = deque()
@@ -373,12 +397,13 @@ class Pages(Streaming):
         await trio.lowlevel.checkpoint_if_cancelled()
         if self._left == 0:
             raise StopAsyncIteration
-        while self._left is None or len(self._ready) < min(self._page_keys, self._left):
+        least = 1 if self._is_scan else self._page_keys
+        while self._left is None or len(self._ready) < min(least, self._left):
             if self._left is None or not await self._receive():
                 here = len(self._ready)
                 self._left = here + await self._read_page()
                 self._total = self._total or self._left
-        items = tuple(self._ready.popleft() for _ in range(min(self._page_keys, self._left)))
+        items = tuple(self._ready.popleft() for _ in range(min(self._page_keys, len(self._ready))))
         count, self._left = self._left, self._left - len(items)
         if not self._left:
             self._drop()
@@ -388,10 +413,13 @@ class Pages(Streaming):
         self._ready.extend(map(key_value, answer.kvs))
         if answer.kvs:
             self._next = answer.kvs[-1].key + b"\0"
+        if self._is_scan and self._ready:
+            largest = max(len(kv.key) + len(kv.value) for kv in self._ready)
+            self._limit = min(4 * self._limit, self._page_keys, SCAN_BYTES // largest + 1)
 
     async def _read_page(self) -> int:
         """Read the rest of a page by a range.  Returns the number of keys from `_next` on."""
-        request = self._request(self._page_keys - len(self._ready))
+        request = self._request(self._limit - len(self._ready))
         answer = await self._endpoints.call(
             _RANGE, request.SerializeToString(), RangeResponse, READ
         )
@@ -401,14 +429,19 @@ class Pages(Streaming):
 
     def _request(self, limit: int) -> RangeRequest:
         return RangeRequest(
-            key=self._next, range_end=self._end, limit=limit, revision=self._revision
+            key=self._next,
+            range_end=self._end,
+            limit=limit,
+            revision=self._revision,
+            keys_only=self._keys_only,
         )
 
     # -- The stream
 
     async def _receive(self) -> bool:
         """Receive the next part of the stream; False if the stream is over or broken."""
-        if not self._endpoints.streams_ranges:
+        # A stream would read the values too, whereas a range finds most names in the key index.
+        if self._keys_only or not self._endpoints.streams_ranges:
             return False
         answer: etcdserverpb.RangeStreamResponse | None = None
         try:

@@ -29,8 +29,7 @@ from trioetcd.cli.progress import Progress
 from trioetcd.client import KeyValue
 from trioetcd.wire.support.fan_out import ask_all
 
-FIRST_PAGE_KEYS, PAGE_KEYS, PAGE_NAMES = 16, 500, 2000  # the last one for pages without values
-PAGE_BYTES = 8 << 20  # that a page has if its values are as large as the largest of the one before
+PROGRESS_KEYS = 500  # between two updates of the progress
 GAP_KEYS = 50  # unchanged keys whose values are read rather than skipped by another call
 STRETCH_KEYS = 10_000  # after which the changes that were found so far are read
 
@@ -209,19 +208,9 @@ async def keys_at(
 ) -> AsyncIterator[KeyValue]:
     """The keys of a range in order, all at one revision; 0: the present one."""
     client = await session.client()
-    limit = FIRST_PAGE_KEYS
-    while True:
-        with session.limit():
-            page = await client.range(
-                start, end, limit=limit, revision=revision, keys_only=keys_only
-            )
-        for kv in page.items:
+    async for page in session.each(client._scan(start, end, revision, keys_only)):
+        for kv in page:
             yield kv
-        if not page.more:
-            return
-        revision, start = revision or page.revision, page.items[-1].key + b"\0"
-        largest = max(len(kv.key) + len(kv.value) for kv in page.items)
-        limit = min(4 * limit, PAGE_NAMES if keys_only else PAGE_KEYS, PAGE_BYTES // largest + 1)
 
 
 async def paired(
@@ -272,7 +261,7 @@ async def _stretches(
     count = began = ended = 0
     async for old, new in pairs:
         count += 1
-        if count % PAGE_KEYS == 0:
+        if count % PROGRESS_KEYS == 0:
             progress.show(f"compared {count} keys")
         if (kv := old or new) and _differs(old, new):
             if not first:

@@ -95,7 +95,7 @@ class Mirror:
             await send_batch([kv], lambda _: self._put(kv), _describe)
 
         revision = 0
-        async for page in self._source.pages(self._plan.prefix):
+        async for page in self._source._scan(*prefix_range(self._plan.prefix)):
             revision = revision or page.revision
             await run_parallel(PARALLEL_PUTS, page.items, copy)
         return revision

@@ -67,6 +67,9 @@ from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 # export
 
+SMALL_VALUE_BYTES = 2048  # a call of its own would cost much more than such a value
+KEPT_BYTES = 8 << 20  # of larger values, after which `--since` reads them again
+
 
 async def export(invocation: Invocation) -> None:
     """Export keys; all of them are read at one revision, however long that takes."""
@@ -104,20 +107,23 @@ async def export(invocation: Invocation) -> None:
 
 
 async def _keys(session: Session, prefix: bytes, revision: int) -> AsyncIterator[Item]:
-    client = await session.client()
-    left = _TTLs(session, client)
-    async for page in session.each(client.pages(prefix, revision=revision)):
-        for kv in page.items:
-            if not is_note(kv.key):
-                yield await _exported(kv, left)
+    left = _TTLs(session, await session.client())
+    async for kv in keys_at(session, *prefix_range(prefix), revision):
+        if not is_note(kv.key):
+            yield await _exported(kv, left)
 
 
 async def _changes(
     session: Session, prefix: bytes, since: int, revision: int
 ) -> AsyncIterator[Item]:
-    """The last change of each key after `since`, in the order of the changes."""
-    last: dict[bytes, Item] = {}
-    left = _TTLs(session, await session.client())
+    """The last change of each key after `since`, in the order of the changes.
+
+    Only the end of the history shows which change is the last.  So small values are kept until
+    then, and large ones are read again when it is their turn.
+    """
+    last: dict[bytes, Item | None] = {}  # None: the value is read again
+    client, large_bytes = await session.client(), 0
+    left = _TTLs(session, client)
     if since < revision:
         start, end = prefix_range(prefix)
         history, first = KeyHistory(session, start), since + 1
@@ -127,13 +133,17 @@ async def _changes(
             async for event in replay.events():
                 if event.revision == first:
                     may_lack_deletion = False
-                if not is_note(event.key):
-                    last.pop(event.key, None)
-                    last[event.key] = (
-                        Item(event.key, None, event.revision)
-                        if event.is_delete
-                        else await _exported(event.kv, left)
-                    )
+                if is_note(event.key):
+                    continue
+                last.pop(event.key, None)
+                is_large = len(event.value) > SMALL_VALUE_BYTES
+                large_bytes += len(event.value) * is_large
+                if event.is_delete:
+                    last[event.key] = Item(event.key, None, event.revision)
+                elif is_large and large_bytes > KEPT_BYTES:
+                    last[event.key] = None
+                else:
+                    last[event.key] = await _exported(event.kv, left)
         except Compacted as error:
             compacted = await history.first_readable(since, revision)
             raise CommandFailed(
@@ -142,7 +152,11 @@ async def _changes(
             ) from error
         if may_lack_deletion:
             await _require_change_elsewhere(session, start, end, first)
-    for item in last.values():
+    for key, item in last.items():
+        if item is None:
+            with session.limit():
+                [kv] = await client.range(key, b"", revision=revision)
+            item = await _exported(kv, left)
         yield item
 
 
