@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import base64
 import json
+import re
+import reprlib
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
@@ -18,6 +20,9 @@ from trioetcd.cli.formatting import printable_json
 FORMAT = "trioetcd-export"
 VERSION = 1
 MAX_NUMBER = (1 << 63) - 1
+# Parsed JSON can take thirty times the memory of its text.  Only strings are long in a valid line.
+MAX_TOKENS = 100_000  # in a line: strings, and bytes outside of strings
+_TOKENS = re.compile(rb'(?:"(?:[^"\\]++|\\.)*+"|.){0,%d}+' % MAX_TOKENS, re.DOTALL)
 
 
 class InvalidLine(Exception):
@@ -74,10 +79,11 @@ def read(lines: Iterator[bytes]) -> Iterator[FileHeader | Item]:
     Raises:
         InvalidLine: a line has another format, or the last line is missing.
     """
-    rows = ((number, line) for number, line in enumerate(lines, 1) if line.strip())
+    rows = ((number, line) for number, line in enumerate(lines, 1) if not line.isspace())
     number, line = next(rows, (0, b""))
     if number:
-        yield _head(_parse(line, number), number)
+        is_foreign = len(line) > MAX_TOKENS and FORMAT.encode() not in line
+        yield _head({} if is_foreign else _parse(line, number), number)
     count = 0
     for number, line in rows:
         row = _parse(line, number)
@@ -85,7 +91,7 @@ def read(lines: Iterator[bytes]) -> Iterator[FileHeader | Item]:
             if row.get("count") != count:
                 raise InvalidLine(
                     f"line {number}: the file has {count} keys, but its end marker says "
-                    f"{row.get('count')}"
+                    f"{reprlib.repr(row.get('count'))}"
                 )
             for later, _ in rows:
                 raise InvalidLine(f"line {later}: unexpected data after the end marker")
@@ -97,6 +103,8 @@ def read(lines: Iterator[bytes]) -> Iterator[FileHeader | Item]:
 
 
 def _parse(line: bytes, number: int) -> dict[str, Any]:
+    if len(line) > MAX_TOKENS and not _TOKENS.fullmatch(line):
+        raise InvalidLine(f"line {number}: not a line that `trioetcd ctl export` has written")
     try:
         row = json.loads(line)
     except (ValueError, RecursionError) as error:
@@ -123,9 +131,9 @@ def _item(row: dict[str, Any], number: int) -> Item:
     try:
         lease_id = int(lease, 16)
     except (ValueError, TypeError) as error:
-        raise InvalidLine(f"line {number}: invalid lease ID: {lease!r}") from error
+        raise InvalidLine(f"line {number}: invalid lease ID: {reprlib.repr(lease)}") from error
     if not -MAX_NUMBER - 1 <= lease_id <= MAX_NUMBER:
-        raise InvalidLine(f"line {number}: the lease is out of range: {lease!r}")
+        raise InvalidLine(f"line {number}: the lease is out of range: {reprlib.repr(lease)}")
     return Item(
         key,
         _bytes(row, "value", number),
@@ -141,7 +149,7 @@ def _item(row: dict[str, Any], number: int) -> Item:
 def _number(row: dict[str, Any], name: str, number: int) -> int:
     found = row.get(name)
     if isinstance(found, bool) or not isinstance(found, int) or not 0 <= found <= MAX_NUMBER:
-        raise InvalidLine(f"line {number}: {name} is not a valid number: {found!r}")
+        raise InvalidLine(f"line {number}: {name} is not a valid number: {reprlib.repr(found)}")
     return found
 
 
