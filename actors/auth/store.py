@@ -110,6 +110,8 @@ class AuthStore:
         self.revision = 0
         self.users: dict[str, authpb.User] = {}
         self.listener: AccessListener | None = None
+        # For the log: what a user had before the latest deletion, grant or revocation.
+        self.former_roles: list[str] = []
         self.restore()
 
     def restore(self) -> None:
@@ -233,7 +235,8 @@ class AuthStore:
     def delete_user(self, name: str) -> None:
         if self.enabled and name == ROOT:
             raise InvalidAuthManagement
-        for role in self._user(name).roles:
+        self.former_roles = self.roles_of(name)
+        for role in self.former_roles:
             self._holders[role].discard(name)
         del self.users[name]
         self._rows.delete(USERS, name_key(name.encode()))
@@ -256,6 +259,7 @@ class AuthStore:
         user = self._user(name)
         if role != ROOT and role not in self.roles:
             raise RoleNotFound
+        self.former_roles = list(user.roles)
         if role in user.roles:
             return
         roles = list(user.roles)
@@ -271,6 +275,7 @@ class AuthStore:
         user = self._user(name)
         if role not in user.roles:
             raise RoleNotGranted
+        self.former_roles = list(user.roles)
         user.roles.remove(role)
         self._holders[role].discard(name)
         self._put_user(user)

@@ -72,3 +72,23 @@ async def test_every_change_is_one_line():
             answer = await caller.call(f"/etcdserverpb.Auth/{name}", request, response)
             assert not isinstance(answer, str), answer
             assert [line[1:] for line in log.lines] == [(words, shown)]
+
+
+async def test_a_change_reads_no_other_user():
+    class Users(dict):
+        def __iter__(self):
+            raise AssertionError("all users are read")
+
+        items = values = keys = __iter__
+
+    log = LinesLog()
+    async with open_node(NodeSettings(bcrypt_cost=4), log=log) as node, node.client() as client:
+        store = node.parts.auth
+        store.users = Users()
+        await client.auth.add_user("u", "p")
+        for role in "ab":
+            await client.auth.add_role(role)
+            await client.auth.grant_role("u", role)
+        await client.auth.delete_role("a")
+        await client.auth.delete_user("u")
+        assert log.lines[-1][1:] == ("deleted a user", {"user_name": "u", "user_roles": ["b"]})

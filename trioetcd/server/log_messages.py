@@ -149,7 +149,6 @@ class AuthLog:
         self._store = store
         self._log = log
         self._enabled = store.enabled
-        self._roles = self._roles_now()
         steps: dict[str, Callable[[bytes], None]] = {
             "auth_enable": self._switched,
             "auth_disable": self._switched,
@@ -170,10 +169,6 @@ class AuthLog:
         step = self._steps.get(number)
         if step is not None:
             step(payload)
-            self._roles = self._roles_now()
-
-    def _roles_now(self) -> dict[str, list[str]]:
-        return {name: list(user.roles) for name, user in self._store.users.items()}
 
     def _switched(self, _: bytes) -> None:
         before, self._enabled = self._enabled, self._store.enabled
@@ -188,17 +183,17 @@ class AuthLog:
 
     def _user_deleted(self, payload: bytes) -> None:
         name = parse(etcdserverpb.AuthUserDeleteRequest, payload).name
-        self._log.info("deleted a user", user_name=name, user_roles=self._roles.get(name, []))
+        self._log.info("deleted a user", user_name=name, user_roles=self._store.former_roles)
 
     def _password_changed(self, payload: bytes) -> None:
         name = parse(etcdserverpb.AuthUserChangePasswordRequest, payload).name
         self._log.info(
-            "changed a password of a user", user_name=name, user_roles=self._roles.get(name, [])
+            "changed a password of a user", user_name=name, user_roles=self._store.roles_of(name)
         )
 
     def _role_granted(self, payload: bytes) -> None:
         request = parse(etcdserverpb.AuthUserGrantRoleRequest, payload)
-        before, now = self._roles.get(request.user, []), self._store.roles_of(request.user)
+        before, now = self._store.former_roles, self._store.roles_of(request.user)
         if request.role in before:
             self._log.warning(
                 "ignored grant role request to a user",
@@ -219,7 +214,7 @@ class AuthLog:
         self._log.info(
             "revoked a role from a user",
             user_name=request.name,
-            old_user_roles=self._roles.get(request.name, []),
+            old_user_roles=self._store.former_roles,
             new_user_roles=self._store.roles_of(request.name),
             revoked_role_name=request.role,
         )
