@@ -7,9 +7,11 @@ has consisted of items.  So its cost grows neither with a backlog nor with a nes
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
+from typing import TypeVar
 
 from trioetcd.client.base import BaseClient
 from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
@@ -21,6 +23,7 @@ from trioetcd.wire.errors import Compacted, PermissionDenied
 COUNTED_KEYS = 500  # in the first page
 MAX_PAGE_KEYS = 16_000  # at which the pages of a long scan stop growing
 CHECKED_KEYS = 128  # that are read by their names in one transaction; etcd's limit
+T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -37,10 +40,15 @@ class Census:
         return len(self.listed) + sum(self.unlisted.values())
 
 
-async def current_items(client: BaseClient, keys: QueueKeys) -> Census:
+async def despite_compactions(read: Callable[[], Awaitable[T]]) -> T:
+    """Repeat a read that begins at the current revision, if a compaction overtakes it."""
     while True:
         with suppress(Compacted):
-            return await count_items(client, keys)
+            return await read()
+
+
+async def current_items(client: BaseClient, keys: QueueKeys) -> Census:
+    return await despite_compactions(partial(count_items, client, keys))
 
 
 async def count_items(

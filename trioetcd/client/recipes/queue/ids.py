@@ -7,17 +7,16 @@ may move or remove an item without updating the id, and only then are the delaye
 
 from __future__ import annotations
 
-from contextlib import suppress
 from hashlib import sha256
 from typing import NamedTuple
 from uuid import UUID
 
 from trioetcd.client.kv import KV
+from trioetcd.client.recipes.queue.census import despite_compactions
 from trioetcd.client.recipes.queue.protocol.keys import QueueKeys, attempt_key, claim_key
 from trioetcd.client.recipes.queue.protocol.refusals import before_write
 from trioetcd.client.txn import delete, get, key
 from trioetcd.client.values import Data, KeyValue, prefix_end, value_bytes
-from trioetcd.wire.errors import Compacted
 
 SCANNED_KEYS = 1000  # delayed items in one page of the search for an id
 
@@ -56,13 +55,15 @@ async def cancel_item(client: KV, keys: QueueKeys, digest: bytes) -> bool:
 
 
 async def look_up(client: KV, keys: QueueKeys, digest: bytes) -> Lookup:
-    while found := await client.range(keys.ids + digest, b""):
+    async def read() -> Lookup:
+        if not (found := await client.range(keys.ids + digest, b"")):
+            return Lookup(None, 0)
         [kv], named = found, keys.items + found[0].value
         if kv.key not in keys.id_keys(named):  # no producer has written it
             return Lookup(None, kv.mod_revision)
-        with suppress(Compacted):
-            return Lookup(await _find(client, keys, named, found.revision), kv.mod_revision)
-    return Lookup(None, 0)
+        return Lookup(await _find(client, keys, named, found.revision), kv.mod_revision)
+
+    return await despite_compactions(read)
 
 
 async def _find(client: KV, keys: QueueKeys, named: bytes, revision: int) -> KeyValue | None:

@@ -19,7 +19,6 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
     AbstractContextManager,
-    suppress,
 )
 from functools import partial
 from math import inf
@@ -33,7 +32,7 @@ from trioetcd.client.lease import lease_seconds
 from trioetcd.client.proxy_decorators import Arguments, takes
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import Locks, until
-from trioetcd.client.recipes.queue.census import count_letters, current_items
+from trioetcd.client.recipes.queue.census import count_letters, current_items, despite_compactions
 from trioetcd.client.recipes.queue.emptiness import until_empty
 from trioetcd.client.recipes.queue.ids import cancel_item, digest_of
 from trioetcd.client.recipes.queue.producer import NewItem, Producer, new_item
@@ -50,7 +49,7 @@ from trioetcd.client.recipes.queue.worker import JobRunner, Worker
 from trioetcd.client.txn import Operation
 from trioetcd.client.value_stream import Progress, ValueStream, open_values
 from trioetcd.client.values import Data, Value, prefix_end, to_bytes, to_seconds
-from trioetcd.wire.errors import Compacted, EtcdError
+from trioetcd.wire.errors import EtcdError
 
 if TYPE_CHECKING:
     from datetime import timedelta
@@ -218,9 +217,8 @@ class _Queue:
 
     async def dead_count(self) -> int:
         """Return the number of dead letters."""
-        while True:
-            with self._explained(), suppress(Compacted):
-                return await count_letters(self._client, self._keys)
+        with self._explained():
+            return await despite_compactions(lambda: count_letters(self._client, self._keys))
 
     async def requeue(self, letter: DeadLetter | str) -> bool:
         """Move a dead letter back to the end of the queue.  You can also pass the letter's id.

@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import re
-from contextlib import suppress
 from dataclasses import dataclass
 
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import shown
 from trioetcd.client.recipes.clock import wall_clock
-from trioetcd.client.recipes.queue.census import count_items, count_letters
+from trioetcd.client.recipes.queue.census import count_items, count_letters, despite_compactions
 from trioetcd.client.recipes.queue.protocol.keys import LOWEST, QueueKeys, put_time
 from trioetcd.client.recipes.queue.protocol.view import View, view_reads
 from trioetcd.client.txn import get_range
 from trioetcd.client.values import prefix_end
-from trioetcd.wire.errors import Compacted
 
 PAGE_KEYS = 500  # in one page of the search for queues
 _IN_USE = re.compile(rb"__claims/(.*)/(?:~(?:reserve|ticket|seq)-[^/]*|\d{5}/\d{16}.*)", re.DOTALL)
@@ -59,16 +57,18 @@ async def queue_names(client: BaseClient) -> list[str]:
 
 async def read_status(client: BaseClient, keys: QueueKeys) -> QueueStatus:
     """See `Queue.status`."""
+    return await despite_compactions(lambda: _current_status(client, keys))
+
+
+async def _current_status(client: BaseClient, keys: QueueKeys) -> QueueStatus:
     guards = get_range(keys.guard(0), keys.guard(LOWEST + 1), limit=1, keys_only=True)
-    while True:
-        read = await client.txn(then=[guards, *view_reads(keys, 1)])
-        guard, *listings = read.listings
-        has_priorities = keys.has_priorities or any(
-            kv.key.removeprefix(keys.private).isdigit() for kv in guard
-        )
-        view = View(keys, listings, read.revision)
-        with suppress(Compacted):
-            return await _status(client, QueueKeys(keys.name, has_priorities=has_priorities), view)
+    read = await client.txn(then=[guards, *view_reads(keys, 1)])
+    guard, *listings = read.listings
+    has_priorities = keys.has_priorities or any(
+        kv.key.removeprefix(keys.private).isdigit() for kv in guard
+    )
+    view = View(keys, listings, read.revision)
+    return await _status(client, QueueKeys(keys.name, has_priorities=has_priorities), view)
 
 
 async def _status(client: BaseClient, keys: QueueKeys, view: View) -> QueueStatus:
