@@ -18,12 +18,13 @@ from operator import attrgetter
 from trioetcd.client.base import BaseClient
 from trioetcd.client.recipes.clock import wall_clock
 from trioetcd.client.recipes.queue.census import CHECKED_KEYS, MAX_PAGE_KEYS, read_keys
+from trioetcd.client.recipes.queue.delayed import DelayedSearch
 from trioetcd.client.recipes.queue.protocol.keys import QueueKeys
 from trioetcd.client.recipes.queue.protocol.memory import QueueMemory
 from trioetcd.client.recipes.queue.protocol.selection import SPARE_KEYS
 from trioetcd.client.recipes.queue.protocol.survey import Survey
 from trioetcd.client.recipes.queue.protocol.view import Heads, View
-from trioetcd.client.values import KeyValue, prefix_end
+from trioetcd.client.values import KeyValue
 
 SORTED_KEYS = 256  # that a client reads at least, when the server sorts the mixed range by age
 SORTS_PER_QUEUE = 32  # it reads this share of a longer range, so the cost per key is constant
@@ -37,6 +38,7 @@ class QueueSearch:
         self._client = client
         self._keys = keys
         self._memory = memory
+        self._delayed = DelayedSearch(client, keys, memory.jumps)
 
     async def heads(self, view: View, needed: int, *, can_wait: bool) -> Heads:
         """Return the first `needed` items of each kind, or all if there are fewer.
@@ -50,27 +52,10 @@ class QueueSearch:
         marked = await read_keys(self._client, view.marked_failures, view.revision)
         order = attrgetter("key" if self._keys.has_priorities else "mod_revision")
         plain = sorted([*plain, *filter(view.is_item, marked)], key=order)
-        delayed = await self._first_delayed(view, needed, wall_clock())
+        delayed = view.delayed
+        if self._keys.has_priorities:
+            delayed = await self._delayed.first(view, needed, wall_clock())
         return Heads(plain, view.sequenced, delayed, revision)
-
-    async def _first_delayed(self, view: View, needed: int, now: float) -> list[KeyValue]:
-        """Read the first delayed items of one priority after another, until enough are due."""
-        keys, plain, page = self._keys, view.plain, view.heads.delayed
-        found = list(view.delayed)
-        while page.more and keys.has_priorities:
-            priority = keys.parse(page[-1]).priority
-            is_behind_enough = len(plain) >= needed and priority >= keys.parse(plain[-1]).priority
-            if is_behind_enough or sum(keys.parse(kv).due <= now for kv in found) >= needed:
-                break
-            page = await self._client.range(
-                max(prefix_end(keys.retries_of(priority)), page[-1].key + b"\0"),
-                keys.retries + b":",
-                limit=needed,
-                revision=view.revision,
-                keys_only=True,
-            )
-            found += filter(keys.is_item, page)
-        return found
 
     async def _surveyed(
         self, view: View, needed: int, *, can_wait: bool

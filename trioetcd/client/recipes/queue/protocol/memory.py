@@ -33,6 +33,7 @@ class QueueMemory:
     line: Line = field(default_factory=Line)
     experience: Experience = field(default_factory=Experience)
     survey: Survey = field(default_factory=Survey)
+    jumps: set[int] = field(default_factory=set)  # the priorities where `DelayedSearch` reads pages
 
 
 QueueMemories: TypeAlias = dict[bytes, QueueMemory]  # by the queue's name with its namespace
