@@ -9,6 +9,7 @@ import trio
 
 from tests.client.conftest import CHANNELS
 from tests.seams import open_node
+from trioetcd.client.recipes import settings
 
 
 @pytest.mark.parametrize("channel", CHANNELS)
@@ -42,3 +43,36 @@ async def test_a_write_is_visible_after_wait_revision(client):
         for number in range(30):
             await config.wait_revision((await client.put("app/limit", number)).revision)
             assert config.current.limit == number
+
+
+@dataclass(frozen=True)
+class Limits:
+    limits: dict[str, int]
+
+
+async def test_sequential_puts_do_not_each_parse_all_keys(autojump_clock, monkeypatch):
+    monkeypatch.setattr(settings, "PACE_SECONDS", 0.005)  # as with a hundred times as many keys
+    parsed, parse = [], settings.parse_settings
+    monkeypatch.setattr(
+        settings, "parse_settings", lambda *given: parsed.append(len(given[1])) or parse(*given)
+    )
+    async with open_node() as node, node.client() as client:
+        await client.put("app/limits/0", 0)
+        async with client.settings("app/", Limits) as config:
+            for number in range(150):
+                await client.put(f"app/limits/{number}", number)
+                await trio.sleep(0.01)
+            await trio.sleep(settings.MAX_PAUSE_SECONDS)
+            assert len(config.current.limits) == 150
+    assert sum(parsed) < 150 * 150 / 2 / 10
+
+
+async def test_a_change_that_a_typo_follows_at_once_stays_in_use(autojump_clock, monkeypatch):
+    monkeypatch.setattr(settings, "PACE_SECONDS", 100.0)
+    async with open_node() as node, node.client() as client:
+        await client.put("app/limits/a", 0)
+        async with client.settings("app/", Limits) as config:
+            for value in (1, 2, "three"):
+                await client.put("app/limits/a", value)
+                await trio.sleep(0.01)
+            assert (config.current.limits, config.error is None) == ({"a": 2}, False)

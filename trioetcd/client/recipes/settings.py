@@ -10,7 +10,9 @@ A `Cache` keeps a copy of the keys below the prefix, which a watch updates by wh
 Then all keys are parsed into a new object, which replaces `current` in one assignment.  If a
 transaction changes `config/host` and `config/port`, no object therefore has the new host with the
 old port.  Parsing has a task of its own, which gets its turn when the cache has applied all batches
-that have arrived.  So a burst of changes is parsed once.
+that have arrived.  So a burst of changes is parsed once.  But a script that puts thousands of keys
+one by one would have all keys parsed for each put.  The task therefore has a budget.  Once that is
+used up, the task pauses after each parse, and the more keys there are, the longer it pauses.
 
 If the keys are invalid, as with `config/port` set to "eighty", the previous object stays, and
 `error` says why.  A program that is only starting has no previous object.  It uses the `fallback`
@@ -23,6 +25,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import timedelta
 from functools import partial
+from math import inf
 from typing import Generic, Self, TypeVar
 
 import trio
@@ -37,6 +40,10 @@ from trioetcd.client.recipes.settings_parser import parse_settings, require_mode
 from trioetcd.client.values import Data, to_bytes
 from trioetcd.wire.errors import PermissionDenied
 
+PACE_SECONDS = 50e-6  # charged for parsing one key, which is several times what it takes
+KEY_BYTES = 100  # of values count as one more key, because they may be JSON with many fields
+MAX_PAUSE_SECONDS = 1.0
+BUDGET_SECONDS = 2.0  # that may be charged in advance, so that a few changes are never delayed
 T = TypeVar("T")
 
 
@@ -57,6 +64,7 @@ class Settings(Stoppable, Generic[T]):
         self._error: InvalidSettings | None = None
         self._warnings: list[str] = []  # about the present keys; each is logged once
         self._parsed_batches = cache._changed_batches
+        self._cost = 0.0  # the seconds that are charged for the latest parse
         try:
             self._current = self._parse()
         except InvalidSettings as error:
@@ -140,6 +148,7 @@ class Settings(Stoppable, Generic[T]):
     def _parse(self) -> T:
         prefix = self._cache.prefix
         values = {shown(key[len(prefix) :]): kv.value for key, kv in self._cache.items()}
+        self._cost = PACE_SECONDS * (len(values) + sum(map(len, values.values())) / KEY_BYTES)
         warnings: list[str] = []
         parsed = parse_settings(self._kind, values, shown(prefix), warnings.append)
         for message in sorted({*warnings} - {*self._warnings}):
@@ -148,9 +157,15 @@ class Settings(Stoppable, Generic[T]):
         return parsed
 
     async def _keep_updating(self) -> None:
+        paid_until = -inf
         while True:
+            while self._parsed_batches == self._cache._changed_batches:
+                await self._cache._moved.park()
             self._update()
-            await self._cache._moved.park()
+            now = trio.current_time()
+            paid_until = max(paid_until, now) + min(self._cost, MAX_PAUSE_SECONDS)
+            if paid_until > now + BUDGET_SECONDS:
+                await trio.sleep_until(paid_until - BUDGET_SECONDS)
 
     def _update(self) -> None:
         if self._parsed_batches == self._cache._changed_batches:
