@@ -32,7 +32,7 @@ NEWER = {  # since which release somebody is refused, or told why, who was not i
     "never: see Differences from etcd": "Election/Observe",
     "never: a service of trioetcd": (
         "Learners/Add Learners/AddReplica Quotas/List Quotas/Remove Quotas/Set"
-        " Monitor/Identify Monitor/Metrics Monitor/ProbeVoters"
+        " Monitor/Clients Monitor/Identify Monitor/Metrics Monitor/ProbeVoters"
     ),
 }
 

@@ -214,7 +214,12 @@ class Member:
         databases = Databases(partial(self.open_engine, mount), self.has_database)
         async with self._start_node(seams, databases, log) as node:
             answers = Answers(
-                node.registry, node.web.handle, Limits(), KeepAlive(), seams.unix_seconds
+                node.registry,
+                node.web.handle,
+                Limits(),
+                KeepAlive(),
+                seams.unix_seconds,
+                roster=node.services.roster,
             )
             port = make_port(await network.listen(self.address), answers, None, log)
             node.transport.start("client-port", [port])

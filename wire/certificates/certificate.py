@@ -32,6 +32,7 @@ MAX_CACHED_BYTES = 8192  # of one certificate, because strangers can fill the ca
 
 DIGITAL_SIGNATURE, KEY_CERT_SIGN = 0, 5  # bits of the key usage
 _EMAIL, _DNS, _URI, _IP = 0x81, 0x82, 0x86, 0x87  # tags of a GeneralName
+_KEY_ID = 0x80  # a tag in an AuthorityKeyIdentifier
 _COMMON_NAME = "2.5.4.3"
 _ATTRIBUTES = {"2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.10": "O", "2.5.4.11": "OU"}
 
@@ -196,6 +197,7 @@ class Extensions:
         self.key_usage: frozenset[int] | None = None  # numbers of the bits; empty allows all
         self.extended_key_usage: frozenset[str] = frozenset()  # empty allows all
         self.alt_names: AltNames | None = None
+        self.authority_key_id = b""  # tells apart issuers of the same name; it proves nothing
         self.name_constraints: tuple[Subtrees, Subtrees] | None = None  # permitted, excluded
         self.policies: frozenset[str] = frozenset()
         self.policy_mappings: list[tuple[str, str]] = []  # the issuer's policy, the subject's
@@ -248,6 +250,8 @@ class Extensions:
             case "subjectAltName":
                 self.alt_names = _alt_names(value)
                 return self.alt_names != AltNames()
+            case "authorityKeyIdentifier":
+                self.authority_key_id = b"".join(raw[2:] for raw in value if raw[0] == _KEY_ID)
             case "nameConstraints":
                 return self._read_name_constraints(value)
             case "certificatePolicies":

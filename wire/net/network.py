@@ -13,7 +13,7 @@ import ipaddress
 import os
 import socket
 import stat
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -22,7 +22,7 @@ from urllib.parse import urlsplit
 
 import trio
 
-from trioetcd.wire.errors import BadURL
+from trioetcd.wire.errors import BadURL, EtcdError
 from trioetcd.wire.net import resolver
 from trioetcd.wire.net.lookups import shared_in_run
 from trioetcd.wire.support.hints import hinted, url_hint
@@ -71,6 +71,24 @@ class Ending:
     has_fin: bool = False  # the other end has closed it; False after a reset or a timeout
 
 
+class PeerRecord:
+    """Learns whether a server accepts the credentials of a connection.  This class ignores that."""
+
+    __slots__ = ()
+
+    def accepted(self, user: str) -> None:
+        """A call or a login has proved to be from this user."""
+
+    def refused(self, error: EtcdError, metadata: Mapping[str, tuple[bytes, ...]]) -> None:
+        """A call with this metadata has failed, for any reason."""
+
+    def refused_login(self, user: str, reason: str) -> None:
+        """A login has failed."""
+
+    def lacks_login(self, reason: str) -> None:
+        """A request was refused because it has no user."""
+
+
 @dataclass(frozen=True, slots=True)
 class Peer:
     """The other end of a connection."""
@@ -79,6 +97,14 @@ class Peer:
     common_name: str = ""  # of the verified client certificate
     secure: bool = False
     ending: Ending = field(default_factory=Ending, compare=False, repr=False)
+    # The verified client certificate and its intermediates, in DER.
+    certificates: tuple[bytes, ...] = field(default=(), compare=False, repr=False)
+    record: PeerRecord = field(default=PeerRecord(), compare=False, repr=False)
+
+
+def host_of(address: str) -> str:
+    """A peer's address without its port."""
+    return address.rpartition(":")[0] or address
 
 
 class Address(NamedTuple):

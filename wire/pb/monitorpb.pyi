@@ -129,3 +129,176 @@ class IdentifyResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___IdentifyResponse: _TypeAlias = IdentifyResponse  # noqa: Y015
+
+@_typing.final
+class ClientsRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ClientsRequest: _TypeAlias = ClientsRequest  # noqa: Y015
+
+@_typing.final
+class ClientsResponse(_message.Message):
+    """All times are Unix seconds, by the member's clock. Clients choose the texts, which are shortened
+    but not escaped.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    TIME_FIELD_NUMBER: _builtins.int
+    CONNECTED_FIELD_NUMBER: _builtins.int
+    OMITTED_FIELD_NUMBER: _builtins.int
+    REJECTED_FIELD_NUMBER: _builtins.int
+    REJECTED_SINCE_FIELD_NUMBER: _builtins.int
+    time: _builtins.int
+    omitted: _builtins.int
+    """The number of further connected clients that did not fit."""
+    rejected_since: _builtins.int
+    """The list has every rejection since this time."""
+    @_builtins.property
+    def header(self) -> _etcdserverpb.ResponseHeader: ...
+    @_builtins.property
+    def connected(self) -> _containers.RepeatedCompositeFieldContainer[Global___ConnectedClient]: ...
+    @_builtins.property
+    def rejected(self) -> _containers.RepeatedCompositeFieldContainer[Global___RejectedClient]: ...
+    def __init__(
+        self,
+        *,
+        header: _etcdserverpb.ResponseHeader | None = ...,
+        time: _builtins.int = ...,
+        connected: _abc.Iterable[Global___ConnectedClient] | None = ...,
+        omitted: _builtins.int = ...,
+        rejected: _abc.Iterable[Global___RejectedClient] | None = ...,
+        rejected_since: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["connected", b"connected", "header", b"header", "omitted", b"omitted", "rejected", b"rejected", "rejected_since", b"rejected_since", "time", b"time"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ClientsResponse: _TypeAlias = ClientsResponse  # noqa: Y015
+
+@_typing.final
+class ConnectedClient(_message.Message):
+    """The connections that have the same user, host and certificate."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    USER_FIELD_NUMBER: _builtins.int
+    HOST_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    CONNECTIONS_FIELD_NUMBER: _builtins.int
+    CERTIFICATE_FIELD_NUMBER: _builtins.int
+    REFUSAL_FIELD_NUMBER: _builtins.int
+    user: _builtins.str
+    host: _builtins.str
+    address: _builtins.str
+    """With the port only if there is a single connection."""
+    connections: _builtins.int
+    refusal: _builtins.str
+    """Why the certificate would be rejected at the next connection."""
+    @_builtins.property
+    def certificate(self) -> Global___Certificate: ...
+    def __init__(
+        self,
+        *,
+        user: _builtins.str = ...,
+        host: _builtins.str = ...,
+        address: _builtins.str = ...,
+        connections: _builtins.int = ...,
+        certificate: Global___Certificate | None = ...,
+        refusal: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "certificate", b"certificate", "connections", b"connections", "host", b"host", "refusal", b"refusal", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ConnectedClient: _TypeAlias = ConnectedClient  # noqa: Y015
+
+@_typing.final
+class RejectedClient(_message.Message):
+    """The rejections that have the same user, host, certificate and reason."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    USER_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    CERTIFICATE_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    COUNT_FIELD_NUMBER: _builtins.int
+    FIRST_FIELD_NUMBER: _builtins.int
+    LAST_FIELD_NUMBER: _builtins.int
+    IS_LOCKED_OUT_FIELD_NUMBER: _builtins.int
+    user: _builtins.str
+    address: _builtins.str
+    reason: _builtins.str
+    count: _builtins.int
+    first: _builtins.int
+    last: _builtins.int
+    is_locked_out: _builtins.bool
+    """The client used to work, and has not been accepted since."""
+    @_builtins.property
+    def certificate(self) -> Global___Certificate: ...
+    def __init__(
+        self,
+        *,
+        user: _builtins.str = ...,
+        address: _builtins.str = ...,
+        certificate: Global___Certificate | None = ...,
+        reason: _builtins.str = ...,
+        count: _builtins.int = ...,
+        first: _builtins.int = ...,
+        last: _builtins.int = ...,
+        is_locked_out: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "certificate", b"certificate", "count", b"count", "first", b"first", "is_locked_out", b"is_locked_out", "last", b"last", "reason", b"reason", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RejectedClient: _TypeAlias = RejectedClient  # noqa: Y015
+
+@_typing.final
+class Certificate(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SUBJECT_FIELD_NUMBER: _builtins.int
+    ISSUER_FIELD_NUMBER: _builtins.int
+    ISSUER_KEY_FIELD_NUMBER: _builtins.int
+    SERIAL_FIELD_NUMBER: _builtins.int
+    EXPIRES_FIELD_NUMBER: _builtins.int
+    subject: _builtins.str
+    issuer: _builtins.str
+    issuer_key: _builtins.str
+    """The ID of the issuer's key, and the serial number, in hexadecimal."""
+    serial: _builtins.str
+    expires: _builtins.int
+    def __init__(
+        self,
+        *,
+        subject: _builtins.str = ...,
+        issuer: _builtins.str = ...,
+        issuer_key: _builtins.str = ...,
+        serial: _builtins.str = ...,
+        expires: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires", b"expires", "issuer", b"issuer", "issuer_key", b"issuer_key", "serial", b"serial", "subject", b"subject"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Certificate: _TypeAlias = Certificate  # noqa: Y015

@@ -48,6 +48,8 @@ class Protocols:
 
     http2: ServeStream
     http1: ServeStream
+    # Receives the address, the certificates and the reason of each TLS handshake that has failed.
+    rejected: Callable[[str, tuple[bytes, ...], str], None] = lambda *_: None
 
 
 @dataclass(slots=True)
@@ -240,9 +242,11 @@ class Port:
             log = self._log.debug if message == "EOF" else self._log.warning
             what = f"rejected connection on {self._whose} endpoint"
             log(what, remote_addr=address, error=message)
+            if secure.engine.presented or "tls: " in message:  # otherwise it has only hung up
+                self._protocols.rejected(address, secure.engine.presented, message)
             await end_and_drain(stream)
             return None
-        peer = Peer(address, owner.common_name, secure=True)
+        peer = Peer(address, owner.common_name, secure=True, certificates=secure.engine.presented)
         if secure.engine.alpn == "h2":
             return Opened(self._protocols.http2, secure, peer, b"")
         return await self._sniff(secure, peer, scope)

@@ -48,6 +48,7 @@ from trioetcd.wire.tls.files import (
     parse_roots,
     system_roots,
 )
+from trioetcd.wire.tls.presented import Chain
 from trioetcd.wire.tls.records import clear_errors
 from trioetcd.wire.tls.settings import (
     ALPN,
@@ -130,6 +131,40 @@ class Endpoint:
             roots = self._roots.refresh()
             issuers = [ca for one in chain for ca in roots.named(one.issuer)]
             yield self._roots.names[0], max(ca.not_after for ca in issuers or roots.all())
+
+    # -- For the list of a server's clients
+
+    def own_names(self) -> object:
+        """A value that changes with our certificate's CA or names, but not with a renewal."""
+        with suppress(Malformed):
+            if self._key_pair is not None:
+                own = parse_certificate(self._key_pair.value.chain[0])
+                return own.issuer, own.extensions.authority_key_id, own.owner
+        return None
+
+    def trust(self) -> object:
+        """Reload the CAs and the revocation list; return a value that changes with them."""
+        sources = [one for one in (self._roots, self._revoked) if one is not None]
+        return [(source.refresh(), source.error) for source in sources]
+
+    def refusal_of(self, chain: Chain) -> str:
+        """Why a client's certificate would be rejected now; empty if it would be accepted."""
+        try:
+            self._verify(None, list(chain))
+        except PeerRefused as refusal:
+            return str(refusal)
+        return ""
+
+    def has_only_expired(self, chain: Chain) -> bool:
+        """Whether a client's certificate has expired, and was valid until then."""
+        if self._roots is None or len(chain) > MAX_PEER_CERTIFICATES:
+            return False
+        with suppress(Malformed, CertificateRejected):
+            sent = [parse_certificate(der) for der in chain]
+            if sent[0].not_after < datetime.datetime.now(datetime.UTC):
+                verify_chain(sent, self._roots.value, sent[0].not_after, Purpose.CLIENT)
+                return True
+        return False
 
     # -- The context
 

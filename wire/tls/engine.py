@@ -61,6 +61,7 @@ class TLSEngine:
         self._buffers = buffers_of(self._ssl)
         self.feed, self.drain = self._buffers.feed, self._buffers.drain
         self.peer_names = OwnerNames()  # empty until the peer is verified
+        self.presented: tuple[bytes, ...] = ()  # what was given to `verify`, whatever its verdict
         self.is_drained = False  # `read` would return None until the next `feed`
         self._is_open = False  # from the end of the handshake to the peer's closing alert
         self._read_ahead = b""  # plaintext that `close` has decrypted
@@ -113,7 +114,8 @@ class TLSEngine:
     def _verify_peer(self, verify: PeerVerifier) -> None:
         """Raises PeerRefused."""
         try:
-            self.peer_names = verify(self.peer_chain())
+            self.presented = tuple(self.peer_chain())
+            self.peer_names = verify(list(self.presented))
         except PeerRefused as refusal:
             self._reject(refusal)
             raise

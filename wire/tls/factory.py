@@ -69,7 +69,9 @@ class ServerTLS:
             )
         self.settings = settings
         warn = (deprecations or DeprecationLog(log)).warn
-        self._endpoint = Endpoint(settings, log, warn, is_server=True)
+        self._endpoint = endpoint = Endpoint(settings, log, warn, is_server=True)
+        self.own_names, self.trust = endpoint.own_names, endpoint.trust
+        self.refusal_of, self.has_only_expired = endpoint.refusal_of, endpoint.has_only_expired
 
     def engine(self) -> TLSEngine:
         """Make the engine of the next connection."""

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.actors.wal.disk import RealDisk
-from trioetcd.server.metrics import backup, healing, member, peers, process, rpc, storage
+from trioetcd.server.metrics import backup, clients, healing, member, peers, process, rpc, storage
 from trioetcd.server.metrics.disk_probe import DiskProbe
 from trioetcd.server.metrics.families import CONTENT_TYPE, Family, counter, gauge, render
 from trioetcd.server.metrics.member import Health
@@ -46,7 +46,7 @@ class MetricsPage:
 
     async def __call__(self, request: HTTPRequest) -> HTTPResponse:
         """Written in steps of less than a millisecond, so that scrapes do not delay calls."""
-        families: list[Family] = []
+        families = await clients.families(self._services.roster)
         for source in self._sources():
             families += source
             await trio.lowlevel.checkpoint()

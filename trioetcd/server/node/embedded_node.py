@@ -197,6 +197,7 @@ async def accepting(
         KeepAlive(),
         node.parts.unix_seconds,
         refuse_body=access.refuse_body,
+        roster=node.services.roster,
     )
     async with node.transport.serving("client-port", ports_at(sockets, answers, tls, node.log)):
         yield

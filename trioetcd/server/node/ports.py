@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Protocol
 
 import trio
 
 from trioetcd.actors.kernel import ActorState, Child, Restart, Strategy, Supervisor, TreeNode
+from trioetcd.server.api.roster.connections import Door, Roster
 from trioetcd.server.node.components import Components
 from trioetcd.server.node.listening import Bound, bound
 from trioetcd.server.node.services import Services
@@ -33,7 +34,7 @@ from trioetcd.wire.http import (
 from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.net.network import Network, Peer
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle
-from trioetcd.wire.port.listener import DRAIN_SECONDS, OPENING_SECONDS, Port, Protocols
+from trioetcd.wire.port.listener import DRAIN_SECONDS, OPENING_SECONDS, Port, Protocols, ServeStream
 from trioetcd.wire.support.invariant import invariant
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import background_tasks
@@ -192,6 +193,7 @@ class Answers:
     refuse_body: BodyRefusal = plain_refusal  # answers requests for `web` whose body is too long
     upload: Upload | None = None  # receives snapshots from members of Go's etcd
     upload_stall: float = 0.0  # seconds for which the sender of a snapshot may be silent
+    roster: Roster | None = None  # lists the port's clients
 
 
 @dataclass(frozen=True)
@@ -259,7 +261,7 @@ class _Connections:
         )
 
 
-def protocols_of(answers: Answers, log: Log) -> Protocols:
+def protocols_of(answers: Answers, log: Log, tls: ServerTLS | None = None) -> Protocols:
     """gRPC over HTTP/2, and HTTP endpoints over HTTP/1.1 and HTTP/2."""
     connections = _Connections(
         answers,
@@ -268,7 +270,27 @@ def protocols_of(answers: Answers, log: Log) -> Protocols:
         PrefaceCache(answers.limits),
         log,
     )
-    return Protocols(connections.http2, connections.http1)
+    if answers.roster is None:
+        return Protocols(connections.http2, connections.http1)
+    door = Door(answers.roster, tls)
+    http2, http1 = (partial(_visit, door, one) for one in (connections.http2, connections.http1))
+    return Protocols(http2, http1, door.reject)
+
+
+async def _visit(
+    door: Door,
+    serve: ServeStream,
+    stream: trio.abc.Stream,
+    peer: Peer,
+    initial: bytes,
+    lifecycle: ConnectionLifecycle,
+) -> None:
+    """Serve a connection, which is in the roster meanwhile."""
+    peer, visit = door.enter(peer)
+    try:
+        await serve(stream, peer, initial, lifecycle)
+    finally:
+        visit.close()
 
 
 def make_port(
@@ -281,7 +303,7 @@ def make_port(
 ) -> Port:
     return Port(
         listeners,
-        protocols_of(answers, log),
+        protocols_of(answers, log, tls),
         log,
         tls,
         drain=answers.drain,

@@ -11,6 +11,7 @@ from trioetcd.actors.raft.actor import Duty
 from trioetcd.server.api.observe.interceptors import HandlingTimes, observe
 from trioetcd.server.api.pipeline.admission import GatedRegistry
 from trioetcd.server.api.pipeline.local_calls import Caller
+from trioetcd.server.api.roster.connections import Roster
 from trioetcd.server.api.services.auth import AuthService, Passwords
 from trioetcd.server.api.services.cluster.changes import MemberChanges
 from trioetcd.server.api.services.cluster.promotion import PromotionForwarder, Promotions
@@ -66,8 +67,9 @@ class Services:
         self.promotions = _make_promotions(parts, self.member_changes)
         self.cluster = _make_cluster(parts, self.member_changes, self.removals, self.promotions)
         self.maintenance = _make_maintenance(parts)
+        self.roster = Roster(parts.auth, parts.unix_seconds)
         self.monitor = MonitorService(
-            parts.member_id, parts.membership, parts.links, parts.permissions
+            parts.member_id, parts.membership, parts.links, parts.permissions, self.roster
         )
         self.auth = _make_auth(parts, seams)
         self.corruption = _make_corruption_checks(parts, self.maintenance)

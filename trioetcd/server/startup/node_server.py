@@ -168,9 +168,8 @@ async def _serve_early(
     await probes.aclose()
     node.registry.origins = origins
     pages, clock = node.web.monitoring().handle, node.parts.unix_seconds
-    for_metrics = Answers(
-        node.registry.without_methods(), pages, listen.limits, listen.keep_alive, clock, 0.0
-    )
+    how = (listen.limits, listen.keep_alive, clock, 0.0)
+    for_metrics = Answers(node.registry.without_methods(), pages, *how, roster=node.services.roster)
     await start_peer_ports(
         node.parts, node.services, node.transport, places.peers, tls.peers.server
     )
@@ -187,7 +186,7 @@ class _ClientPorts:
     ) -> None:
         explain = protocols_of(explaining, log).http1
         self._clients, self._pages = WaitingProtocols(explain), WaitingProtocols(explain)
-        self._log = log
+        self._log, self._tls = log, tls
         ports = [
             Port(
                 group.listeners,
@@ -203,8 +202,8 @@ class _ClientPorts:
 
     def open(self, config: ServerConfig, node: RunningNode) -> None:
         for_clients, for_pages = _client_answers(config, node)
-        self._clients.open(protocols_of(for_clients, self._log))
-        self._pages.open(protocols_of(for_pages, self._log))
+        self._clients.open(protocols_of(for_clients, self._log, self._tls))
+        self._pages.open(protocols_of(for_pages, self._log, self._tls))
         node.transport.adopt("client-port", self.group)
 
 
@@ -222,9 +221,10 @@ def _client_answers(config: ServerConfig, node: RunningNode) -> tuple[Answers, A
     endpoints = not_found if listen.client_http_urls else access.handle
     refuse_body = plain_refusal if listen.client_http_urls else access.refuse_body
     how = (listen.limits, listen.keep_alive, node.parts.unix_seconds)
-    for_clients = Answers(node.registry, endpoints, *how, refuse_body=refuse_body)
+    roster, no_methods = node.services.roster, node.registry.without_methods()
+    for_clients = Answers(node.registry, endpoints, *how, refuse_body=refuse_body, roster=roster)
     for_pages = Answers(
-        node.registry.without_methods(), access.handle, *how, refuse_body=access.refuse_body
+        no_methods, access.handle, *how, refuse_body=access.refuse_body, roster=roster
     )
     return for_clients, for_pages
 

@@ -30,12 +30,18 @@ class WaitingProtocols:
         self._real: Protocols | None = None
         self._is_open = trio.Event()
         self.protocols = Protocols(
-            self._waiting(lambda real: real.http2), self._waiting(lambda real: real.http1)
+            self._waiting(lambda real: real.http2),
+            self._waiting(lambda real: real.http1),
+            self._rejected,
         )
 
     def open(self, real: Protocols) -> None:
         self._real = real
         self._is_open.set()
+
+    def _rejected(self, address: str, certificates: tuple[bytes, ...], reason: str) -> None:
+        if self._real is not None:
+            self._real.rejected(address, certificates, reason)
 
     def _waiting(self, choose: Callable[[Protocols], ServeStream]) -> ServeStream:
         async def serve(

@@ -124,6 +124,7 @@ TABLE: dict[str, Row] = {
     "etcdserverpb.Auth/RoleRevokePermission": Row(
         pb.AuthRoleRevokePermissionRequest(role="r", key=b"a", range_end=b"b"), ROOT
     ),
+    "monitorpb.Monitor/Clients": Row(monitorpb.ClientsRequest(), ROOT),
     "monitorpb.Monitor/Identify": Row(monitorpb.IdentifyRequest(), KNOWN),
     "monitorpb.Monitor/Metrics": Row(monitorpb.MetricsRequest(), KNOWN),
     "monitorpb.Monitor/ProbeVoters": Row(monitorpb.ProbeVotersRequest(), KNOWN),

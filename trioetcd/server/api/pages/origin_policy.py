@@ -29,6 +29,7 @@ _NAME_IGNORED = (
     b"CommonName of client sending a request against gateway will be ignored"
     b" and not used as expected\n"
 )
+_NEEDS_NO_NAME = "the JSON API needs a certificate from `certs client --no-common-name`"
 
 Header = tuple[bytes, bytes]
 
@@ -63,6 +64,7 @@ class OriginPolicy:
             return HTTPResponse(MISDIRECTED, text.encode(), [_TEXT])
         for_gateway = self._gateway is not None and request.path.startswith(PREFIXES)
         if for_gateway and request.peer.common_name and self._names_count():
+            request.peer.record.lacks_login(_NEEDS_NO_NAME)
             return HTTPResponse(400, _NAME_IGNORED, [_TEXT, _NO_SNIFFING])
         cors = self._cors(request)
         if request.method == "OPTIONS":

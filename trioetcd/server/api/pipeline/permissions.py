@@ -58,7 +58,7 @@ def _rules() -> dict[str, Rule]:
             "RoleGrantPermission RoleRevokePermission",
         },
         "/learnerpb.Learners/": {Rule.ROOT: "Add AddReplica"},
-        "/monitorpb.Monitor/": {Rule.OWN: "Identify Metrics ProbeVoters"},
+        "/monitorpb.Monitor/": {Rule.OWN: "Identify Metrics ProbeVoters", Rule.ROOT: "Clients"},
         "/quotapb.Quotas/": {Rule.ROOT: "Set Remove List"},
         # These consist of calls of the services above, each of which is checked.
         "/v3lockpb.Lock/": {Rule.OWN: "Lock Unlock"},
@@ -139,7 +139,10 @@ class Permissions:
         metadata = context.metadata
         given = metadata.get(TOKEN) or metadata.get(AUTHORIZATION)
         if given is None:
-            return self._by_certificate(context)
+            certified = self._by_certificate(context)
+            if certified.username in self.auth.users:
+                context.peer.record.accepted(certified.username)
+            return certified
         token = given[0].decode("latin-1").removeprefix(BEARER)
         index = self._tokens.known_at(token)
         if index:
@@ -151,6 +154,7 @@ class Permissions:
             raise NotYetApplied(AuthRevision(who.revision))
         if who.username in self.auth.users:  # unknown users are refused by the permission check
             self.auth.require_valid(who)
+            context.peer.record.accepted(who.username)
         return who
 
     def name_of(self, context: Context) -> str:

@@ -11,6 +11,8 @@ from collections.abc import Awaitable, Callable
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.request_parser import parse_flat
+from trioetcd.server.api.roster.connections import Roster
+from trioetcd.server.api.roster.report import report
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import VERSION
 from trioetcd.wire.errors import EtcdError
@@ -25,7 +27,12 @@ _SERVICE = "/monitorpb.Monitor"
 
 class MonitorService:
     def __init__(
-        self, own: int, membership: Membership, links: Links, permissions: Permissions
+        self,
+        own: int,
+        membership: Membership,
+        links: Links,
+        permissions: Permissions,
+        roster: Roster,
     ) -> None:
         # The node sets the page, which can be made only after all services.
         self.metrics_page: Callable[[HTTPRequest], Awaitable[HTTPResponse]] = not_found
@@ -33,11 +40,13 @@ class MonitorService:
         self._membership = membership
         self._links = links
         self._permissions = permissions
+        self._roster = roster
 
     def register(self, registry: Registry) -> None:
         registry.unary(f"{_SERVICE}/Metrics", self.metrics)
         registry.unary(f"{_SERVICE}/ProbeVoters", self.probe_voters)
         registry.unary(f"{_SERVICE}/Identify", self.identify)
+        registry.unary(f"{_SERVICE}/Clients", self.clients)
 
     async def metrics(self, call: UnaryCall) -> bytes:
         await self._permissions.require_known(call.context)
@@ -50,6 +59,12 @@ class MonitorService:
         parse_flat(monitorpb.IdentifyRequest, call)
         return monitorpb.IdentifyResponse(user=caller.username).SerializeToString()
 
+    async def clients(self, call: UnaryCall) -> bytes:
+        parse_flat(monitorpb.ClientsRequest, call)
+        response = await report(self._roster)
+        response.header.CopyFrom(self._header())
+        return response.SerializeToString()
+
     async def probe_voters(self, call: UnaryCall) -> bytes:
         """A link counts as active for seconds after its last packet, so each one is tried."""
         await self._permissions.require_known(call.context)
@@ -59,7 +74,10 @@ class MonitorService:
             lambda voter: self._links.call_connected(voter, VERSION, b"", PROBE_SECONDS),
             ignoring=(EtcdError,),
         )
-        header = etcdserverpb.ResponseHeader(
+        response = monitorpb.ProbeVotersResponse(header=self._header(), reached=reached)
+        return response.SerializeToString()
+
+    def _header(self) -> etcdserverpb.ResponseHeader:
+        return etcdserverpb.ResponseHeader(
             cluster_id=self._membership.cluster_id, member_id=self._own
         )
-        return monitorpb.ProbeVotersResponse(header=header, reached=reached).SerializeToString()

@@ -148,6 +148,7 @@ class WatchService:
         try:
             user = await self._permissions.require_read(stream.context, key, end)
         except EtcdError as refusal:
+            stream.context.peer.record.refused(refusal, stream.context.metadata)
             await self._send(stream, hub_stream, go_error_text(refusal))
         else:
             self._note_user(stream, hub_stream, user)
