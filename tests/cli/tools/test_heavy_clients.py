@@ -70,6 +70,25 @@ async def test_the_probes_of_monitors_are_not_listed(served, user):
     assert await listed() == before != []
 
 
+@pytest.mark.parametrize(
+    ("calls", "shown"),
+    [
+        ([("a:1", 5)], "a:1"),
+        ([("a:1", 5), ("a:2", 1)], "a"),
+        ([("a:1", 50), ("b:1", 1), ("a:2", 48), ("b:2", 1)], "a (98%), b (2%)"),
+        ([("a:1", 1), ("b:1", 2), ("c:1", 3), ("d:1", 4)], "d (40%), c (30%), b (20%), …"),
+        ([(f"h{n}:1", 1) for n in range(100)], "other hosts (36%), h0 (1%), h1 (1%), …"),
+    ],
+)
+async def test_a_users_load_is_shown_with_the_hosts_that_have_caused_it(served, calls, shown):
+    node, terminal = served
+    for address, count in calls:
+        node.parts.clients.named("app", Peer(address), trio.current_time()).calls += count
+    for _ in range(2):
+        listed = await terminal.run("top", "--clients", "--once", "-w", "json")
+        assert [one["address"] for one in json.loads(listed.out)["clients"]] == [shown]
+
+
 async def test_a_monitor_that_is_throttled_is_listed(served):
     node, terminal = served
     now = trio.current_time()

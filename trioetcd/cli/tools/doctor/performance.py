@@ -248,10 +248,10 @@ def _stalls(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _throttled(facts: ClusterFacts) -> Iterator[Finding]:
     for one in facts.members:
-        refused = {client.name: client.refused for client in (one.earlier or one).clients}
+        refused = {client.key: client.refused for client in (one.earlier or one).clients}
         for client in one.clients:
             is_delayed = client.throttled and client.waited_seconds >= THROTTLED_SECONDS
-            if is_delayed or client.refused > refused.get(client.name, 0):
+            if is_delayed or client.refused > refused.get(client.key, 0):
                 yield Finding.about(
                     Severity.ADVICE,
                     (f"{client.name} was throttled by ", name_of(one), ""),

@@ -17,13 +17,18 @@ class ClientStats:
     """What one client has cost a member since the member first saw it."""
 
     user: str  # empty: the client is a connection
-    address: str
+    address: str  # of a user with several connections, the hosts and their shares of the calls
     calls: int
     bytes: int
     used_seconds: float
     waited_seconds: float
     refused: int
     throttled: bool  # lately, for the sake of other clients
+
+    @property
+    def key(self) -> str:
+        """What identifies the client in a later list."""
+        return self.user or self.address
 
     @property
     def name(self) -> str:

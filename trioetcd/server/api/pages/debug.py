@@ -209,7 +209,7 @@ async def _unless_root(permissions: Permissions, request: HTTPRequest) -> HTTPRe
 def _client_json(client: Client, since: float) -> dict[str, object]:
     return {
         "user": client.user,
-        "address": client.peer.address,
+        "address": client.origin(),
         "calls": client.calls,
         "bytes": client.bytes,
         "used_seconds": round(client.used, 6),

@@ -22,11 +22,13 @@ import trio
 
 from trioetcd.wire.grpc.metadata import MONITOR_AGENT
 from trioetcd.wire.grpc.server.service import Context
-from trioetcd.wire.net.network import Peer
+from trioetcd.wire.net.network import Peer, host_of
 
 MAX_CLIENTS = 4096  # that are remembered; beyond it, idle ones are forgotten, the oldest first
 READ_SECONDS = 0.005  # of short reads from one chunk; the remaining ones take turns like lists
 THROTTLED_SECONDS = 1.0  # of waiting for other programs; any client waits now and then
+MAX_HOSTS, OTHER_HOSTS = 64, "other hosts"  # whose calls are counted apart, for one user
+SHOWN_HOSTS = 3
 _MONITOR = MONITOR_AGENT.encode()
 
 _Key = str | int | tuple[str | int]  # a user or a connection; in a tuple if it is a monitor
@@ -36,7 +38,9 @@ class Client:
     """One client's use of this member.  The counters start when the client is first seen."""
 
     __slots__ = (
+        "_calls_by_host",
         "_clients",
+        "_counted",
         "bytes",
         "calls",
         "delayed",
@@ -71,6 +75,28 @@ class Client:
         self.waiting = 0  # tasks
         self.waiting_since = 0.0
         self._clients = clients
+        # Calls are added to their host when the next connection takes over, not one by one.
+        self._calls_by_host: dict[str, int] | None = None  # None: it has had only one connection
+        self._counted = 0
+
+    def change_peer(self, peer: Peer) -> None:
+        """The following calls come from another connection."""
+        by_host, host = self._calls_by_host or {}, host_of(self.peer.address)
+        if len(by_host) >= MAX_HOSTS and host not in by_host:
+            host = OTHER_HOSTS
+        by_host[host] = by_host.get(host, 0) + self.calls - self._counted
+        self._calls_by_host, self._counted, self.peer = by_host, self.calls, peer
+
+    def origin(self) -> str:
+        """Its only connection or host, or else its busiest hosts with their share of the calls."""
+        if self._calls_by_host is None:
+            return self.peer.address
+        self.change_peer(self.peer)
+        hosts = Counter(self._calls_by_host).most_common()
+        if len(hosts) == 1:
+            return hosts[0][0]
+        shares = [f"{host} ({calls / (self.calls or 1):.0%})" for host, calls in hosts]
+        return ", ".join(shares[:SHOWN_HOSTS] + ["…"] * (len(hosts) > SHOWN_HOSTS))
 
     @property
     def is_idle(self) -> bool:
@@ -79,7 +105,7 @@ class Client:
     @property
     def program(self) -> str:
         """The user, or else the host: one program, such as an API server, has many connections."""
-        return self.user or self.peer.address.rpartition(":")[0]
+        return self.user or host_of(self.peer.address)
 
     async def turn(self) -> None:
         """Wait until the caller may do one slice of long work, before its next `await`."""
@@ -142,7 +168,9 @@ class Clients:
         user = user or peer.common_name
         key: _Key = (user or id(peer),) if is_monitor else user or id(peer)
         client = self._known.get(key) or self._add(key, user, peer)
-        client.peer, client.seen_at = peer, now
+        client.seen_at = now
+        if peer is not client.peer:
+            client.change_peer(peer)
         return client
 
     def _add(self, key: _Key, user: str, peer: Peer) -> Client:
