@@ -25,7 +25,7 @@ from trioetcd.cli.formatting import one_line, unsupported_format
 from trioetcd.cli.moments import Ago
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.tools.diff import difference_text
-from trioetcd.cli.tools.undo.listing import Listing, numbers
+from trioetcd.cli.tools.listing import confirm, listing_for, numbers
 from trioetcd.cli.tools.undo.plan import FAILURES, Change, Past, Plan, Result, Selection
 from trioetcd.client import KeyValue
 from trioetcd.client.values import key_value
@@ -61,7 +61,7 @@ async def undo(invocation: Invocation) -> None:
     is_dry = parsed.is_on("dry-run")
     asks = not (is_dry or parsed.is_on("yes"))
 
-    listing = _listing(session, asks=asks)
+    listing = listing_for(session, asks=asks)
 
     def show(change: Change, now: KeyValue | None, old: KeyValue | None) -> None:
         is_planned = change.result is Result.PLANNED
@@ -70,7 +70,7 @@ async def undo(invocation: Invocation) -> None:
     revision, past = await _find(invocation, selection)
     with closing(Plan(session, selection, revision)) as plan:
         await plan.compare(show, past=past)
-        listing.summarize(plan)
+        listing.summarize(key, ((one.key, one.action) for one in plan.having(Result.PLANNED)))
         _advise(session, plan)
         if is_dry or not plan.count(Result.PLANNED):
             await _try_out(session, plan)
@@ -88,19 +88,6 @@ async def undo(invocation: Invocation) -> None:
                 f"{failed} of {due} keys were not rolled back; to see their current values and try "
                 f"again, repeat this command with --to {plan.revision}"
             )
-
-
-def _listing(session: Session, *, asks: bool) -> Listing:
-    """With JSON output, the keys are listed only before a question, and on standard error."""
-    console = session.console
-    if session.style.format == "simple":
-        return Listing(console.print, is_terminal=console.is_terminal)
-
-    def write(text: str) -> None:
-        if asks:
-            console.complain(text.removesuffix("\n"))
-
-    return Listing(write, is_terminal=console.stderr.isatty())
 
 
 async def _find(invocation: Invocation, selection: Selection) -> tuple[int, Past | None]:
@@ -167,15 +154,7 @@ def _ask(session: Session, plan: Plan) -> None:
     keys = f"Keys that begin with {go_quote(key)}" if key else "Keys in the whole store"
     what = f"The key {go_quote(key)}" if plan.selection.is_exact else keys
     planned = numbers(plan.count(Result.PLANNED), "to {}")
-    session.console.complain(f"{what}: {planned}.  Go back to revision {plan.revision}? [y/N]")
-    answer = session.console.line().strip().lower()
-    if answer not in ("y", "yes"):
-        why = (
-            ""
-            if answer or session.console.stdin.isatty()
-            else ": there is no terminal to ask for confirmation; use --yes"
-        )
-        raise CommandFailed(f"nothing was changed{why}")
+    confirm(session.console, f"{what}: {planned}.  Go back to revision {plan.revision}?")
 
 
 async def _try_out(session: Session, plan: Plan) -> None:

@@ -19,6 +19,7 @@ from trioetcd.cli.ctl.revisions import Pair, ReusedLeases, differing, keys_at, p
 from trioetcd.cli.ctl.session import Session, error_text
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.progress import Progress
+from trioetcd.cli.tools.listing import Action
 from trioetcd.cli.tools.trial_writes import try_writes
 from trioetcd.client import KeyValue
 from trioetcd.client.errors import Conflict, MaybeApplied
@@ -38,12 +39,6 @@ ATTEMPTS = 3  # of a transaction whose response is lost; its guards make a repet
 MAX_REFUSED = 1000  # keys, after which the rest is not tried
 _ABOUT_ONE_KEY = (Conflict, LeaseNotFound, PermissionDenied, QuotaExceeded)
 _Compare = etcdserverpb.Compare
-
-
-class Action(StrEnum):
-    CREATE = "create"
-    UPDATE = "update"
-    DELETE = "delete"
 
 
 class Result(StrEnum):

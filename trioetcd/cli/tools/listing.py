@@ -1,11 +1,17 @@
-"""Prints the keys of an undo: all of them to a file or pipe, and the first ones to a terminal."""
+"""Shows the plan of `undo` or `apply`, and asks for confirmation.
+
+A file or a pipe gets all keys of a plan, and a terminal the first ones.
+"""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from enum import StrEnum
 
-from trioetcd.cli.tools.undo.plan import Action, Plan, Result
+from trioetcd.cli.console import Console
+from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.go import go_quote
 
 TERMINAL_LINES = 100  # a terminal gets no further key after this many lines
@@ -13,11 +19,17 @@ LINE_CHARACTERS = 100  # a long value counts as the lines that it takes when it 
 MAX_PREFIXES = 10  # in a summary
 
 
+class Action(StrEnum):
+    CREATE = "create"
+    UPDATE = "update"
+    DELETE = "delete"
+
+
 class Listing:
     """Passes the text of each key to `write`, and counts the keys that a terminal is spared."""
 
     def __init__(self, write: Callable[[str], None], *, is_terminal: bool) -> None:
-        self._write = write
+        self.write = write
         self._is_terminal = is_terminal
         self._lines = 0
         self._hidden = 0
@@ -29,26 +41,51 @@ class Listing:
             return
         text = describe()
         self._lines += text.count("\n") + len(text) // LINE_CHARACTERS
-        self._write(text)
+        self.write(text)
 
-    def summarize(self, plan: Plan) -> None:
-        """If keys were not shown, print the planned changes by prefix."""
+    def summarize(self, selected: bytes, changes: Iterable[tuple[bytes, Action]]) -> None:
+        """If keys were not shown, print the changes under the prefix `selected` in groups."""
         if self._hidden:
-            prefixes = "".join(f"  {line}\n" for line in _by_prefix(plan))
+            prefixes = "".join(f"  {line}\n" for line in _by_prefix(selected, changes))
             heading = "  The whole change, by prefix:" if prefixes else ""
-            self._write(
+            self.write(
                 f"... and {self._hidden} more keys.{heading}\n{prefixes}"
                 "To see every key, add --dry-run and send the output to a file or a pager.\n"
             )
 
 
-def _by_prefix(plan: Plan) -> list[str]:
+def listing_for(session: Session, *, asks: bool) -> Listing:
+    """With JSON output, the keys are listed only before a question, and on standard error."""
+    console = session.console
+    if session.style.format == "simple":
+        return Listing(console.print, is_terminal=console.is_terminal)
+
+    def write(text: str) -> None:
+        if asks:
+            console.complain(text.removesuffix("\n"))
+
+    return Listing(write, is_terminal=console.stderr.isatty())
+
+
+def confirm(console: Console, question: str) -> None:
+    """Raises CommandFailed unless the answer is yes."""
+    console.complain(f"{question} [y/N]")
+    answer = console.line().strip().lower()
+    if answer not in ("y", "yes"):
+        why = (
+            ""
+            if answer or console.stdin.isatty()
+            else ": there is no terminal to ask for confirmation; use --yes"
+        )
+        raise CommandFailed(f"nothing was changed{why}")
+
+
+def _by_prefix(selected: bytes, changes: Iterable[tuple[bytes, Action]]) -> list[str]:
     """One line for each of the largest groups, which end at the next slash after the selection."""
     groups: dict[bytes, Counter[Action]] = defaultdict(Counter)
-    selected = plan.selection.key
-    for change in plan.having(Result.PLANNED):
-        end = change.key.find(b"/", len(selected) + 1) + 1
-        groups[change.key[:end] or selected][change.action] += 1
+    for key, action in changes:
+        end = key.find(b"/", len(selected) + 1) + 1
+        groups[key[:end] or selected][action] += 1
     ordered = sorted(groups, key=lambda prefix: -groups[prefix].total())
     largest, rest = ordered[:MAX_PREFIXES], ordered[MAX_PREFIXES:]
     lines = [f"{go_quote(prefix)}: {numbers(groups[prefix], 'to {}')}" for prefix in largest]
