@@ -16,11 +16,13 @@ from trioetcd.cli.ctl.output import simple
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import header, permission_rows
 from trioetcd.cli.ctl.session import Session
-from trioetcd.cli.errors import Misused
+from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag, Parsed
-from trioetcd.client.transport.endpoints import Kind
+from trioetcd.client.transport.credentials import AUTHENTICATE
+from trioetcd.client.transport.endpoints import LOCAL, Kind
 from trioetcd.client.values import ALL, prefix_end
-from trioetcd.wire.errors import EtcdError, RootRoleNotGranted
+from trioetcd.wire.errors import AuthFailed, EtcdError, NoPasswordUser, RootRoleNotGranted
+from trioetcd.wire.grpc.metadata import PASSWORD_CHECK
 from trioetcd.wire.pb import authpb, etcdserverpb
 from trioetcd.wire.support.hints import hinted
 
@@ -194,15 +196,39 @@ async def list_users(invocation: Invocation) -> None:
 
 async def passwd(invocation: Invocation) -> None:
     name = invocation.only_argument("user passwd command requires user name as its argument")
-    await change(
-        invocation.session,
+    session, password = invocation.session, _ask_password(invocation, name)
+    answer = await session.call(
         f"{AUTH}/UserChangePassword",
-        etcdserverpb.AuthUserChangePasswordRequest(
-            name=name, password=_ask_password(invocation, name)
-        ),
+        etcdserverpb.AuthUserChangePasswordRequest(name=name, password=password),
         etcdserverpb.AuthUserChangePasswordResponse,
-        "Password updated",
+        is_write=True,
     )
+    if password and await _is_login_refused(session, name, password):
+        text = (
+            f"{name} cannot log in with this password: a user that was added with --no-password "
+            "needs a certificate, and cannot get a password later"
+        )
+        if invocation.program != "etcdctl":  # scripts for etcdctl expect the status 0
+            hint = "add another user with a password, and grant it the same roles"
+            raise hinted(CommandFailed(text), hint)
+        session.console.complain(f"Warning: {text}")
+    session.show(Answer(answer, "Password updated\n"))
+
+
+async def _is_login_refused(session: Session, name: str, password: str) -> bool:
+    """Servers report a changed password for a user without one too, and only a login tells.
+
+    The login carries no token, since the change may have ended the session's own.
+    """
+    endpoints = (await session.client())._endpoints
+    request = etcdserverpb.AuthenticateRequest(name=name, password=password).SerializeToString()
+    kind, fields = etcdserverpb.AuthenticateResponse, ((PASSWORD_CHECK.encode(), b"1"),)
+    try:
+        with session.limit():
+            await endpoints.call(AUTHENTICATE, request, kind, LOCAL, fields)
+    except (EtcdError, CommandFailed) as error:
+        return isinstance(error, NoPasswordUser | AuthFailed)  # etcd 3.4 has only the second
+    return False
 
 
 async def user_grant(invocation: Invocation) -> None:

@@ -47,6 +47,7 @@ from trioetcd.wire.errors import (
     Status,
     TooManyRequests,
 )
+from trioetcd.wire.grpc.metadata import PASSWORD_CHECK
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
@@ -189,6 +190,10 @@ class AuthService:
         """
         request = parse(etcdserverpb.AuthenticateRequest, call)
         await self._reads.current()
+        if PASSWORD_CHECK in call.context.metadata:  # of `user passwd`, which is no rejected client
+            user = self._store.users.get(request.name)
+            if user is not None and user.options.no_password:
+                raise NoPasswordUser
         client = self._reads.clients.of(call.context)
         verified: bytes | None = None  # the hash against which the password was checked
         for _ in range(MAX_TRIES):
