@@ -202,6 +202,7 @@ class AuthService:
                 verified = await self._check_password(request, verified, client)
             except (AuthFailed, NoPasswordUser) as refusal:
                 self._log_rejection(request.name, refusal)
+                call.context.peer.record.refused_login(request.name, str(refusal))
                 raise
             proposal = etcdserverpb.InternalAuthenticateRequest(
                 name=request.name, simple_token=self._tokens.new_prefix()
@@ -210,6 +211,7 @@ class AuthService:
                 "authenticate", proposal.SerializeToString()
             )
             if began_at == self._store.revision:
+                call.context.peer.record.accepted(request.name)
                 return self._header(revision) + self._for_all_members(body)
         raise RequestTimeout
 
