@@ -115,6 +115,8 @@ Some commands also report their result in the status:
 | `ctl diff --exit-code` | 1 | At least one key differs. |
 | `ctl undo`, also with `--dry-run` | 1 | A key [cannot be put back](ctl.md#undo). |
 | `ctl import --dry-run` | 0 | The file is valid. The import [may be refused](ctl.md#dry-runs). |
+| `ctl apply` | 1 | The plan was declined, was not the expected one, or could not be carried out. |
+| `ctl apply` | 3 | The file [has a mistake](apply.md). |
 | `ctl lock` with a command | Any | This is the command's status, or {KILLED} if it was killed. |
 | `util verify`, `util wal dump` | 1 | The member's files are damaged. |
 | `util backup verify` | 1 | The archive is [damaged or outdated](archive.md#what-verify-reports). |

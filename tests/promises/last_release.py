@@ -96,6 +96,16 @@ STEADIED: dict[str, str] = {
     'Case("queue requeue mails --all"),': (
         'Case("queue put mails d", "OK"), Case("queue requeue mails --all"),'
     ),
+    'Case("del app/new", "1"),': (
+        'Case("del app/new", "1"), '
+        'Case("apply - --yes", "1 created", stdin=b"{prefix: applied/, keys: {a: 1}}"),'
+    ),
+    # So does the comparison of dry runs.
+    '    "undo": [\n': '    "apply": [f"DESIRED --yes --prune {ROOT}"],\n    "undo": [\n',
+    'words = {"PREFIX": prefix, "REVISION": str(revision)}': (
+        'words = {"PREFIX": prefix, "REVISION": str(revision), "DESIRED": str(folder / "d")}; '
+        '(folder / "d").write_text(f"prefix: {prefix}\\nkeys: {{a: file}}")'
+    ),
     '"queue list users", "170000", 200 * KB': '"queue list users", "170000", 10 * MB',
     # These restores need the exact state, and the revision jumps by default.
     **{

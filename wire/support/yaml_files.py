@@ -8,7 +8,8 @@ a colon.  `8e9` and `y` are text to PyYAML, but a number and a boolean to Go: th
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import yaml
@@ -32,8 +33,31 @@ def read_yaml(contents: str | bytes) -> list[Any]:
 
     Raises yaml.YAMLError.
     """
-    try:
+    with _as_yaml_errors():
         return list(yaml.load_all(contents, _Loader))
+
+
+def compose_yaml(text: str) -> list[yaml.Node]:
+    """The documents in a file as nodes, which have their lines and the text of their values.
+
+    Raises yaml.reader.ReaderError or yaml.MarkedYAMLError, which both say where the mistake is.
+    """
+    loader, documents = _Loader(text), []
+    try:
+        with _as_yaml_errors():
+            while loader.check_node():
+                documents.append(loader.get_node())
+    except yaml.MarkedYAMLError:
+        raise
+    except yaml.YAMLError as error:
+        raise yaml.MarkedYAMLError(problem=str(error), problem_mark=loader.latest) from error
+    return [one for one in documents if one is not None]
+
+
+@contextmanager
+def _as_yaml_errors() -> Iterator[None]:
+    try:
+        yield
     except RecursionError:
         raise yaml.YAMLError("it is nested too deeply") from None
     except (ValueError, OverflowError) as error:
@@ -67,6 +91,7 @@ class _Loader(yaml.SafeLoader):
 
     def __init__(self, stream: str | bytes) -> None:
         super().__init__(stream)
+        self.latest = self.get_mark()  # where a node has begun
         self._expanded = 0  # values and characters so far, with all aliases replaced
         self._repeated = 0  # the aliases' share of them
         self._sizes: dict[yaml.Node | None, int] = {}  # by how much a node raised `_expanded`
@@ -74,6 +99,7 @@ class _Loader(yaml.SafeLoader):
     def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
         """Limit aliases: a few lines of aliases to aliases can stand for billions of values."""
         event, before = self.peek_event(), self._expanded  # type: ignore[no-untyped-call]
+        self.latest = event.start_mark
         if not isinstance(event, yaml.AliasEvent):
             self.anchors.pop(event.anchor, None)  # YAML allows reusing a name, but PyYAML does not
         node = super().compose_node(parent, index)

@@ -34,6 +34,12 @@ ARGUMENTS = {
         f"CHANGES --force {ROOT}",
         f"CHANGES --prune {ROOT}",
     ],
+    "apply": [
+        f"DESIRED --yes {ROOT}",
+        f"DESIRED --yes --prune {ROOT}",
+        f"DESIRED --yes --prune {READER}",
+        f"DESIRED --yes {PARTIAL}",
+    ],
     "undo": [
         f"PREFIX --to REVISION --yes {ROOT}",
         f"PREFIX --to REVISION --yes --leased {ROOT}",
@@ -70,6 +76,8 @@ async def prepare(client: Client, prefix: str, folder: Path) -> dict[str, str]:
         header = FileHeader(prefix.encode(), 9, since).line()
         (folder / name).write_text("".join([header, *items, tail(len(items))]))
         words[name] = str(folder / name)
+    words["DESIRED"] = str(folder / "desired")
+    (folder / "desired").write_text(f"prefix: {prefix}\nkeys: {{a: file, b: old, d: file}}")
     return words
 
 

@@ -164,6 +164,17 @@ def _writes() -> list[Row]:
         delete(
             f"undo OWN/v/ --to {MIDDLE} --yes", re.compile(": 1 deleted"), changes={"v/1": None}
         ),
+        Row(
+            "apply - --prune --dry-run",
+            re.compile(r"\n1 to create, \d to delete\ndigest: "),
+            stdin="{prefix: OWN/u/, keys: {new: 1}}",
+        ),
+        put(
+            "apply - --prune --yes",
+            re.compile(r"\n2 created\n"),
+            stdin="{prefix: OWN/y/, keys: {a: no, b: {c: [1]}}}",
+            changes={"y/a": "no", "y/b/c": "[1]"},
+        ),
         put(
             f"make-mirror DESTINATION --prefix {DATA}wide/ --dest-prefix OWN/m/",
             "",

@@ -23,7 +23,7 @@ from trioetcd.cli.ctl.command import all_commands
 
 # Commands that may differ from the last release where that release differs from the model.  The
 # changelog announces each correction.
-CORRECTED = re.compile(r"export .*--since|history |du |import .*--dry-run|queue put ")
+CORRECTED = re.compile(r"export .*--since|history |du |import .*--dry-run|queue put |apply ")
 # In a mixed cluster, these commands show which kind of member has responded.
 BY_MEMBER = re.compile(
     r"--stream|--at|--who|keep-alive|^(du|locks|snapshot|compaction|defrag|reclaim)\b"

@@ -22,7 +22,7 @@ LINES = (
     *("compaction 1", "compaction 2 --physical", "alarm list", "alarm disarm", "member list"),
     *("quota list", "quota set q --keys 5", "quota remove r", "lease grant 5", "lease revoke 1"),
     *("lease list", "locks", "queue list", "schedule list", "auth status", "user list"),
-    *("role list", "move-leader m1", "downgrade validate 3.5"),
+    *("role list", "move-leader m1", "downgrade validate 3.5", "apply desired --yes"),
 )
 # These run until they are stopped or for a set time, or they need no cluster.
 OTHERS = {
@@ -62,6 +62,7 @@ async def test_every_command_ends(kind, name, tmp_path, monkeypatch):
         for value in "123":
             await site.ctl(f"put a {value}")
         (tmp_path / "keys").write_text((await site.ctl("export")).out)
+        (tmp_path / "desired").write_text("{prefix: d/, keys: {a: 1}}")
         async with FAULTS[name].strike(site):
             began = trio.current_time()
             with trio.move_on_after(2 * watchdog.STALL_SECONDS):

@@ -61,6 +61,7 @@ CATALOG = Catalog[Run](
             Entry("snapshot", "ctl.commands.snapshot", since=ETCD),
             Entry("export", "tools.export.export_import", since=(0, 1)),
             Entry("import", "tools.export.export_import", since=(0, 1)),
+            Entry("apply", "tools.apply.command", since=(0, 12)),
             Entry("make-mirror", "ctl.commands.mirror", since=ETCD),
         ),
         "Manage members": (

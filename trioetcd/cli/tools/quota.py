@@ -12,6 +12,7 @@ from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.long_work import MAX_SECONDS, long_work
 from trioetcd.cli.ctl.output.answer import own_answer
+from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.ctl.watchdog import STALL_SECONDS
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.formatting import Table, one_line
@@ -24,14 +25,14 @@ async def set_quota(invocation: Invocation) -> None:
     prefix = encoded(invocation.only_argument("quota set command needs 1 argument, the prefix"))
     parsed = invocation.parsed
     max_bytes, max_keys = parse_limits(parsed.text("bytes"), parsed.text("keys"))
-    async with _quota_calls(invocation, "Set", MAX_SECONDS) as calls:
+    async with quota_calls(invocation.session, "Set") as calls:
         quota = await calls.set_quota(prefix, max_bytes=max_bytes, max_keys=max_keys)
     invocation.session.show(own_answer(_quota_line(quota), lambda: _quota_json(quota)))
 
 
 async def list_quotas(invocation: Invocation) -> None:
     invocation.no_arguments("quota list command accepts no arguments")
-    async with _quota_calls(invocation, "List") as calls:
+    async with quota_calls(invocation.session, "List") as calls:
         quotas = await calls.quotas()
     text = "".join(map(_quota_line, quotas))
     answer = own_answer(text, lambda: [_quota_json(quota) for quota in quotas])
@@ -41,23 +42,20 @@ async def list_quotas(invocation: Invocation) -> None:
 
 async def remove_quota(invocation: Invocation) -> None:
     prefix = encoded(invocation.only_argument("quota remove command needs 1 argument, the prefix"))
-    async with _quota_calls(invocation, "Remove") as calls:
+    async with quota_calls(invocation.session, "Remove") as calls:
         await calls.remove_quota(prefix)
     text = f'Quota of "{one_line(prefix)}" removed\n'
     invocation.session.show(own_answer(text, lambda: {"removed": _prefix_text(prefix)}))
 
 
 @asynccontextmanager
-async def _quota_calls(
-    invocation: Invocation, method: str, max_seconds: float = STALL_SECONDS
-) -> AsyncIterator[Maintenance]:
+async def quota_calls(session: Session, method: str) -> AsyncIterator[Maintenance]:
     """Only `Set` has long work of its own.  The other methods merely wait for earlier writes."""
-    client = await invocation.session.client()
+    client = await session.client()
+    max_seconds = MAX_SECONDS if method == "Set" else STALL_SECONDS
     try:
         path = f"/quotapb.Quotas/{method}"
-        async with long_work(
-            invocation.session, "counting the keys", max_seconds=max_seconds, path=path
-        ):
+        async with long_work(session, "counting the keys", max_seconds=max_seconds, path=path):
             yield client.maintenance
     except EtcdError as error:
         if error.status is Status.UNIMPLEMENTED:

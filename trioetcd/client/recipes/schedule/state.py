@@ -19,12 +19,14 @@ cannot set it a second time.  It is deleted only if a quota leaves no other way 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from math import inf
 
 from trioetcd.client.kv import KV
 from trioetcd.client.recipes.causes import CRASHED
 from trioetcd.client.recipes.clock import MILLISECONDS
+from trioetcd.client.recipes.schedule.directory import DIRECTORY
 from trioetcd.client.recipes.schedule.last_period import LastPeriod
 from trioetcd.client.recipes.schedule.records import (
     FAILED,
@@ -62,6 +64,19 @@ class ScheduleKeys:
 
     def run(self, number: int) -> bytes:
         return self.runs + b"%012d" % number
+
+
+def is_schedule_key(kv: KeyValue) -> bool:
+    """Whether a key without a lease belongs to some schedule, with any name and in any namespace.
+
+    Other programs use the names `last` and `running` too, so their values decide.
+    """
+    if kv.key.endswith(b"/last"):
+        with suppress(ValueError, RecursionError):
+            LastPeriod.decode(kv)
+            return True
+    is_marker = kv.key.endswith(b"/running") and kv.value == PAUSE_MARKER
+    return is_marker or b"/~meta/" in kv.key or DIRECTORY in kv.key
 
 
 class ScheduleState:

@@ -59,7 +59,10 @@ _FORMS = b"|".join(
 )
 _ITEM = re.compile(_FORMS, re.DOTALL)
 _NESTED_CLAIM = re.compile(rb"(.*?/)(?:%b|~ticket-[0-9a-f]{16}|~reserve-\d)" % _FORMS, re.DOTALL)
-_NESTED_PRIVATE = re.compile(rb"(?:.*/)?(?:\d{5}|(?:dead|ids|used)/[0-9a-f-]{16,})", re.DOTALL)
+_PRIVATE_FORMS = rb"\d{5}|(?:dead|ids|used)/[0-9a-f-]{16,}"  # what follows `__NAME/`
+_NESTED_PRIVATE = re.compile(rb"(?:.*/)?(?:%b)" % _PRIVATE_FORMS, re.DOTALL)
+_ANY_ITEM = re.compile(rb"/(?:%b)\Z" % _FORMS, re.DOTALL)
+_ANY_PRIVATE = re.compile(rb"/(?:%b)\Z" % _PRIVATE_FORMS)
 # The zeros are the first digits of a revision, also after the jump of a restore.
 _RUN = re.compile(rb"~seq-0|~retry-\d{5}-|\d{5}/00|0000")
 
@@ -218,6 +221,12 @@ class QueueKeys:
         """The key that reserves the item's id, or nothing if the item has no id."""
         found = _STAMP.search(item_key)
         return [self.ids + found["digest"]] if found and found["digest"] else []
+
+
+def is_queue_key(key: bytes) -> bool:
+    """Whether a key has a form that some queue uses, with any name and in any namespace."""
+    private = key.partition(b"__")[2]
+    return bool(CLAIMS in key or _ANY_ITEM.search(key) or _ANY_PRIVATE.search(private))
 
 
 def stamp(microseconds: int, random: int, digest: bytes) -> bytes:

@@ -1,0 +1,143 @@
+"""apply: shows how a cluster differs from a file, asks, and makes the changes."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from functools import partial
+from typing import Any
+
+from trioetcd.cli.ctl.command import Command, Invocation
+from trioetcd.cli.ctl.output.answer import own_answer
+from trioetcd.cli.ctl.session import Session, error_text
+from trioetcd.cli.errors import CommandFailed, Exit
+from trioetcd.cli.formatting import one_line, unsupported_format
+from trioetcd.cli.pflag import Flag
+from trioetcd.cli.text_lines import CONFIGURATION_BYTES, read_configuration, read_limited
+from trioetcd.cli.tools.apply import execution
+from trioetcd.cli.tools.apply.desired import Desired, read_desired
+from trioetcd.cli.tools.apply.nodes import Mistake
+from trioetcd.cli.tools.apply.plan import Change, KeyChange, Plan, make_plan
+from trioetcd.cli.tools.diff import difference_text
+from trioetcd.cli.tools.listing import Action, confirm, listing_for, numbers
+from trioetcd.client import KeyValue
+from trioetcd.wire.errors import NoSpace, PermissionDenied
+from trioetcd.wire.go import go_quote
+
+LONG = """
+The file is YAML with the sections prefix, keys, roles, users and quotas, and - is standard input.
+The keys change in one transaction.  A role or user that the file names loses what the file omits.
+See `trioetcd manual apply`.
+"""
+_SIGNS = {Action.CREATE: "+", Action.UPDATE: "~", Action.DELETE: "-"}
+
+
+async def apply(invocation: Invocation) -> None:
+    session = invocation.session
+    path = invocation.only_argument("apply needs one argument, a YAML file")
+    if session.style.format not in ("simple", "json"):
+        raise unsupported_format(session.style.format)
+    name = "standard input" if path == "-" else path
+    try:
+        if path == "-":
+            contents = read_limited(session.console.stdin, CONFIGURATION_BYTES)
+        else:
+            contents = read_configuration(path)
+    except OSError as error:
+        raise CommandFailed(f"cannot read {name}: {error.strerror}", Exit.INVALID_INPUT) from error
+    try:
+        await _apply(invocation, read_desired(contents, prunes=invocation.parsed.is_on("prune")))
+    except Mistake as mistake:
+        raise CommandFailed(f"{name}, {mistake}", Exit.INVALID_INPUT) from mistake
+
+
+async def _apply(invocation: Invocation, desired: Desired) -> None:
+    session, parsed = invocation.session, invocation.parsed
+    plan = make_plan(desired, await execution.read_present(session, desired))
+    digest, expected = plan.digest(), parsed.text("expect")
+    if expected and expected.strip().lower() != digest:
+        _list(session, desired, plan, asks=False)
+        raise CommandFailed(
+            f"nothing was changed: the plan is not the expected one ({_summary(plan, 'to {}')}); "
+            "review it again with --dry-run"
+        )
+    if parsed.is_on("dry-run"):
+        await _dry_run(session, desired, plan)
+        return
+    transaction = await execution.tried_transaction(session, plan)
+    asks = bool(plan.count()) and not parsed.is_on("yes")
+    _list(session, desired, plan, asks=asks)
+    if asks:
+        confirm(session.console, f"{_summary(plan, 'to {}')}.  Apply these changes?")
+        # The answer may have taken long, and no transaction guards roles, users and quotas.
+        plan = make_plan(desired, await execution.read_present(session, desired))
+        if plan.digest() != digest:
+            raise CommandFailed(f"nothing was changed: {execution.CHANGED_MEANWHILE}")
+        transaction = await execution.tried_transaction(session, plan)
+    await execution.carry_out(session, plan, transaction)
+    session.show(own_answer(f"{_summary(plan, '{}d')}\n", lambda: _json(plan, "done")))
+
+
+async def _dry_run(session: Session, desired: Desired, plan: Plan) -> None:
+    """It succeeds for a user who may only read, such as that of a review in CI."""
+    _list(session, desired, plan, asks=False)
+    refusal = {}
+    try:
+        await execution.tried_transaction(session, plan)
+    except (PermissionDenied, NoSpace) as error:
+        session.console.complain(f"warning: the changes would be refused: {error_text(error)}")
+        refusal = {"refused": True}
+    text = f"{_summary(plan, 'to {}')}\ndigest: {plan.digest()}\n"
+    session.show(own_answer(text, lambda: _json(plan, "planned") | refusal))
+
+
+def _list(session: Session, desired: Desired, plan: Plan, *, asks: bool) -> None:
+    listing = listing_for(session, asks=asks)
+    for change in plan.keys:
+        listing.add(partial(_key_text, change))
+    listing.summarize(desired.prefix, ((one.key, one.action) for one in plan.keys))
+    for text in (*map(_change_text, plan.others), *(f"! {note}\n" for note in plan.notes)):
+        listing.write(text)
+
+
+def _key_text(change: KeyChange) -> str:
+    new = None if change.value is None else KeyValue(change.key, change.value, 0, 0, 0, 0)
+    return difference_text(change.old, new)
+
+
+def _change_text(change: Change) -> str:
+    lines = [
+        f"{_SIGNS[change.action]} {change.kind} {go_quote(change.name)}",
+        *(f"  - {line}" for line in change.removed),
+        *(f"  + {line}" for line in change.added),
+    ]
+    return "".join(f"{one_line(line)}\n" for line in lines)
+
+
+def _summary(plan: Plan, form: str) -> str:
+    return numbers(plan.count(), form) or "nothing differs"
+
+
+def _json(plan: Plan, result: str) -> dict[str, Any]:
+    keys = [
+        {"key": b64encode(one.key).decode(), "action": one.action, "result": result}
+        for one in plan.keys
+    ]
+    others = [one._asdict() | {"result": result} for one in plan.others]
+    return {"digest": plan.digest(), "keys": keys, "others": others, "notes": plan.notes}
+
+
+COMMANDS = [
+    Command(
+        ("apply",),
+        "Makes keys, roles, users' roles and quotas equal to a YAML file",
+        apply,
+        "<file>",
+        LONG,
+        flags={
+            "prune": Flag(False, "delete the keys under the file's prefix that the file omits"),
+            "dry-run": Flag(False, "only show the plan and its digest"),
+            "expect": Flag("", "apply only the plan with this digest", may_be_empty=False),
+            "yes": Flag(False, "do not ask for confirmation", "y"),
+        },
+    )
+]
