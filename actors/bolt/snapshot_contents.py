@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
 from itertools import chain
 
 from google.protobuf.message import DecodeError
@@ -42,10 +43,10 @@ from trioetcd.actors.backend.buckets import (
 )
 from trioetcd.actors.backend.engine import Row, Snapshot
 from trioetcd.actors.bolt.reader import BoltCorrupt, BoltReader
-from trioetcd.actors.cluster.member import conf_state_json, format_id
+from trioetcd.actors.cluster.member import Member, conf_state_json, format_id
 from trioetcd.actors.cluster.membership import DOWNGRADE_KEY, VERSION_KEY
 from trioetcd.actors.cluster.v2_store import V2Store
-from trioetcd.actors.raft.types import SnapshotMetadata
+from trioetcd.actors.raft.types import ConfState, SnapshotMetadata
 from trioetcd.wire.pb import authpb, etcdserverpb, leasepb, mvccpb, quotapb
 from trioetcd.wire.pb.lenient_parser import parse, text_of
 from trioetcd.wire.pb.varint import encode
@@ -258,18 +259,45 @@ _CHECKS: dict[str, Callable[[bytes, bytes], None]] = {
 # -- A member's database, converted between etcd and trioetcd with its ids and membership.
 
 
+def small_bucket(reader: BoltReader, bucket: str) -> dict[bytes, bytes]:
+    """Return all rows of a bucket; none if the file lacks it.  Raises BoltCorrupt."""
+    return dict(reader.rows(bucket.encode())) if bucket.encode() in reader.buckets else {}
+
+
+def stored_members(reader: BoltReader, conf_state: ConfState) -> V2Store:
+    """Return the membership in a file's own rows, for a snapshot that has no v2 store.
+
+    `conf_state` is raft's configuration at the file's last entry.  It says who is a learner,
+    because etcd 3.5 may not have stored a promotion.
+
+    Raises:
+        BoltCorrupt: the file is broken, or has other members than the configuration.
+    """
+    try:
+        members = [Member.from_json(row) for row in small_bucket(reader, MEMBERS).values()]
+        removed = tuple(int(key, 16) for key in small_bucket(reader, MEMBERS_REMOVED))
+        version = small_bucket(reader, CLUSTER).get(VERSION_KEY, b"").decode()
+    except ValueError as error:
+        raise BoltCorrupt(f"the rows of the membership are malformed: {error}") from error
+    if {one.id for one in members} != {*conf_state.voters, *conf_state.learners}:
+        raise BoltCorrupt("the database lists other members than raft's configuration")
+    members = [replace(one, is_learner=one.id in conf_state.learners) for one in members]
+    return V2Store(tuple(members), removed, version)
+
+
 def rows_of_member(
-    reader: BoltReader, position: SnapshotMetadata, members: V2Store, downgrade: bytes = b""
+    reader: BoltReader, position: SnapshotMetadata, members: V2Store | None
 ) -> Iterator[tuple[str, list[Row]]]:
     """Yield all rows of the member's new database, for `transfer.store_all`.
 
     `position` is the last log entry that the file includes, with raft's configuration at that
-    entry. The membership comes from `members`, because before 3.6 the file's own rows may lack
-    names and client URLs.  `downgrade` is the file's row about a downgrade under way.
+    entry.  The membership comes from the file only if `members` is None, because before 3.6 the
+    file's own rows may lack names and changed URLs.
 
     Raises:
         BoltCorrupt: the file is broken, or a row is not what etcd writes into its bucket.
     """
+    members = members or stored_members(reader, position.conf_state)
     for bucket, rows in rows_for_new_cluster(reader):
         # etcd keeps the quotas of a restored backup without enforcing them, so neither may this
         # member, which shares its log.
@@ -281,7 +309,7 @@ def rows_of_member(
     yield MEMBERS_REMOVED, [(format_id(id).encode(), b"removed") for id in members.removed]
     if members.version:
         yield CLUSTER, [(VERSION_KEY, members.version.encode())]
-    if downgrade:
+    if downgrade := small_bucket(reader, CLUSTER).get(DOWNGRADE_KEY):
         yield CLUSTER, [(DOWNGRADE_KEY, downgrade)]
     yield (
         META,

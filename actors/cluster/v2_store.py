@@ -1,6 +1,7 @@
 """The membership in the JSON of etcd's v2 store, which etcd's snapshots contain.
 
-Members of etcd 3.4 and 3.5 read the membership from it; 3.6 and later read the database. Pure.
+Members of etcd 3.4 and 3.5 read the membership from it; 3.6 and later read the database, and
+releases after 3.7 do not write it. Pure.
 Source: etcd server/etcdserver/api/v2store/store.go, node.go; api/membership/store.go.
 """
 

@@ -47,7 +47,7 @@ def recover(disk: Disk, wal: str, snap: str, *, applied: int = 0) -> Recovered:
         SegmentsBroken: a part of the log is missing, or all of it.
     """
     try:
-        recovered = _from_files(disk, wal, snap, applied)
+        recovered = recover_from_files(disk, wal, snap, applied)
     except (LogCorrupt, SegmentsBroken):
         recorded = _from_records(disk, wal, snapshot_records(disk, wal), applied)
         if recorded is None:
@@ -77,7 +77,8 @@ def _from_records(
     return None
 
 
-def _from_files(disk: Disk, wal: str, snap: str, applied: int) -> Recovered:
+def recover_from_files(disk: Disk, wal: str, snap: str, applied: int = 0) -> Recovered:
+    """Like `recover`, but from the newest snapshot that has an intact file, as etcd 3.5 does."""
     for snapshot in files.newest_first(disk, snap):
         try:
             log = read_log(disk, wal, SnapshotRecord(*snapshot.metadata), applied)

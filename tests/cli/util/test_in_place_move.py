@@ -159,6 +159,59 @@ def test_a_member_that_was_upgraded_and_has_snapshots_moves(run, member):
     assert not any("invalid file" in line for line in server.log)
 
 
+@pytest.mark.parametrize("damage", ["newest empty", "newest missing", "all missing"])
+@pytest.mark.parametrize("kind", GO)
+def test_a_member_moves_without_its_snapshot_files(run, member, kind, damage):
+    """The database of etcd 3.5.1 does not have the learner's second URL."""
+    server = member(kind, "--snapshot-count=3")
+    added = server.etcdctl("member", "add", "b", "--learner", "--peer-urls=http://127.0.0.1:1")
+    if GO[kind] != "3.4":  # which makes a voter of it
+        server.etcdctl(
+            "member", "update", added.stdout.split()[1], "--peer-urls=http://127.0.0.1:2"
+        )
+    write(server, "a")
+    before = seen(server)
+    server.stop()
+    files = sorted(server.data_dir.glob("member/snap/*.snap"))
+    for file in files if damage == "all missing" else files[-1:]:
+        file.unlink()
+    if damage == "newest empty":
+        files[-1].touch()
+    done = run("migrate", "--in-place", server.data_dir)
+    assert (done.status, done.err) == (0, "")
+    continued_as(server, "trioetcd")
+    assert seen(server) == before
+
+
+def test_the_members_are_taken_from_the_database_if_no_v2_store_is_left(run, member):
+    """As with releases after 3.7.  The log lacks its beginning, and changes the members."""
+    server = member("trioetcd", "--reported-version=3.5.0")
+
+    def add_learner(port: int) -> str:
+        url = f"--peer-urls=http://127.0.0.1:{port}"
+        return server.etcdctl("member", "add", "b", "--learner", url).stdout.split()[1]
+
+    first = add_learner(1)
+    server.stop()
+    assert run("migrate", "--in-place", server.data_dir, "--back").status == 0
+    server.flags.clear()
+    continued_as(server, "etcd-3.5.1")
+    server.etcdctl("member", "remove", first)
+    server.etcdctl("member", "remove", add_learner(2))
+    add_learner(3)
+    write(server, "a")
+    before = seen(server)
+    server.stop()
+    [file] = server.data_dir.glob("member/snap/*.snap")
+    file.unlink()
+    done = run("migrate", "--in-place", server.data_dir)
+    assert (done.status, done.err) == (0, "")
+    assert "add --reported-version=3.5.0" in done.out
+    continued_as(server, "trioetcd")
+    assert seen(server) == before
+    server.etcdctl("put", "it is", "the only voter")
+
+
 def test_a_database_that_a_leader_has_just_sent_counts(run, member):
     """It lies next to the old one until the member takes it over, and there it was killed."""
     server = member("etcd-3.5.1", "--snapshot-count=5")

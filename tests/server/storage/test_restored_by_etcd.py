@@ -84,6 +84,13 @@ async def test_the_member_starts_and_restarts_and_warns_of_lost_quotas(data_dir,
     assert caplog.text.count("does not keep quotas") == 1
 
 
+async def test_a_restore_without_a_snapshot_file_is_converted(data_dir, snap):
+    """Releases after 3.7 write none."""
+    [file] = snap.glob("*.snap")
+    file.unlink()
+    await check_serves(data_dir)
+
+
 async def test_the_log_may_be_elsewhere(snapshot, tmp_path):
     restore(ETCD, snapshot, tmp_path / "data", f"--wal-dir={tmp_path}/wal")
     await check_refused(tmp_path / "data", "is a database of etcd itself")

@@ -1,8 +1,9 @@
 """Converts a stopped member's data between etcd and trioetcd, with the same ids and log.
 
 To trioetcd: the database includes a prefix of the log, and trioetcd applies the rest at startup.
-That needs the membership as of the database's last entry.  No file stores it, so it is computed
-from the newest snapshot and the log entries after it.
+That needs the membership as of the database's last entry.  Before etcd 3.6 the database's own rows
+may be outdated, so it is computed from a snapshot's v2 store and the log entries after it.  Without
+a v2 store, it is taken from the database.
 
 To etcd: the new directory has a snapshot of the applied state, followed by the unapplied entries.
 Entries that the target release would apply differently must precede the snapshot.
@@ -14,7 +15,9 @@ api/membership/store.go.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 
 from google.protobuf.message import DecodeError
@@ -30,19 +33,26 @@ from trioetcd.actors.backend.buckets import (
     MEMBERS,
     MEMBERS_REMOVED,
     META,
+    STORAGE_VERSION,
     is_quota,
 )
 from trioetcd.actors.backend.engine import Engine
-from trioetcd.actors.bolt.reader import BoltCorrupt
-from trioetcd.actors.bolt.snapshot_contents import buckets_for_etcd, rows_of_member
+from trioetcd.actors.bolt.reader import BoltCorrupt, BoltReader
+from trioetcd.actors.bolt.snapshot_contents import (
+    buckets_for_etcd,
+    rows_of_member,
+    small_bucket,
+    stored_members,
+)
 from trioetcd.actors.bolt.snapshot_file import open_database
 from trioetcd.actors.bolt.writer import BoltWriter
-from trioetcd.actors.cluster.member import Member
-from trioetcd.actors.cluster.membership import DOWNGRADE_KEY, VERSION_KEY, Membership
+from trioetcd.actors.cluster.member import Member, format_id
+from trioetcd.actors.cluster.membership import VERSION_KEY, Membership
 from trioetcd.actors.cluster.v2_store import HasV2Keys, V2Store, read_v2_store, write_v2_store
 from trioetcd.actors.cluster.versions import Version, parse_version
 from trioetcd.actors.raft.core.configuration import Configuration
 from trioetcd.actors.raft.types import (
+    ConfChangeType,
     ConfState,
     Entry,
     EntryType,
@@ -52,10 +62,11 @@ from trioetcd.actors.raft.types import (
     conf_change_of,
 )
 from trioetcd.actors.snapshot import files
-from trioetcd.actors.snapshot.recovery import Recovered, recover
+from trioetcd.actors.snapshot.recovery import Recovered, recover, recover_from_files
 from trioetcd.actors.snapshot.transfer import metadata_of, store_all
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import SnapshotRecord
+from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb, membershippb
@@ -92,7 +103,6 @@ class StoppedMember:
     database: str  # path
     applied: SnapshotMetadata  # what the database includes
     members: V2Store  # as of `applied`
-    downgrade: bytes  # the row that describes a downgrade in progress
     cluster_version: str  # at the end of the log; empty before the first decision
 
 
@@ -104,8 +114,8 @@ def read_member(disk: Disk, wal: str, snap: str) -> StoppedMember:
         BoltCorrupt, LogCorrupt, SegmentsBroken, OSError
     """
     recovered = recover(disk, wal, snap)
-    start = SnapshotMetadata() if recovered.snapshot is None else recovered.snapshot.metadata
-    database, index = _database(disk, snap, start.index)
+    start = recovered.position
+    database, index = find_database(disk, snap, start.index)
     last = start.index + len(recovered.entries)
     if index > last:
         raise CannotMove(
@@ -115,7 +125,12 @@ def read_member(disk: Disk, wal: str, snap: str) -> StoppedMember:
     state = recovered.hard_state
     applied = recovered.entries[: index - start.index]
     try:
-        members, conf_state = _membership(recovered, applied)
+        with read_database(disk, database) as reader:
+            base = _with_v2_store(disk, wal, snap, recovered, reader)
+            if base is None:
+                members, conf_state = _stored_membership(reader, start, applied)
+            else:
+                members, conf_state = _membership(base, base.entries[: index - base.position.index])
         later = Membership(_Unstored(), 0)
         later.version = members.version
         for entry in recovered.entries[len(applied) :]:
@@ -133,22 +148,23 @@ def read_member(disk: Disk, wal: str, snap: str) -> StoppedMember:
         database,
         SnapshotMetadata(index, applied[-1].term if applied else start.term, conf_state),
         members,
-        _row(disk, database, CLUSTER, DOWNGRADE_KEY),
         later.version,
     )
 
 
-def _database(disk: Disk, snap: str, start: int) -> tuple[str, int]:
+def find_database(disk: Disk, snap: str, start: int) -> tuple[str, int]:
     """Return the path of the database that belongs to the log, and the last entry in it.
 
     A database received from the leader stays next to the old one until the member installs it.
+    `start` is the index of the log's snapshot.  Raises CannotMove, BoltCorrupt or OSError.
     """
     found = 0
     for name in ("db", f"{start:016x}.snap.db"):
         if name not in disk.list(snap):
             continue
         path = f"{snap}/{name}"
-        found = int.from_bytes(_row(disk, path, META, CONSISTENT_INDEX), "big")
+        with read_database(disk, path) as reader:
+            found = int.from_bytes(small_bucket(reader, META).get(CONSISTENT_INDEX, b""), "big")
         if found >= start:
             return path, found
     raise CannotMove(
@@ -157,17 +173,50 @@ def _database(disk: Disk, snap: str, start: int) -> tuple[str, int]:
     )
 
 
-def _row(disk: Disk, database: str, bucket: str, key: bytes) -> bytes:
-    """Return the value of a key in a bbolt file; empty if there is none."""
-    source = disk.open(database)
-    try:
-        reader = open_database(source)
-        name = bucket.encode()
-        return dict(reader.rows(name)).get(key, b"") if name in reader.buckets else b""
-    except BoltCorrupt as error:
-        raise BoltCorrupt(f"{database}: {error}") from error
-    finally:
-        source.close()
+@contextmanager
+def read_database(disk: Disk, path: str) -> Iterator[BoltReader]:
+    """Open a bbolt file inside the block.  Raises BoltCorrupt, with the path, or OSError."""
+    with closing(disk.open(path)) as source:
+        try:
+            yield open_database(source)
+        except BoltCorrupt as error:
+            raise BoltCorrupt(f"{path}: {error}") from error
+
+
+def _with_v2_store(
+    disk: Disk, wal: str, snap: str, recovered: Recovered, database: BoltReader
+) -> Recovered | None:
+    """Return the log from a snapshot with a v2 store, or from its beginning; None if there is none.
+
+    If the newest snapshot's file is unusable, etcd 3.5 goes back to an earlier one.  Later releases
+    do not need the files, so those may be very old.
+    """
+    is_of_3_6 = STORAGE_VERSION in small_bucket(database, META)
+    if recovered.snapshot is not None and not recovered.snapshot.data and not is_of_3_6:
+        with suppress(LogCorrupt, SegmentsBroken):
+            recovered = recover_from_files(disk, wal, snap)
+    return recovered if recovered.snapshot is None or recovered.snapshot.data else None
+
+
+def _stored_membership(
+    database: BoltReader, start: SnapshotMetadata, applied: Sequence[Entry]
+) -> tuple[V2Store, ConfState]:
+    """Read the membership from the database, which includes the entries `applied` after `start`."""
+    stored = small_bucket(database, MEMBERS)
+    voters, learners = set(start.conf_state.voters), set(start.conf_state.learners)
+    changes = (conf_change_of(entry).as_v2().changes for entry in applied if entry.type)
+    for kind, node in chain.from_iterable(changes):
+        # etcd refuses some changes when it applies them.  Its database shows which have lasted.
+        is_stored = format_id(node).encode() in stored
+        if kind is ConfChangeType.REMOVE_NODE and not is_stored:
+            voters.discard(node)
+            learners.discard(node)
+        elif kind is ConfChangeType.ADD_NODE and is_stored:
+            voters.add(node)
+        elif kind is ConfChangeType.ADD_LEARNER and is_stored:
+            learners.add(node)
+    conf_state = ConfState(tuple(sorted(voters)), tuple(sorted(learners - voters)))
+    return stored_members(database, conf_state), conf_state
 
 
 def _membership(recovered: Recovered, applied: Sequence[Entry]) -> tuple[V2Store, ConfState]:
@@ -248,15 +297,8 @@ def write_for_trioetcd(
         BoltCorrupt, OSError
     """
     disk.mkdir(snap)
-    engine = open_engine(Path(snap))
-    source = disk.open(member.database)
-    try:
-        reader = open_database(source)
-        rows = rows_of_member(reader, member.applied, member.members, member.downgrade)
-        store_all(engine, rows)
-    finally:
-        source.close()
-        engine.close()
+    with closing(open_engine(Path(snap))) as engine, read_database(disk, member.database) as reader:
+        store_all(engine, rows_of_member(reader, member.applied, member.members))
     write_log(
         disk,
         snap,

@@ -14,16 +14,16 @@ from __future__ import annotations
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from trioetcd.actors.backend.buckets import CLUSTER, CONSISTENT_INDEX, META, is_quota
+from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, META, is_quota
 from trioetcd.actors.backend.database_link import LINK_NAME
 from trioetcd.actors.backend.lmdb_engine import converted_database
 from trioetcd.actors.bolt.reader import BoltCorrupt, BoltReader
-from trioetcd.actors.bolt.snapshot_contents import rows_of_member
+from trioetcd.actors.bolt.snapshot_contents import rows_of_member, small_bucket
 from trioetcd.actors.bolt.snapshot_file import open_database
-from trioetcd.actors.cluster.membership import DOWNGRADE_KEY
 from trioetcd.actors.cluster.origin import FIRST_TERM
 from trioetcd.actors.cluster.v2_store import HasV2Keys, read_v2_store
 from trioetcd.actors.raft.types import Snapshot
+from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.recovery import recover
 from trioetcd.actors.snapshot.transfer import store_all
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
@@ -67,24 +67,21 @@ def _start_of_restore(directory: DataDirectory) -> Snapshot | None:
         log = recover(directory.disk, directory.paths.wal, directory.paths.snap)
     except (LogCorrupt, SegmentsBroken):
         return None
-    # Only a restore votes in the first term, and only etcd lists the members in the snapshot.
+    # Only a restore votes in the first term, and only ours writes a snapshot file without data.
     is_restore = log.hard_state.term == FIRST_TERM and log.hard_state.vote and not log.entries
-    return log.snapshot if is_restore and log.snapshot and log.snapshot.data else None
+    is_ours = any(not one.data for one in files.newest_first(directory.disk, directory.paths.snap))
+    return log.snapshot if is_restore and not is_ours else None
 
 
 def _applied_index(reader: BoltReader) -> int:
-    return int.from_bytes(_rows(reader, META).get(CONSISTENT_INDEX, b""), "big")
-
-
-def _rows(reader: BoltReader, bucket: str) -> dict[bytes, bytes]:
-    return dict(reader.rows(bucket.encode())) if bucket.encode() in reader.buckets else {}
+    return int.from_bytes(small_bucket(reader, META).get(CONSISTENT_INDEX, b""), "big")
 
 
 def _convert(reader: BoltReader, start: Snapshot, snap: Path, log: Log) -> None:
-    members, downgrade = read_v2_store(start.data), _rows(reader, CLUSTER).get(DOWNGRADE_KEY, b"")
-    if any(map(is_quota, _rows(reader, META).items())):
+    members = read_v2_store(start.data) if start.data else None
+    if any(map(is_quota, small_bucket(reader, META).items())):
         log.warning(
             "etcd's restore does not keep quotas; set them again with `trioetcd ctl quota set`"
         )
     with converted_database(snap) as engine:
-        store_all(engine, rows_of_member(reader, start.metadata, members, downgrade))
+        store_all(engine, rows_of_member(reader, start.metadata, members))

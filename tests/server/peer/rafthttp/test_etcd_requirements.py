@@ -21,7 +21,7 @@ from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.apply.v2_request import attributes_request, version_request
 from trioetcd.actors.bolt.snapshot_contents import buckets_for_etcd
 from trioetcd.actors.bolt.writer import BoltWriter
-from trioetcd.actors.cluster.membership import CLUSTER, DOWNGRADE_KEY, downgrade_target
+from trioetcd.actors.cluster.membership import CLUSTER, DOWNGRADE_KEY, MEMBERS, downgrade_target
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.raft.types import Entry, Message, MessageType
 from trioetcd.server.node.ports import PEER_KEEP_ALIVE, PEER_LIMITS, Answers, make_port
@@ -216,8 +216,9 @@ async def test_no_downgrade_to_3_4_is_announced_to_etcd_members(autojump_clock):
 
 
 @pytest.mark.slow
-async def test_a_snapshot_from_etcd_keeps_the_downgrade(
-    monkeypatch: pytest.MonkeyPatch, autojump_clock
+@pytest.mark.parametrize("has_v2_store", [True, False])
+async def test_a_snapshot_from_etcd_keeps_the_members_and_the_downgrade(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock, has_v2_store: bool
 ):
     async with with_etcd("3.6.14") as etcd:
         await enable_downgrade(etcd, "3.5")
@@ -228,7 +229,8 @@ async def test_a_snapshot_from_etcd_keeps_the_downgrade(
         message = Message(MessageType.SNAPSHOT, 1)
 
         async def body() -> AsyncIterator[bytes]:
-            yield framed(snapshot_to_etcd(message, outgoing.metadata, v2_store_of(outgoing)))
+            v2_store = v2_store_of(outgoing) if has_v2_store else b""
+            yield framed(snapshot_to_etcd(message, outgoing.metadata, v2_store))
             yield b"".join(writer.pages())
 
         monkeypatch.setattr(parts.rows.engine, "keep", lambda engine, _: kept.append(engine))
@@ -236,6 +238,8 @@ async def test_a_snapshot_from_etcd_keeps_the_downgrade(
         files = SnapshotFiles(parts.disk, "/received", parts.rows, InlineExecutor(), room)
         await files.receive(body())
         assert downgrade_target(kept[0].get(CLUSTER, DOWNGRADE_KEY)) == "3.5.0"
+        for bucket in (MEMBERS, CLUSTER):
+            assert kept[0].scan(bucket, b"", None, 9) == parts.rows.scan(bucket)
 
 
 def test_v2_requests_in_the_log_are_sent_as_v3_requests():

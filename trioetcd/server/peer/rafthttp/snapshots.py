@@ -20,7 +20,7 @@ from trioetcd.actors.bolt.reader import BoltCorrupt, BoltReader
 from trioetcd.actors.bolt.snapshot_contents import buckets_for_etcd, rows_of_member
 from trioetcd.actors.bolt.writer import BoltWriter
 from trioetcd.actors.cluster.member import Member
-from trioetcd.actors.cluster.membership import CLUSTER, DOWNGRADE_KEY, MEMBERS, REMOVED, VERSION_KEY
+from trioetcd.actors.cluster.membership import CLUSTER, MEMBERS, REMOVED, VERSION_KEY
 from trioetcd.actors.cluster.v2_store import V2Store, read_v2_store, write_v2_store
 from trioetcd.actors.kernel import Executor
 from trioetcd.actors.raft.types import Message, SnapshotMetadata
@@ -126,9 +126,9 @@ class SnapshotFiles:
         """
         message, rest = await _announcement(body)
         assert message.snapshot is not None
-        metadata = message.snapshot.metadata
+        metadata, v2_store = message.snapshot.metadata, message.snapshot.data
         try:
-            members = read_v2_store(message.snapshot.data)
+            members = read_v2_store(v2_store) if v2_store else None
         except ValueError as error:
             raise SnapshotUnusable(str(error)) from error
         self._require_room(WRITE_BYTES)
@@ -166,7 +166,9 @@ class SnapshotFiles:
             with trio.CancelScope(shield=True):
                 await self._executor.run(file.close)
 
-    async def _convert(self, path: str, metadata: SnapshotMetadata, members: V2Store) -> None:
+    async def _convert(
+        self, path: str, metadata: SnapshotMetadata, members: V2Store | None
+    ) -> None:
         """Copy the rows in batches, so that the live database can commit in between."""
         engine = self._rows.engine
         source = await self._executor.run(self._disk.open, path)
@@ -186,11 +188,9 @@ class SnapshotFiles:
 
 
 def _copy_rows(
-    engine: Engine, reader: BoltReader, metadata: SnapshotMetadata, members: V2Store
+    engine: Engine, reader: BoltReader, metadata: SnapshotMetadata, members: V2Store | None
 ) -> Iterator[bool]:
-    cluster = dict(reader.rows(CLUSTER.encode())) if CLUSTER.encode() in reader.buckets else {}
-    rows = rows_of_member(reader, metadata, members, cluster.get(DOWNGRADE_KEY, b""))
-    for bucket, some in batches(rows):
+    for bucket, some in batches(rows_of_member(reader, metadata, members)):
         store_rows(engine, {bucket: some}, append_only=bucket == KEY)
         yield True
 
