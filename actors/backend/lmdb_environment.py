@@ -155,6 +155,8 @@ def _name_for_lmdb(path: Path) -> Iterator[Path]:
             directory = Path(cleanup.enter_context(TemporaryDirectory(dir=SHARED_MEMORY)))
             allocate(directory / "db-lock", LOCK_BYTES)
             (directory / "db").symlink_to(path.absolute())
+            # A mount option (nosymfollow) or a security module may forbid following the link.
+            os.close(os.open(directory / "db", os.O_RDWR | os.O_CREAT, 0o600))
             path = directory / "db"
         yield path
 
@@ -164,7 +166,7 @@ def _keeping_others_out(path: Path) -> Iterator[None]:
     """Make LMDB's own tools refuse the database, whose pages they would see change as they read.
 
     They use the table of readers next to the file.  While it is locked, they do not set it up anew,
-    and without its magic number they reject it.
+    and without its magic number they reject it.  That does not cover the file's other name, `db`.
     """
     descriptor = os_files.open_file(lock_of(path), os.O_RDWR)
     try:

@@ -115,8 +115,12 @@ def test_reading_writes_neither_the_lock_file_nor_an_access_time(engine, tmp_pat
     assert not any((tmp_path / f"{FILE_NAME}-lock").read_bytes())
 
 
-def test_without_shared_memory_the_lock_file_has_the_table_of_readers(tmp_path, monkeypatch):
-    monkeypatch.setattr(lmdb_environment, "SHARED_MEMORY", str(tmp_path / "missing"))
+@pytest.mark.parametrize("fault", ["missing", "links are not followed"])
+def test_without_shared_memory_the_lock_file_has_the_table_of_readers(tmp_path, monkeypatch, fault):
+    if fault == "missing":
+        monkeypatch.setattr(lmdb_environment, "SHARED_MEMORY", str(tmp_path / "missing"))
+    else:  # opening such a link fails with ELOOP, as under the mount option nosymfollow
+        monkeypatch.setattr(Path, "symlink_to", lambda link, _: os.symlink(link, link))
     with closing(LMDBEngine(tmp_path, fsync=False)) as engine:
         store_rows(engine, {KEY: [(b"r1", b"v")]})
         engine.defragment()
