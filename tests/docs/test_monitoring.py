@@ -326,6 +326,12 @@ FAULTS = [
 CASES = [*OUTAGES, *((up(1) | inputs, minutes, firing) for inputs, minutes, firing in FAULTS)]
 
 
+def scraped_twice(inputs: dict[str, str]) -> dict[str, str]:
+    """The same series, and those of the first member once more, as from a second Service."""
+    own = 'instance="m1"'
+    return inputs | {name.replace(own, f'{own},service="b"'): one for name, one in inputs.items()}
+
+
 def test_every_rule_has_a_case():
     [group] = yaml.safe_load(ALERTS.read_text(encoding="utf-8"))["groups"]
     tested = {name for _, _, firing in CASES for name in firing}
@@ -335,7 +341,9 @@ def test_every_rule_has_a_case():
 @pytest.mark.slow
 def test_the_rules_fire_for_their_faults_only(tmp_path):
     promtool = require_program("promtool")
-    tests = {"rule_files": [str(ALERTS)], "tests": [promtool_test(*case) for case in CASES]}
+    short = [case for case in CASES if case[1] <= 30]  # minutes; the others take long to evaluate
+    cases = [*CASES, *((scraped_twice(inputs), *rest) for inputs, *rest in short)]
+    tests = {"rule_files": [str(ALERTS)], "tests": [promtool_test(*case) for case in cases]}
     (tmp_path / "tests.yaml").write_text(yaml.safe_dump(tests), encoding="utf-8")
     subprocess.run([promtool, "check", "rules", ALERTS], check=True)
     subprocess.run([promtool, "test", "rules", tmp_path / "tests.yaml"], check=True)

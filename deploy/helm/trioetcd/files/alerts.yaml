@@ -1,5 +1,6 @@
 # Alert rules for Prometheus.  The job of the members is called `etcd`.
 # Limits are those of etcd's own rules (contrib/mixin) where it has the same alert.
+# A member may be scraped twice, so rules that count or join take one series of each instance.
 groups:
   - name: etcd
     rules:
@@ -28,7 +29,7 @@ groups:
       # other learners do not vote; a dead one is recognized by the last value that it has exported.
       - alert: EtcdMajorityDown
         expr: |
-          avg(up{job="etcd"} unless on (instance) last_over_time(etcd_server_is_learner{job="etcd"}[7d]) == 1) <= 0.5
+          avg(max by (instance) (up{job="etcd"}) unless on (instance) last_over_time(etcd_server_is_learner{job="etcd"}[7d]) == 1) <= 0.5
           or absent(up{job="etcd"} unless on (instance) last_over_time(etcd_server_is_learner{job="etcd"}[7d]) == 1)
         for: 1m
         labels: {severity: critical}
@@ -133,9 +134,9 @@ groups:
       # Then not even the alarm can be raised.
       - alert: EtcdNoMajorityWrites
         expr: |
-          sum(up{job="etcd"} unless on (instance) last_over_time(etcd_server_is_learner{job="etcd"}[7d]) == 1)
-            - (sum(trioetcd_disk_aside{job="etcd"} unless on (instance) etcd_server_is_learner{job="etcd"} == 1) > 0)
-            <= count(up{job="etcd"} unless on (instance) last_over_time(etcd_server_is_learner{job="etcd"}[7d]) == 1) / 2
+          sum(max by (instance) (up{job="etcd"}) unless on (instance) last_over_time(etcd_server_is_learner{job="etcd"}[7d]) == 1)
+            - (sum(max by (instance) (trioetcd_disk_aside{job="etcd"}) unless on (instance) etcd_server_is_learner{job="etcd"} == 1) > 0)
+            <= count(max by (instance) (up{job="etcd"}) unless on (instance) last_over_time(etcd_server_is_learner{job="etcd"}[7d]) == 1) / 2
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -160,21 +161,21 @@ groups:
         expr: |
           (
             etcd_server_proposals_applied_total{job="etcd"} * on (instance) group_left (origin)
-              (trioetcd_origin_info{job="etcd"} unless on (instance) trioetcd_cluster_etcd_members{job="etcd"} > 0)
+              topk by (instance) (1, trioetcd_origin_info{job="etcd"} unless on (instance) trioetcd_cluster_etcd_members{job="etcd"} > 0)
             or on (instance) etcd_server_proposals_applied_total{job="etcd"}
           ) < on (origin) group_left () max by (origin) (
             (
               min_over_time(etcd_server_proposals_applied_total{job="etcd"}[2m]) * on (instance) group_left (origin)
-                (trioetcd_origin_info{job="etcd"} unless on (instance) trioetcd_cluster_etcd_members{job="etcd"} > 0)
+                topk by (instance) (1, trioetcd_origin_info{job="etcd"} unless on (instance) trioetcd_cluster_etcd_members{job="etcd"} > 0)
               or on (instance) min_over_time(etcd_server_proposals_applied_total{job="etcd"}[2m])
             )
             and on (instance) etcd_server_proposals_applied_total{job="etcd"}
             unless on (instance) etcd_server_has_leader{job="etcd"} == 0
-            unless on (instance) sum by (instance) (etcd_network_known_peers{job="etcd"}) == 1
+            unless on (instance) sum by (instance) (max by (instance, Remote) (etcd_network_known_peers{job="etcd"})) == 1
           )
           and on (instance) changes(etcd_server_proposals_applied_total{job="etcd"}[2m]) == 0
           and on (instance) etcd_server_has_leader{job="etcd"} == 1
-          unless on (instance) sum by (instance) (etcd_network_known_peers{job="etcd"}) == 1
+          unless on (instance) sum by (instance) (max by (instance, Remote) (etcd_network_known_peers{job="etcd"})) == 1
           unless on (instance) (trioetcd_disk_stalled_seconds{job="etcd"} > 5 or trioetcd_disk_aside{job="etcd"} > 0)
         for: 3m
         labels: {severity: warning}
@@ -384,7 +385,7 @@ groups:
           manual: "trioetcd manual troubleshooting 'The cluster does not respond'"
 
       - alert: EtcdLongSteps
-        expr: sum by (instance) (rate(trioetcd_long_steps_total{job="etcd"}[5m])) > 1
+        expr: sum by (instance) (max by (instance, kind) (rate(trioetcd_long_steps_total{job="etcd"}[5m]))) > 1
         for: 15m
         labels: {severity: info}
         annotations:
