@@ -187,6 +187,29 @@ def test_members_that_do_not_count_or_count_for_nothing_are_named():
     assert "4 voters" not in found
 
 
+SENDS_SNAPSHOT = 'etcd_network_snapshot_send_inflights_total{To="3"} 1\n'
+
+
+@pytest.mark.parametrize("is_learner", [False, True])
+@pytest.mark.parametrize("gauge", [SENDS_SNAPSHOT, 'etcd_network_active_peers{Remote="3"} 1\n'])
+def test_a_member_that_is_joining_is_not_to_be_removed(gauge, is_learner):
+    def said(metrics: str) -> str:
+        added = pb.Member(ID=3, peerURLs=["http://m3:2380"], isLearner=is_learner)
+        return said_of(ClusterFacts([member(1, metrics), member(2)], [added], auth_enabled=True))
+
+    assert "at http://m3:2380 is joining the cluster" in said(GOOD + gauge)
+    assert not re.search("remove|never started", said(GOOD + gauge))
+    assert "member remove 3" in said(GOOD + gauge.replace("} 1", "} 0"))
+
+
+@pytest.mark.parametrize("is_replica", [False, True])
+def test_a_silent_member_that_is_receiving_a_snapshot_is_not_to_be_replaced(is_replica):
+    facts = ClusterFacts([member(1, GOOD + SENDS_SNAPSHOT), member(2)], auth_enabled=True)
+    (facts.replicas if is_replica else facts.members).append(down())
+    assert "m3 is receiving a snapshot" in said_of(facts)
+    assert not re.search("member remove|start it|does not answer", said_of(facts))
+
+
 def test_a_majority_is_also_lost_by_those_that_never_came():
     alone = member(1, leader=0)
     facts = ClusterFacts([alone, down()], [pb.Member(ID=7, peerURLs=["http://a:1"])])

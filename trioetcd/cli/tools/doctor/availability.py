@@ -142,6 +142,8 @@ def _why_running(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
     if cause_of(one.error) is Cause.NO_LOGIN:
         fix = "# it is running, but has no quorum: start or reconnect the other members"
         return " is running without a quorum", fix
+    if facts.is_sent_snapshot(one.member_id):
+        return (" is receiving a snapshot, and does not serve yet",)
     # Without a majority the leader steps down.  So if there is a leader, silent members of the
     # majority run, and only this client cannot reach them.
     leaders = {status.leader for _, status in answering_members(facts)} - {0}
@@ -204,6 +206,12 @@ def etcd_replacement(one: MemberFacts) -> tuple[str, ...]:
 
 def _unstarted(added: etcdserverpb.Member, severity: Severity, facts: ClusterFacts) -> Finding:
     kind, counts = ("learner", "does not count") if added.isLearner else ("member", "counts")
+    severity = Severity.ADVICE if added.isLearner else severity
+    who = f"a {kind} at {', '.join(added.peerURLs)}"
+    if facts.is_running(added.ID):
+        state = "receiving a snapshot" if facts.is_sent_snapshot(added.ID) else "connected"
+        evidence = f"it is {state}, and its log shows the progress; it {counts} towards the quorum"
+        return Finding(severity, f"{who} is joining the cluster", evidence, ())
     fix = ["# start it with --join, or with the variables that `member add` printed"]
     if added.name:  # an initial member; the others may have lost their data while it was down
         fix = ["# start it with its usual settings", MAY_BE_OLDER]
@@ -214,8 +222,8 @@ def _unstarted(added: etcdserverpb.Member, severity: Severity, facts: ClusterFac
     view = in_service(facts)
     dials = _added_findings(view, replace(view, unstarted=[added]))
     return Finding(
-        Severity.ADVICE if added.isLearner else severity,
-        f"a {kind} at {', '.join(added.peerURLs)} was added and has never started",
+        severity,
+        f"{who} was added and has never started",
         "; ".join((f"it {counts} towards the quorum", *(one.evidence for one in dials))),
         tuple(fix),
     )

@@ -53,7 +53,9 @@ def decide(facts: ClusterFacts, member_id: int) -> Verdict:
     voters = _other_voters(facts, member_id)
     faults = [f"{name_of(one)} {why}" for one in voters if (why := _fault(one, facts))]
     faults += [
-        f"{one.ID:x} has never started" for one in facts.unstarted_voters if member_id != one.ID
+        f"{one.ID:x} {'is still joining' if facts.is_running(one.ID) else 'has never started'}"
+        for one in facts.unstarted_voters
+        if member_id != one.ID
     ]
     candidates = [one for one in voters if not _fault(one, facts)]
     unchecked = [f"{name_of(one)}: {why}" for one in candidates if (why := _why_unknown(one))]

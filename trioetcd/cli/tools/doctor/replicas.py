@@ -40,6 +40,10 @@ def _trouble(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
     if cause_of(one.error) is Cause.OTHER_HISTORY:
         fix_history = "# save what you need (trioetcd util salvage), and start it without data"
         return "has writes that the cluster lacks", one.error, fix_history
+    if one.error and facts.is_sent_snapshot(one.member_id):
+        return "is receiving a snapshot", lag
+    if cause_of(one.error) is Cause.STARTING:
+        return "is starting", lag
     if one.error:
         remove = f"#   trioetcd ctl member remove {one.member_id:x}"
         fix = f"# start {name_of(one)} again; if it is gone for good:", remove

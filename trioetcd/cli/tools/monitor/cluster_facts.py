@@ -138,7 +138,7 @@ class ClusterFacts:
     """What is known about the whole cluster.  `members` has its voters and learners."""
 
     members: list[MemberFacts] = field(default_factory=list)
-    # Members that were added and have not started: they have no name.
+    # Members that have not published a client URL: they have never started, or are catching up.
     unstarted: list[etcdserverpb.Member] = field(default_factory=list)
     list_error: str = ""  # why the members could not be listed
     cluster_id: int = 0  # of that list; 0: unknown
@@ -159,6 +159,18 @@ class ClusterFacts:
     def has_leader(self) -> bool:
         """Whether any member knows a leader; without one, calls that need a quorum fail."""
         return any(one.status is not None and one.status.leader for one in self.members)
+
+    def is_sent_snapshot(self, member_id: int) -> bool:
+        """Whether a member is sending a snapshot to this one."""
+        return self._reports("etcd_network_snapshot_send_inflights_total", To=f"{member_id:x}")
+
+    def is_running(self, member_id: int) -> bool:
+        """Whether other members are in contact with this one, which may not serve clients yet."""
+        is_connected = self._reports("etcd_network_active_peers", Remote=f"{member_id:x}")
+        return is_connected or self.is_sent_snapshot(member_id)
+
+    def _reports(self, gauge: str, **labels: str) -> bool:
+        return any(one.metrics and one.metrics.number(gauge, **labels) > 0 for one in self.members)
 
     def compare_with(self, before: ClusterFacts) -> None:
         """Use the facts of a previous poll as the members' `earlier` looks."""

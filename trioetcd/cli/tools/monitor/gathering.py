@@ -132,10 +132,16 @@ async def look_again(session: Session, facts: ClusterFacts, seconds: float) -> N
 
 
 def _add_silent_outsiders(session: Session, facts: ClusterFacts) -> None:
-    """While a member is down, a silent endpoint may be another URL of that member."""
-    if not any(one.error for one in (*facts.members, *facts.replicas)):
+    """While a member is down or joining, a silent endpoint may be a URL of that member."""
+    unpublished = [one.ID for one in facts.unstarted]
+    unpublished += [
+        one.member_id for one in facts.replicas if facts.is_sent_snapshot(one.member_id)
+    ]
+    is_joining = any(map(facts.is_running, unpublished))
+    if not (is_joining or any(one.error for one in (*facts.members, *facts.replicas))):
         for endpoint in session.endpoints:
-            if facts.silent.get(session.access.url(endpoint)):
+            reason = facts.silent.get(session.access.url(endpoint), "")
+            if cause_of(reason) not in (None, Cause.STARTING):
                 facts.outsiders[endpoint] = False
 
 
