@@ -108,6 +108,12 @@ async def member_list(
     return await call("/etcdserverpb.Cluster/MemberList", request, etcdserverpb.MemberListResponse)
 
 
+def own_urls(member: etcdserverpb.Member, listed: etcdserverpb.MemberListResponse) -> list[str]:
+    """A member's client URLs, without those that others advertise too, such as localhost:2379."""
+    others = {url for one in listed.members if one.ID != member.ID for url in one.clientURLs}
+    return [url for url in member.clientURLs if url not in others]
+
+
 async def wait_until_current(call: Callable[..., Awaitable[object]]) -> None:
     """Wait until the member behind `call` has all writes that the cluster has acknowledged.
 

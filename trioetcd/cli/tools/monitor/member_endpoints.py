@@ -7,11 +7,12 @@ carries the member's ID, and an error counts only at an endpoint that leads to n
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
 
 from trioetcd.actors.cluster.member import Member
-from trioetcd.cli.ctl.endpoints import member_list, reason_of, status_of
+from trioetcd.cli.ctl.endpoints import member_list, own_urls, reason_of, status_of
 from trioetcd.cli.ctl.member_http import fetch_page, unreachable_reason
 from trioetcd.cli.ctl.reasons import Cause, Reason, cause_of
 from trioetcd.cli.ctl.session import Session
@@ -29,6 +30,7 @@ from trioetcd.wire.support.fan_out import ask_all
 HIDDEN_BY_PROXY = Reason("a gRPC proxy lists itself instead of the members", Cause.HIDDEN_BY_PROXY)
 OTHER_MEMBER = Reason("another member answers at its endpoint", Cause.OTHER_MEMBER)
 ENDPOINT_CHECKS = 12  # connections; a balancer of two that picks at random passes once in 4,096
+_HAS_RESPONDED = None, Cause.STARTING
 Statuses = dict[str, etcdserverpb.StatusResponse]  # by endpoint, the first to answer first
 
 
@@ -55,8 +57,10 @@ async def locate_members(session: Session, facts: ClusterFacts) -> list[MemberFa
     unlisted = named.keys() - {one.ID for one in listed}
     facts.outsiders = dict.fromkeys(sorted(named[one] for one in unlisted), True)
     places = []
-    for member in listed:
-        place = _place_of(session, member, answer, statuses)
+    located = await ask_all(
+        range(len(listed)), lambda at: _place_of(session, facts, listed[at], answer, statuses)
+    )
+    for member, place in zip(listed, located.values(), strict=True):
         if Member.from_message(member).is_replica:
             place.name, place.is_learner = member.name or ", ".join(member.peerURLs), True
             facts.replicas.append(place)
@@ -68,8 +72,9 @@ async def locate_members(session: Session, facts: ClusterFacts) -> list[MemberFa
     return places + [MemberFacts(one) for one in apart if session.access.url(one) not in urls]
 
 
-def _place_of(
+async def _place_of(
     session: Session,
+    facts: ClusterFacts,
     member: etcdserverpb.Member,
     listed: etcdserverpb.MemberListResponse,
     statuses: Statuses,
@@ -79,15 +84,17 @@ def _place_of(
     The endpoints of the flags come first, because an advertised URL such as localhost:2379 may be
     out of reach, or lead to another cluster with the same IDs.
     """
-    others = {url for one in listed.members if one.ID != member.ID for url in one.clientURLs}
-    own = set(member.clientURLs) - others
+    own = own_urls(member, listed)
 
     def rank(endpoint: str) -> tuple[bool, bool]:
         is_foreign = statuses[endpoint].header.cluster_id != listed.header.cluster_id
         return is_foreign, session.access.url(endpoint) not in own
 
     named = sorted((at for at in statuses if statuses[at].header.member_id == member.ID), key=rank)
-    endpoint, *spares = [*named, *member.clientURLs[:1]] or [""]
+    urls = [*own, *(url for url in member.clientURLs if url not in own)]
+    if len(urls) > 1 and not named:
+        urls = [await _best_url(session, facts, urls, own, (listed.header.cluster_id, member.ID))]
+    endpoint, *spares = [*named, *urls] or [""]
     return MemberFacts(
         endpoint,
         member.ID,
@@ -98,6 +105,32 @@ def _place_of(
         spare_endpoints=tuple(spare for spare in spares if spare in own or spare in named),
         status=statuses[endpoint] if named else None,
     )
+
+
+async def _best_url(
+    session: Session, facts: ClusterFacts, urls: list[str], own: list[str], ids: tuple[int, int]
+) -> str:
+    """The first URL at which the member with these IDs answers.
+
+    If there is none, it is the URL whose error is most likely the member's own.
+    """
+
+    def is_member(answer: etcdserverpb.StatusResponse | str) -> bool:
+        if isinstance(answer, str):
+            return False
+        return (answer.header.cluster_id, answer.header.member_id) == ids
+
+    def is_decided(answers: Mapping[str, etcdserverpb.StatusResponse | str]) -> bool:
+        candidates = (url for url in urls if url not in answers or is_member(answers[url]))
+        return next(candidates, "") in answers
+
+    def rank(url: str) -> tuple[bool, ...]:
+        is_other = not isinstance(answers[url], str)
+        is_unreachable = cause_of(facts.silent[session.access.url(url)]) not in _HAS_RESPONDED
+        return not is_member(answers[url]), url not in own, is_other, is_unreachable
+
+    answers = await ask_all(urls, partial(status_or_reason, session, facts), until=is_decided)
+    return min(answers, key=rank)
 
 
 def _is_list_of_proxies(listed: etcdserverpb.MemberListResponse) -> bool:

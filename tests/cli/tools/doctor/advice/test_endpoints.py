@@ -74,3 +74,20 @@ def test_members_that_advertise_the_same_url_are_named_by_their_own():
         await operator.expect_health()
 
     operate(play)
+
+
+@pytest.mark.parametrize("first", ["http://m1:2379", "http://m1:1", "http://{}:1", "http://cut:1"])
+def test_all_client_urls_of_a_member_are_tried(first):
+    """Like 127.0.0.1, the first one leads to another member, or is refused or dropped."""
+
+    async def play(operator: Operator) -> None:
+        operator.network.host("cut")
+        operator.network.cut(["terminal"], ["cut"])
+        for name in ("m2", "m3"):
+            await operator.restart(name, client_urls=(first.format(name), f"http://{name}:2379"))
+        await operator.expect_health()
+        await operator.stop("m3")
+        await trio.sleep(3)
+        await operator.expect("m3 does not answer")
+
+    operate(play)
