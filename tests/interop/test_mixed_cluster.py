@@ -26,7 +26,6 @@ from tests.polling import wait_until
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.blocking import open_client
-from trioetcd.cli.ctl import programs
 from trioetcd.errors import EtcdError
 
 INITIAL_CHECK = "--experimental-initial-corrupt-check"
@@ -91,11 +90,9 @@ def change(server: Server, old: bytes, new: bytes) -> None:
         engine.commit()
 
 
-async def test_mixed_operation_is_reported_only_at_a_terminal(
-    cluster: MovingCluster, monkeypatch: pytest.MonkeyPatch
-):
-    monkeypatch.setattr(programs, "PAGE_SECONDS", READY_SECONDS)
-    arguments = ("--endpoints", ",".join(cluster.endpoints), "member", "list")
+async def test_mixed_operation_is_reported_only_at_a_terminal(cluster: MovingCluster):
+    patience = f"--dial-timeout={READY_SECONDS}s", f"--command-timeout={READY_SECONDS}s"
+    arguments = ("--endpoints", ",".join(cluster.endpoints), *patience, "member", "list")
     shown = await Terminal(None, is_terminal=True).run(*arguments)
     assert shown.err == (
         "the cluster is moving between etcd and trioetcd: etcd runs m1, m2; trioetcd runs m3\n"

@@ -17,8 +17,9 @@ from __future__ import annotations
 import json
 from contextlib import suppress
 from enum import Enum, auto
-from functools import partial
 from http import HTTPStatus
+
+import trio
 
 from trioetcd.cli.ctl.member_http import UserPages
 from trioetcd.cli.ctl.reliable_watches import has_reliable_watches
@@ -45,7 +46,14 @@ async def changed_at(session: Session, key: bytes, end: bytes, revision: int) ->
     A member of trioetcd tells any user who may read the range.  With other servers, the user has to
     watch all keys.  Raises CommandFailed or EtcdError.
     """
-    ask = partial(_ask_member, session, key, end, revision)
+    # A silent endpoint must leave a caller with a deadline the time to use the other answers.
+    seconds = max(trio.current_effective_deadline() - trio.current_time(), 0) / 2
+
+    async def ask(endpoint: str) -> Changed:
+        with trio.move_on_after(seconds):
+            return await _ask_member(session, key, end, revision, endpoint)
+        return Changed.UNKNOWN
+
     answers = await ask_all(session.endpoints, ask, ignoring=(CommandFailed, EtcdError))
     for changed in (Changed.INSIDE, Changed.NOTHING, Changed.OUTSIDE):
         if changed in answers.values():

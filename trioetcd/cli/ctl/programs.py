@@ -6,8 +6,7 @@ remark on standard error, if that is a terminal.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from functools import partial
+from collections.abc import Iterable, Sequence
 
 from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.ctl.prometheus import GO, Samples, parse
@@ -15,8 +14,6 @@ from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.fan_out import ask_all
-
-PAGE_SECONDS = 2.0  # for the metrics of one member; a slower one is omitted
 
 
 def programs(pages: Iterable[tuple[str, Samples]]) -> str:
@@ -31,18 +28,22 @@ def programs(pages: Iterable[tuple[str, Samples]]) -> str:
     )
 
 
-async def remark(session: Session, members: Iterable[etcdserverpb.Member]) -> None:
+async def remark(session: Session, members: Sequence[etcdserverpb.Member]) -> None:
     """On a terminal, note that the cluster is mixed.  Unresponsive members are omitted."""
     console = session.console
     if not console.stderr.isatty():
         return
-    started = [(one.name, f"{one.ID:x}", one.clientURLs[0]) for one in members if one.clientURLs]
-    fetch = partial(fetch_page, session, target="/metrics", seconds=PAGE_SECONDS)
-    pages = await ask_all(started, lambda member: fetch(member[2]), ignoring=(CommandFailed,))
-    found = [
-        (name, metrics)
-        for (name, member_id, _), page in pages.items()
-        if member_id in (metrics := parse(page.text)).member_ids
-    ]
-    if shown := programs(found):
+    names = {f"{one.ID:x}": one.name for one in members if one.clientURLs}
+    found: dict[str, Samples] = {}
+
+    async def ask(url: str) -> None:
+        metrics = parse((await fetch_page(session, url, "/metrics")).text)
+        found.update(dict.fromkeys(metrics.member_ids & names.keys(), metrics))
+
+    urls = [url for one in members for url in one.clientURLs]
+    with session.for_hint():
+        await ask_all(
+            urls, ask, ignoring=(CommandFailed,), until=lambda _: len(found) == len(names)
+        )
+    if shown := programs((names[member_id], metrics) for member_id, metrics in found.items()):
         console.complain(f"the cluster is moving between etcd and trioetcd: {shown}")

@@ -15,12 +15,15 @@ from enum import IntEnum, auto
 from functools import partial
 
 from trioetcd.actors.cluster.versions import parse_version
+from trioetcd.cli.ctl.endpoints import own_urls
 from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.fan_out import ask_all
+
+SILENT_PART = 0.1  # of the dial timeout, for an endpoint that has already failed to respond in time
 
 
 class _Reliable(IntEnum):
@@ -48,7 +51,9 @@ async def _are_members_reliable(session: Session) -> bool:
         listed = await session.call("/etcdserverpb.Cluster/MemberList", request, kind)
     except EtcdError:
         return False
-    urls = [member.clientURLs[0] for member in listed.members if member.clientURLs]
+    urls = [
+        (own_urls(one, listed) or one.clientURLs)[0] for one in listed.members if one.clientURLs
+    ]
     if len(urls) == 1:
         return True
     found = await ask_all(urls, partial(_reliable_at, session), ignoring=(CommandFailed,))
@@ -56,7 +61,9 @@ async def _are_members_reliable(session: Session) -> bool:
 
 
 async def _reliable_at(session: Session, endpoint: str) -> _Reliable:
-    fetch = partial(fetch_page, session, endpoint, seconds=session.parsed.seconds("dial-timeout"))
+    part = SILENT_PART if endpoint in session.silent else 1
+    seconds = part * session.parsed.seconds("dial-timeout")
+    fetch = partial(fetch_page, session, endpoint, seconds=seconds)
     page = await fetch("/version")
     with suppress(ValueError, KeyError, TypeError):  # a gRPC proxy has no such page
         versions = json.loads(page.body)

@@ -14,6 +14,7 @@ from contextlib import (
     asynccontextmanager,
     contextmanager,
     nullcontext,
+    suppress,
 )
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -23,7 +24,7 @@ from typing import TYPE_CHECKING, TypeVar
 import trio
 
 from trioetcd.cli.console import Console
-from trioetcd.cli.ctl.flags import LAYOUTS
+from trioetcd.cli.ctl.flags import LAYOUTS, LIMITS
 from trioetcd.cli.ctl.output.answer import Answer, Style
 from trioetcd.cli.ctl.reasons import Cause, Reason, cause_of, classify
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
@@ -276,6 +277,18 @@ class Session:
     def own_limit(self) -> AbstractContextManager[object]:
         """Like `limit`, but only if the user has set --command-timeout."""
         return self.limit() if self.has_own_limit else nullcontext()
+
+    @property
+    def hint_seconds(self) -> float:
+        """How long an optional hint may take: --dial-timeout, or a shorter --command-timeout."""
+        limits = (self.parsed.seconds(name) for name in LIMITS)
+        return min((seconds for seconds in limits if seconds > 0), default=0)
+
+    @contextmanager
+    def for_hint(self) -> Iterator[None]:
+        """Abandon the block if a call fails or after `hint_seconds`; the command continues."""
+        with suppress(CommandFailed, EtcdError), trio.move_on_after(self.hint_seconds):
+            yield
 
     async def each(self, source: AsyncIterator[T]) -> AsyncIterator[T]:
         """Yield all items of a stream; the time limit applies to each of them."""

@@ -103,12 +103,16 @@ async def _explain_missing_deletion(
         return  # older versions were not asked for
     if parsed.text("write-out") == "json" and not first:
         return  # nor was that revision, and scripts may take any message for a failure
-    with session.own_limit():
+    compacted: int | None = 0  # unknown
+    changed = Changed.UNKNOWN
+    with session.for_hint():
         compacted = await KeyHistory(session, key).compacted_without_key(first, last)
         if compacted is None or (shown and shown[0].revision <= compacted):
             return
         changed = await changed_at(session, key, b"", compacted)
-    if changed is Changed.INSIDE:
+    if not compacted:
+        session.console.complain("could not check whether a compaction has hidden a deletion")
+    elif changed is Changed.INSIDE:
         session.console.complain(f"the key was deleted at revision {compacted}, which is compacted")
     elif changed is not Changed.OUTSIDE:
         session.console.complain(
