@@ -9,7 +9,7 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from trioetcd.cli.errors import CommandFailed, Misused
+from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.hints import hinted
@@ -154,3 +154,11 @@ def _parse_size(text: str) -> int:
     if size > MAX_LIMIT:
         raise Misused(f"{text!r} is too large; the limit is {MAX_LIMIT} bytes")
     return size
+
+
+def is_linearizable(consistency: str) -> bool:
+    """Parse the value of --consistency.  Raises CommandFailed."""
+    if consistency not in ("l", "s"):
+        error = CommandFailed(f'unknown consistency flag "{consistency}"', Exit.BAD_FEATURE)
+        raise hinted(error, "--consistency takes l (linearizable) or s (serializable)")
+    return consistency == "l"

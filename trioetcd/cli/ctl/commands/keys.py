@@ -14,7 +14,13 @@ from math import inf
 from trio import sleep
 
 from trioetcd.cli.console import END_OF_INPUT, Console
-from trioetcd.cli.ctl.arguments import LEASE_ID_HINT, BadNumber, parse_hex, parse_signed
+from trioetcd.cli.ctl.arguments import (
+    LEASE_ID_HINT,
+    BadNumber,
+    is_linearizable,
+    parse_hex,
+    parse_signed,
+)
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.long_work import Work, elapsed_time, long_call, long_work
 from trioetcd.cli.ctl.output import simple
@@ -143,12 +149,7 @@ def range_request(parsed: Parsed, arguments: Sequence[str]) -> _Range:
     )
     if parsed.is_on("keys-only") and parsed.is_on("count-only"):
         raise Misused("`--keys-only` and `--count-only` cannot be set at the same time, choose one")
-    consistency = parsed.text("consistency")
-    if consistency not in ("l", "s"):
-        hint = "--consistency takes l (linearizable) or s (serializable)"
-        raise hinted(
-            CommandFailed(f'unknown consistency flag "{consistency}"', Exit.BAD_FEATURE), hint
-        )
+    linearizable = is_linearizable(parsed.text("consistency"))
     order, target = parsed.text("order").upper(), parsed.text("sort-by").upper()
     if order not in ORDERS:
         hint = "--order takes ASCEND or DESCEND"
@@ -170,7 +171,7 @@ def range_request(parsed: Parsed, arguments: Sequence[str]) -> _Range:
         range_end=end,
         limit=parsed.number("limit"),
         revision=parsed.number("rev"),
-        serializable=consistency == "s",
+        serializable=not linearizable,
         keys_only=parsed.is_on("keys-only"),
         count_only=parsed.is_on("count-only"),
         min_create_revision=parsed.number("min-create-rev"),

@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.urls import check_urls
-from trioetcd.cli.ctl.arguments import BY_NAME, BadNumber, find_member
+from trioetcd.cli.ctl.arguments import BY_NAME, BadNumber, find_member, is_linearizable
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.output.answer import Answer, Style
 from trioetcd.cli.ctl.output.fields import Id, Rows, header
 from trioetcd.cli.ctl.output.go_json import go_json
 from trioetcd.cli.ctl.programs import remark
 from trioetcd.cli.ctl.session import Session
-from trioetcd.cli.errors import CommandFailed, Exit, Misused
+from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.formatting import Table
 from trioetcd.cli.pflag import Flag
 from trioetcd.client.cluster import ADD_AUTO_PROMOTED
@@ -46,15 +46,10 @@ _NO_AUTO_PROMOTE = (
 
 async def list_members(invocation: Invocation) -> None:
     invocation.no_arguments("member list command accepts no arguments")
-    consistency = invocation.parsed.text("consistency")
-    if consistency not in ("l", "s"):
-        hint = "--consistency takes l (linearizable) or s (serializable)"
-        raise hinted(
-            CommandFailed(f'unknown consistency flag "{consistency}"', Exit.BAD_FEATURE), hint
-        )
+    linearizable = is_linearizable(invocation.parsed.text("consistency"))
     answer = await invocation.session.call(
         f"{_CLUSTER}/MemberList",
-        etcdserverpb.MemberListRequest(linearizable=consistency == "l"),
+        etcdserverpb.MemberListRequest(linearizable=linearizable),
         etcdserverpb.MemberListResponse,
     )
     rows = [_row(member) for member in answer.members]
