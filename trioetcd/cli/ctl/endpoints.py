@@ -5,7 +5,7 @@ Source: etcd etcdctl/ctlv3/command/global.go (endpointsFromFlagValue), client/pk
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import TypeVar
@@ -15,7 +15,7 @@ from trioetcd.cli.ctl.command import Invocation
 from trioetcd.cli.ctl.session import Session, error_text
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import Parsed
-from trioetcd.wire.errors import EtcdError, PermissionDenied, UserEmpty
+from trioetcd.wire.errors import EtcdError, MemberDiffers, PermissionDenied, UserEmpty
 from trioetcd.wire.net import dns
 from trioetcd.wire.net.network import NetworkError
 from trioetcd.wire.pb import etcdserverpb
@@ -145,6 +145,11 @@ async def list_leases(session: Session) -> etcdserverpb.LeaseLeasesResponse:
     if not lists:
         raise failures[0]
     return next(iter(lists.values()))
+
+
+def reports_other_keys(status_errors: Sequence[str]) -> bool:
+    """Whether the member refuses calls for keys, because a majority has other keys."""
+    return MemberDiffers.text in status_errors
 
 
 async def status_of(session: Session, endpoint: str) -> etcdserverpb.StatusResponse:

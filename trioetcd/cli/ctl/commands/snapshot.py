@@ -15,7 +15,7 @@ from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, Status
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli.console import ProgressBar
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.endpoints import reason_of, wait_until_current
+from trioetcd.cli.ctl.endpoints import reason_of, reports_other_keys, wait_until_current
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.session import TIMED_OUT, Session, check_style
 from trioetcd.cli.ctl.watchdog import unless_stalled
@@ -25,7 +25,7 @@ from trioetcd.cli.util.command import Invocation as OfflineInvocation
 from trioetcd.cli.util.command import require_right_checksums
 from trioetcd.cli.util.commands.snapshot import RESTORE, checked_status, restore_snapshot
 from trioetcd.cli.util.data_dir import as_snapshot
-from trioetcd.wire.errors import EtcdError, MemberDiffers
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.support.sandbox import sandbox_hint
@@ -98,7 +98,7 @@ async def _doubt_about_member(session: Session, limit: float) -> str:
         async with session.another_client() as client:
             with trio.move_on_after(seconds):
                 status = await client.maintenance.status()
-                if MemberDiffers.text in status.errors:
+                if reports_other_keys(status.errors):
                     return "its keys differ from those of the majority"
                 await wait_until_current(client.call)
                 return ""

@@ -19,13 +19,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
+from trioetcd.cli.ctl.endpoints import reports_other_keys
 from trioetcd.cli.ctl.prometheus import GO, Samples
 from trioetcd.cli.ctl.reasons import TIMEOUTS, cause_of
 from trioetcd.cli.ctl.watchdog import disk_stall
 from trioetcd.cli.tools.monitor.client_stats import ClientStats
-from trioetcd.wire.errors import (
-    MemberDiffers,
-)
 from trioetcd.wire.pb import etcdserverpb
 
 HUNG_DISK_SECONDS = 5.0  # for one write; by default, a command has given up by then
@@ -107,7 +105,7 @@ class MemberFacts:
     @property
     def is_outvoted(self) -> bool:
         """Whether it refuses calls for keys, because a majority has other keys."""
-        return self.status is not None and MemberDiffers.text in self.status.errors
+        return self.status is not None and reports_other_keys(self.status.errors)
 
     @property
     def has_commit_timeout(self) -> bool:
