@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable, Iterable
 
 from trioetcd.wire.errors import BadURL
+from trioetcd.wire.net import url_errors
 from trioetcd.wire.support.hints import hinted, url_hint
 
 DEFAULT_PEER_URL = "http://localhost:2380"  # etcd's
@@ -94,8 +95,7 @@ def _check(url: str) -> str:
     if scheme in ("http", "https"):
         _check_authority(url, rest)
     elif scheme not in ("unix", "unixs"):
-        hint = url_hint(url)
-        raise hinted(BadURL(f"URL scheme must be http, https, unix, or unixs: {url}"), hint)
+        raise url_errors.wrong_scheme(url)
     return f"{scheme}:{rest}"
 
 
@@ -112,10 +112,9 @@ def _check_authority(url: str, rest: str) -> None:
     if colon and not re.fullmatch("[0-9]*", port):
         raise _unparsable(url, f'invalid port ":{port}" after host')
     if _HOST_PORT.fullmatch(host) is None:
-        hint = url_hint(url)
-        raise hinted(BadURL(f'URL address does not have the form "host:port": {url}'), hint)
+        raise url_errors.no_host_and_port(url)
     if path:
-        raise hinted(BadURL(f"URL must not contain a path: {url}"), url_hint(url))
+        raise url_errors.has_path(url)
 
 
 def _unparsable(url: str, why: str) -> BadURL:

@@ -23,9 +23,8 @@ from urllib.parse import urlsplit
 import trio
 
 from trioetcd.wire.errors import BadURL, EtcdError
-from trioetcd.wire.net import resolver
+from trioetcd.wire.net import resolver, url_errors
 from trioetcd.wire.net.lookups import shared_in_run
-from trioetcd.wire.support.hints import hinted, url_hint
 from trioetcd.wire.support.portability import os_sockets
 from trioetcd.wire.support.sandbox import sandbox_hint
 
@@ -143,13 +142,11 @@ def parse_url(url: str) -> Address:
     except ValueError as error:
         raise BadURL(f"{_slip(url.strip()) or error}: {url}") from error
     if parts.scheme not in ("http", "https"):
-        hint = url_hint(url)
-        raise hinted(BadURL(f"URL scheme must be http, https, unix, or unixs: {url}"), hint)
+        raise url_errors.wrong_scheme(url)
     if port is None:
-        hint = url_hint(url)
-        raise hinted(BadURL(f'URL address does not have the form "host:port": {url}'), hint)
+        raise url_errors.no_host_and_port(url)
     if parts.path:
-        raise hinted(BadURL(f"URL must not contain a path: {url}"), url_hint(url))
+        raise url_errors.has_path(url)
     return Address(parts.hostname or "", port, secure=parts.scheme == "https")
 
 
