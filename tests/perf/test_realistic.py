@@ -16,9 +16,21 @@ from scripts.bench.servers import Server
 from tests.free_port import free_port
 
 
-@pytest.mark.parametrize("text", ["locks", "ycsb-a@300", "puts:user", "puts@50:user"])
+@pytest.mark.parametrize(
+    "text", ["locks", "ycsb-a@300", "puts:user", "puts@50:user", "gets:own", "gets@9:300:own:user"]
+)
 def test_a_load_is_shown_as_it_is_typed(text: str):
     assert str(Load.parse(text)) == text
+
+
+def test_a_load_can_have_thousands_of_callers_with_a_client_each():
+    assert Load.parse("locks:3000:own") == Load("locks", callers=3000, has_own_clients=True)
+
+
+@pytest.mark.parametrize("text", ["gets:own:300", "gets:many", "gets@", "herd@10"])
+def test_a_malformed_load_is_refused(text: str):
+    with pytest.raises(SystemExit):
+        compare.parse_arguments([text])
 
 
 def test_an_unknown_workload_is_refused(capsys: pytest.CaptureFixture[str]):
@@ -104,6 +116,11 @@ def test_the_relay_passes_all_bytes_and_the_end_after_the_round_trip(tmp_path: P
             server.sendall(server.recv(len(sent), socket.MSG_WAITALL))
         assert client.recv(len(sent) + 1, socket.MSG_WAITALL) == sent
         assert time.monotonic() - began >= 0.1
+
+
+def test_shared_and_own_clients_run_in_the_same_rounds():
+    shared, more, own = map(Load.parse, ("gets:300", "gets:3000", "gets:300:own"))
+    assert compare.side_by_side([shared, more, own]) == [[shared, own], [more]]
 
 
 def test_loads_with_and_without_a_user_run_in_the_same_rounds():

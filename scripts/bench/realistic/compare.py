@@ -3,13 +3,16 @@
     python scripts/bench.py realistic                       # all loads
     python scripts/bench.py realistic --baseline COMMIT     # with a column for that commit
     python scripts/bench.py realistic --members 1 locks kubernetes@500 puts puts:user
+    python scripts/bench.py realistic --tls clients gets:300 gets:300:own locks:3000:own
     python scripts/bench.py realistic --members 3 failover failover-leader
     python scripts/bench.py realistic --deployments zones,regions,loopback ycsb-a@300
     python scripts/bench.py realistic --round-trip 10 --sync-delay 1 ycsb-a@300
 
 A load is a workload of workloads.go, or `idle`.  It runs at full speed, unless `@RATE` gives the
-operations a second.  With `:user`, the client has logged in.  The servers get each load in turn,
-and the others are suspended meanwhile, because their background work would take CPU time.
+operations a second.  `:CALLERS` replaces the workload's number of callers.  They share at most ten
+clients, unless `:own` gives each caller its own; a client has one connection to each member.  With
+`:user`, the clients have logged in.  Write these parts in this order.  The servers get each load in
+turn, and the others are suspended meanwhile, because their background work would take CPU time.
 
 `failover` kills a follower that has 1,000 clients, and `failover-leader` kills such a leader.  Both
 take as long as the clients need to recover (failover.go).
@@ -52,12 +55,13 @@ from scripts.bench.servers import (
     compared,
     scratch_directory,
 )
+from scripts.bench.tls import security
 
 WORKLOADS = ("ycsb-a", "ycsb-b", "ycsb-e", "ycsb-f", "kubernetes", "discovery", "locks")
 WRITES = ("puts", "transactions")
-RECONNECTING = ("past-watches", "prefix-watches", "connections", "keep-alives")
+RECONNECTING = ("past-watches", "prefix-watches", "connections", "keep-alives", "herd")
 KNOWN = (*WORKLOADS, "gets", *WRITES, *RECONNECTING)
-MIN_KEYS = 6000  # with fewer, some callers of the Kubernetes workload would have no node
+MIN_KEYS = 6000  # with fewer, the store has fewer nodes than the Kubernetes workload has callers
 ORDINARY_RATE = 300  # operations a second
 FULL_SPEED = [Load(name) for name in WORKLOADS]
 DEFAULT_LOADS = {  # by the number of members
@@ -83,7 +87,7 @@ def main(arguments: list[str]) -> None:
     options, began = parse_arguments(arguments), time.monotonic()
     with scratch_directory(options.directory) as directory:
         scratch = Path(directory)
-        driver = Driver.build(scratch, options.keys)
+        driver = Driver.build(scratch, options.keys, security(options.tls, scratch))
         found = compared(options, scratch)
         for members in [options.members] if options.members else DEFAULT_LOADS:
             compare(found, members, scratch, driver, options)
@@ -100,11 +104,13 @@ def compare(
     """Measure clusters of one size in each deployment, and print the tables."""
     loads = options.loads or DEFAULT_LOADS[3 if members >= 3 else 1]
     for deployment in options.deployments:
+        suffix = f"{members}-{deployment.name}"
         servers = [
-            Server(name, command, scratch / f"{name}-{members}-{deployment.name}", members)
+            Server(name, command, scratch / f"{name}-{suffix}", members, driver.security)
             for name, command in found.items()
         ]
-        print(f"\nMembers: {members}, keys: {options.keys:,}, {deployment}\n")
+        tls = f", TLS for {options.tls}" if options.tls else ""
+        print(f"\nMembers: {members}, keys: {options.keys:,}, {deployment}{tls}\n")
         with running(servers, deployment, driver):
             for row in table(servers, measure(servers, loads, driver, options)):
                 print(row, flush=True)
@@ -130,6 +136,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument(
         "--sync-delay", type=float, default=0, metavar="MS", help="added to each sync, by strace"
     )
+    parser.add_argument("--tls", choices=("clients", "all"), default="", help="all: members too")
     add_server_options(parser)
     parser.set_defaults(etcd35=None)  # it responds before its sync
     options = parser.parse_args(arguments)
@@ -139,6 +146,8 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         if load.workload in FAILOVERS:
             if load != Load(load.workload) or (options.members or 0) < 3:
                 parser.error(f"{load.workload} needs --members 3 or more, and no rate or user")
+        elif load.workload == "herd" and load.rate:
+            parser.error("a herd connects at once, so it has no rate")
         elif load != IDLE and load.workload not in KNOWN:
             parser.error(f"there is no workload {load.workload}")
     if min(options.round_trip, options.sync_delay) < 0:
@@ -192,11 +201,11 @@ def measure(
 
 
 def side_by_side(loads: list[Load]) -> list[list[Load]]:
-    """Group the loads that differ only in the user, so that they run in the same rounds."""
+    """Group the loads that differ only in the user or the clients, to run in the same rounds."""
     groups: dict[Load, list[Load]] = {}
     for load in loads:
         if load != IDLE:
-            groups.setdefault(replace(load, has_user=False), []).append(load)
+            groups.setdefault(replace(load, has_user=False, has_own_clients=False), []).append(load)
     return list(groups.values())
 
 
@@ -214,9 +223,11 @@ def measure_in_turn(
     servers: list[Server], loads: list[Load], driver: Driver, options: argparse.Namespace
 ) -> None:
     runs = [(server, load) for server in servers for load in loads]
+    current = None
     for number in range(options.rounds):
         for server, load in runs[::-1] if number % 2 else runs:
-            switch_to(server, servers)
+            if server is not current:
+                switch_to(current := server, servers)
             with authenticating(server) if load.has_user else nullcontext():
                 note(server, load, driver.run(server, load, options.seconds))
 

@@ -9,6 +9,8 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -32,6 +34,8 @@ const deadline = 20 * time.Second // of each call, and for the last watch events
 // queue in the client, and a slightly slower server would seem many times slower.
 const pacedCallers = 100
 
+const connectingClients = 16 // at a time; thousands of logins at once would miss their deadline
+
 var (
 	endpoints = flag.String("endpoints", "127.0.0.1:2379", "all members, separated by commas")
 	name      = flag.String("workload", "", "a workload of workloads.go, failover, or fill")
@@ -40,6 +44,10 @@ var (
 	seconds   = flag.Float64("seconds", 2, "duration")
 	seed      = flag.Int64("seed", 1, "of the random choices")
 	user      = flag.String("user", "", "NAME:PASSWORD to log in with")
+	authority = flag.String("cacert", "", "the file of the members' CA; empty: no TLS")
+
+	callerCount   = flag.Int("callers", 0, "0: as many as the workload has")
+	hasOwnClients = flag.Bool("own-clients", false, "each caller has a client of its own")
 )
 
 // A caller makes one operation at a time.
@@ -80,6 +88,12 @@ func runWorkload() {
 	if *rate > 0 && strings.HasPrefix(*name, "ycsb") {
 		workload.callers = pacedCallers
 	}
+	if *callerCount > 0 {
+		workload.callers = *callerCount
+	}
+	if *hasOwnClients || workload.clients > workload.callers {
+		workload.clients = workload.callers
+	}
 	callers := newCallers(workload.callers, workload.clients)
 	operate := workload.prepare(callers)
 	arrivals := make(chan time.Time, 1<<20) // large, so it is allocated before the clock starts
@@ -89,7 +103,9 @@ func runWorkload() {
 	end := began.Add(time.Duration(*seconds * float64(time.Second)))
 	go arrive(arrivals, end)
 	concurrently(callers, func(c *caller) {
-		if *rate == 0 {
+		if *name == "herd" {
+			c.run(operate, began)
+		} else if *rate == 0 {
 			for now := time.Now(); now.Before(end); now = time.Now() {
 				c.run(operate, now)
 			}
@@ -110,10 +126,16 @@ func awaitStart() {
 func clientConfig() clientv3.Config {
 	config := clientv3.Config{Endpoints: strings.Split(*endpoints, ","), DialTimeout: deadline}
 	config.Username, config.Password, _ = strings.Cut(*user, ":")
+	if *authority != "" {
+		config.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
+		if !config.TLS.RootCAs.AppendCertsFromPEM(must(os.ReadFile(*authority))) {
+			log.Fatalf("%s has no certificate", *authority)
+		}
+	}
 	return config
 }
 
-// newCallers returns callers that share a few clients, each of which uses all endpoints.
+// newCallers returns callers that share so many clients, each of which uses all endpoints.
 func newCallers(count, clients int) []*caller {
 	config := clientConfig()
 	callers := make([]*caller, count)
@@ -121,15 +143,19 @@ func newCallers(count, clients int) []*caller {
 		c := &caller{number: number, latencies: map[string][]float64{}}
 		c.Rand = rand.New(rand.NewSource(*seed<<16 + int64(number)))
 		c.zipf = rand.NewZipf(c.Rand, 1.01, 1, uint64(*keys-1))
-		if number < clients {
-			c.Client = must(clientv3.New(config))
-			for range config.Endpoints { // waits until it is connected
-				must(c.Get(context.Background(), "absent"))
-			}
-		} else {
-			c.Client = callers[number%clients].Client
-		}
 		callers[number] = c
+	}
+	connecting := make(chan struct{}, connectingClients)
+	concurrently(callers[:clients], func(c *caller) {
+		connecting <- struct{}{}
+		c.Client = must(clientv3.New(config))
+		for range config.Endpoints { // waits until it is connected
+			must(c.Get(context.Background(), "absent"))
+		}
+		<-connecting
+	})
+	for number, c := range callers {
+		c.Client = callers[number%clients].Client
 	}
 	return callers
 }

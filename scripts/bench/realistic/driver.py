@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import time
@@ -14,7 +15,7 @@ from itertools import count
 from pathlib import Path
 
 from scripts.bench.servers import Server, etcdctl
-from scripts.bench.tls import processor_seconds
+from scripts.bench.tls import Security, processor_seconds
 
 DEBIAN_GOPATH = Path("/usr/share/gocode")
 USER, ROOT_USER = "bench:secret", "root:secret"
@@ -31,19 +32,26 @@ _seeds = count(1)  # no run repeats the keys of an earlier one
 
 @dataclass(frozen=True)
 class Load:
-    """A workload, and how it is run.  Written as `ycsb-a@300` or `puts:user`."""
+    """A workload, and how it is run.  Written as `ycsb-a@300`, `puts:user` or `gets:300:own`."""
 
     workload: str
     rate: int = 0  # operations a second; 0 is full speed
     has_user: bool = False
+    callers: int = 0  # 0 leaves their number to the workload
+    has_own_clients: bool = False  # each caller has a client, and so its own connections
 
     @staticmethod
     def parse(text: str) -> Load:
-        workload, _, rate = text.removesuffix(":user").partition("@")
-        return Load(workload, int(rate or 0), text.endswith(":user"))
+        """Raises ValueError."""
+        found = re.fullmatch(r"([a-z-]+)(?:@(\d+))?(?::(\d+))?(:own)?(:user)?", text)
+        if found is None:
+            raise ValueError(text)
+        workload, rate, callers, own, user = found.groups()
+        return Load(workload, int(rate or 0), bool(user), int(callers or 0), bool(own))
 
     def __str__(self) -> str:
-        return self.workload + (f"@{self.rate}" if self.rate else "") + ":user" * self.has_user
+        numbers = f"@{self.rate}" * bool(self.rate) + f":{self.callers}" * bool(self.callers)
+        return self.workload + numbers + ":own" * self.has_own_clients + ":user" * self.has_user
 
 
 IDLE = Load("idle")  # no client is connected
@@ -55,16 +63,17 @@ class Driver:
 
     program: Path
     keys: int
+    security: Security  # of the servers
 
     @staticmethod
-    def build(directory: Path, keys: int) -> Driver:
+    def build(directory: Path, keys: int, security: Security | None = None) -> Driver:
         if not (shutil.which("go") and (DEBIAN_GOPATH / "src/go.etcd.io/etcd").exists()):
             raise SystemExit("install Debian's packages golang-go and golang-etcd-server-dev")
         program, sources = directory / "driver", Path(__file__).parent.glob("*.go")
         settings = {"GO111MODULE": "off", "GOPATH": str(DEBIAN_GOPATH), "CGO_ENABLED": "0"}
         command = ["go", "build", "-o", str(program), *map(str, sources)]
         subprocess.run(command, env=os.environ | settings, check=True)
-        return Driver(program, keys)
+        return Driver(program, keys, security or Security())
 
     def fill(self, server: Server) -> None:
         subprocess.run(self._command(server.addresses, "fill"), check=True)
@@ -78,7 +87,8 @@ class Driver:
     def run_at(self, addresses: list[str], load: Load, seconds: float, meter: Meter) -> Figures:
         """Call some members.  `meter` is entered when the workload has been prepared."""
         command = self._command(addresses, load.workload)
-        command += [f"-rate={load.rate}", f"-seconds={seconds}"]
+        command += [f"-rate={load.rate}", f"-seconds={seconds}", f"-callers={load.callers}"]
+        command += ["-own-clients"] if load.has_own_clients else []
         command += [f"-user={USER}"] if load.has_user else []
         return _measure(command, load, meter)
 
@@ -97,8 +107,8 @@ class Driver:
         return figures
 
     def _command(self, addresses: list[str], workload: str) -> list[str]:
-        endpoints = f"-endpoints={','.join(addresses)}"
-        return [str(self.program), endpoints, f"-keys={self.keys}", f"-workload={workload}"]
+        flags = [f"-endpoints={','.join(addresses)}", f"-keys={self.keys}", f"-workload={workload}"]
+        return [str(self.program), *flags, *self.security.client_flags()]
 
 
 def _measure(command: list[str], load: Load, meter: Meter) -> Figures:

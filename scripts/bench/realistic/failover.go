@@ -127,10 +127,12 @@ func (f *fleet) addClient(number int) {
 		}
 		return new(net.Dialer).DialContext(ctx, "tcp", address)
 	}
-	options := []grpc.DialOption{
+	config := clientConfig()
+	config.Endpoints = []string{*victim}
+	config.DialOptions = []grpc.DialOption{
 		grpc.WithContextDialer(dial), grpc.WithChainStreamInterceptor(f.countCreatedWatches),
 	}
-	client := must(clientv3.New(clientv3.Config{Endpoints: []string{*victim}, DialOptions: options}))
+	client := must(clientv3.New(config))
 	f.leases[number].keepAlive(client)
 	for at := 0; at < watchesPerClient; at++ {
 		// Consecutive clients share their topics, so each topic is watched on all survivors.

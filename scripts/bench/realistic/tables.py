@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import statistics
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 
 from scripts.bench.compare import ratio
 from scripts.bench.realistic.driver import FAILOVERS, IDLE, Load
@@ -27,9 +28,10 @@ def table(servers: list[Server], loads: Iterable[Load]) -> Iterator[str]:
         if load.workload in FAILOVERS:
             cells = [f"{sum(server.figures[f'{load} leases lost']):.0f}" for server in servers]
             yield f"| {load} | Leases lost in all rounds | {' | '.join(cells)} |"
-        if load.has_user and not load.rate and f"{load.workload} rate" in servers[0].figures:
+        anonymous = replace(load, has_user=False)
+        if load.has_user and not load.rate and f"{anonymous} rate" in servers[0].figures:
             shares = [
-                ratio(server.figures[f"{load} rate"], server.figures[f"{load.workload} rate"])
+                ratio(server.figures[f"{load} rate"], server.figures[f"{anonymous} rate"])
                 for server in servers
             ]
             cells = [f"{share:.2f}" for share in shares]

@@ -38,6 +38,7 @@ var workloads = map[string]workload{
 	"prefix-watches": {10, 10, prefixWatches},
 	"connections":    {10, 1, only(getOnNewConnection)},
 	"keep-alives":    {100, 10, keepAlives},
+	"herd":           {1000, 10, herd},
 }
 
 func only(operate operation) func([]*caller) operation {
@@ -176,14 +177,21 @@ type object struct {
 	revision int64
 }
 
-// objects returns the existing objects, each of which only one caller writes.
-func objects(callers []*caller, prefix string) [][]object {
+// objects returns the objects, each of which only one caller writes. Each caller gets at least one.
+func objects(callers []*caller, prefix string, key func(int) string, size int) [][]object {
 	owned := make([][]object, len(callers))
 	options := []clientv3.OpOption{clientv3.WithPrefix(), clientv3.WithKeysOnly()}
 	for at, kv := range must(callers[0].Get(context.Background(), prefix, options...)).Kvs {
 		owner := at % len(callers)
 		owned[owner] = append(owned[owner], object{string(kv.Key), kv.ModRevision})
 	}
+	concurrently(callers, func(c *caller) {
+		if owned[c.number] == nil {
+			name := key(c.Int())
+			revision := must(c.Put(context.Background(), name, c.value(size))).Header.Revision
+			owned[c.number] = []object{{name, revision}}
+		}
+	})
 	return owned
 }
 
@@ -198,10 +206,12 @@ func (c *caller) change(ctx context.Context, cached *object, write clientv3.Op) 
 }
 
 func kubernetes(callers []*caller) operation {
-	nodes, pods := objects(callers, "/registry/leases/"), objects(callers, "/registry/pods/")
+	nodes := objects(callers, "/registry/leases/", nodeLeaseKey, nodeLeaseBytes)
+	pods := objects(callers, "/registry/pods/", podKey, podBytes)
 	created := make([][]object, len(callers))
 	eventLease := clientv3.WithLease(must(callers[0].Grant(context.Background(), 3600)).ID)
-	for _, c := range callers[:apiServers] {
+	for server := 0; server < apiServers; server++ {
+		c := callers[server%len(callers)]
 		for _, resource := range []string{"leases", "pods", "events"} {
 			c.watch("/registry/"+resource+"/", clientv3.WithPrevKV())
 		}
@@ -346,10 +356,15 @@ func prefixWatches(callers []*caller) operation {
 		callers, clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithProgressNotify())
 }
 
-func getOnNewConnection(ctx context.Context, c *caller) string {
+// newcomer returns a caller with a new client, which has one connection to any member.
+func (c *caller) newcomer() *caller {
 	config := clientConfig()
 	config.Endpoints = []string{config.Endpoints[c.Intn(len(config.Endpoints))]}
-	newcomer := caller{Client: must(clientv3.New(config))}
+	return &caller{Client: must(clientv3.New(config)), Rand: c.Rand}
+}
+
+func getOnNewConnection(ctx context.Context, c *caller) string {
+	newcomer := c.newcomer()
 	newcomer.revisionOf(ctx, c.record())
 	check(newcomer.Close())
 	return "get"
@@ -370,5 +385,24 @@ func keepAlives(callers []*caller) operation {
 			log.Fatalf("lease %x has expired", leases[c.number])
 		}
 		return "renew"
+	}
+}
+
+// herd has all these steps: each caller connects once, renews its lease and resumes its watches.
+func herd(callers []*caller) operation {
+	leases := make([]clientv3.LeaseID, len(callers))
+	concurrently(callers, func(c *caller) {
+		leases[c.number] = must(c.Grant(context.Background(), 3600)).ID
+	})
+	revision := must(callers[0].Get(context.Background(), "absent")).Header.Revision
+	return func(ctx context.Context, c *caller) string {
+		newcomer := c.newcomer()
+		if <-must(newcomer.KeepAlive(context.Background(), leases[c.number])) == nil {
+			log.Fatalf("lease %x has expired", leases[c.number])
+		}
+		for at := 0; at < watchesPerClient; at++ {
+			newcomer.createWatch(clientv3.WithPrefix(), clientv3.WithRev(revision-revisionsBehind))
+		}
+		return "reconnect"
 	}
 }
