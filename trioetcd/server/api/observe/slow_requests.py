@@ -69,7 +69,7 @@ class SlowRequestLog:
         self._request(calls[0], now - timing.received, size, more)
 
     def waited(self, calls: Sequence[UnaryCall], seconds: float) -> None:
-        """Log the reads of one chunk, which waited long for a read index."""
+        """Log the reads of one batch, which waited long for a read index."""
         more: dict[str, object] = {"stages": {"read index": show(seconds)}}
         if len(calls) > 1:
             more["others in the batch"] = len(calls) - 1

@@ -1,18 +1,22 @@
 """Dispatcher: serves frequent calls in the step that reads them, without a task for each.
 
 All complete calls in one chunk from a connection arrive together.  A method's handler is a plain
-function.  It responds at once, or adds the call to what the batch proposes, reads after a read
-index, or sends to an actor.  Rare methods, and those that wait several times, are coroutines.
+function.  It responds at once, or leaves work that calls can share: a proposal, a request for a
+read index, or a message to an actor.  `flush` does that work once for all connections that had
+input.  Rare methods, and those that wait several times, are coroutines.
 
-`submit` is the only entry.  A call that has to wait, for a read index, for its connection's backlog
-or for a task, keeps its place in `UnaryCall.next_step` and is submitted again.
+`submit` is the only entry, and `flush` has to follow it.  A call that has to wait, for a read
+index, for its connection's backlog or for a task, keeps its place in `UnaryCall.next_step` and is
+submitted again.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable
 from functools import partial
 from itertools import groupby
+from operator import attrgetter
 from typing import Any, TypeVar
 
 import trio
@@ -37,6 +41,7 @@ from trioetcd.wire.errors import EtcdError, NoSpace, Stopped
 from trioetcd.wire.grpc.metadata import Metadata
 from trioetcd.wire.grpc.server.handlers import UnaryTasks
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
+from trioetcd.wire.net.network import Peer
 from trioetcd.wire.support.invariant import invariant
 
 T = TypeVar("T")
@@ -44,11 +49,17 @@ T = TypeVar("T")
 Handler = Callable[[UnaryCall, "Batch"], None]
 """Serves a call of a batch.  May raise EtcdError, which refuses the call, or NotYetApplied."""
 
+_Gathered = dict[Callable[[list[Any]], None], list[Any]]  # the items for each receiver
+_connection_of = attrgetter("connection")
+
+SHARED_READ_SECONDS = 2 * READ_SECONDS  # in one step, for the gathered reads of all connections
+
 
 class Batch:
     """The calls of one connection that are served in one step, sorted by what they wait for."""
 
     __slots__ = (
+        "_gathered",
         "_metadata",
         "_permissions",
         "_shared",
@@ -56,17 +67,20 @@ class Batch:
         "began",
         "cost",
         "entries",
-        "gathered",
         "is_spent",
         "latest_user",
+        "reads_until",
         "sent_bytes",
         "short_ranges",
         "waited",
         "writers",
     )
 
-    def __init__(self, permissions: Permissions, began: float, waited: float) -> None:
+    def __init__(
+        self, permissions: Permissions, gathered: _Gathered, began: float, waited: float
+    ) -> None:
         self.began = began
+        self.reads_until = began + READ_SECONDS
         self.auth_enabled = permissions.auth.enabled
         self.waited = waited  # seconds, for a read index
         self.entries: list[bytes] = []
@@ -75,7 +89,7 @@ class Batch:
         self.sent_bytes = 0  # of responses to lists
         self.is_spent = False  # its reads have had their time; further ones wait for turns
         self.short_ranges = 0  # ranges that were answered in this step; they are timed together
-        self.gathered: dict[Callable[[list[Any]], None], list[Any]] = {}
+        self._gathered = gathered
         self._permissions = permissions
         self._metadata: Metadata | None = None  # of the calls that `latest_user` has made
         self.latest_user = ANONYMOUS
@@ -102,8 +116,11 @@ class Batch:
         return self._shared[1]
 
     def gather(self, receiver: Callable[[list[T]], None], item: T) -> None:
-        """Have `receiver` called once, at the end of the batch, with all of its items."""
-        self.gathered.setdefault(receiver, []).append(item)
+        """Have the next `flush` call `receiver` once, with the items of all connections in order.
+
+        The receiver must neither wait nor raise.
+        """
+        self._gathered.setdefault(receiver, []).append(item)
 
 
 class ProposalsDispatcher:
@@ -124,7 +141,6 @@ class ProposalsDispatcher:
         slow: SlowRequestLog,
     ) -> None:
         self.pending = PendingProposals(proposals, write_header, slow, reads.mvcc.applier.times)
-        self.flush = self.pending.propose  # `BatchHandler.flush`
         self.observer: Observer | None = None  # while it is full, new calls wait
         self._proposals = proposals
         self._reads = reads
@@ -137,6 +153,9 @@ class ProposalsDispatcher:
         self._times = proposals.times
         self._now = trio.lowlevel.current_clock().current_time
         self._handlers: dict[str, Handler] = {}
+        self._gathered: _Gathered = {}
+        self._gathered_from: Peer | None = None  # the connection that has submitted last
+        self._reads_until = math.inf  # while gathered calls are served
         self._resumed: list[UnaryCall] = []
         self._has_resumed = trio.lowlevel.ParkingLot()
         self._nursery: trio.Nursery | None = None  # while it runs
@@ -173,7 +192,12 @@ class ProposalsDispatcher:
 
     def submit(self, calls: list[UnaryCall], waited: float = 0.0, is_resumed: bool = False) -> None:
         """`BatchHandler.submit`.  Resumed calls may have `waited` seconds for their read index."""
-        batch = Batch(self._permissions, self._now(), waited)
+        peer = calls[0].context.peer
+        if peer is self._gathered_from:  # these calls must not overtake its earlier ones
+            self._hand_over()
+        batch = Batch(self._permissions, self._gathered, self._now(), waited)
+        if batch.reads_until > self._reads_until:
+            batch.reads_until = self._reads_until
         if not is_resumed and self.observer is not None and self.observer.is_full:
             self.later(calls, self.observer.wait_for_capacity)
         else:
@@ -185,9 +209,8 @@ class ProposalsDispatcher:
                 client.bytes += len(call.payload)
         if batch.entries:
             self._queues.add(batch.entries, batch.writers, client, batch.cost)
-        if batch.gathered:
-            for receiver, items in batch.gathered.items():
-                receiver(items)
+        if self._gathered:
+            self._gathered_from = peer
 
     def _serve(self, calls: list[UnaryCall], batch: Batch) -> None:
         handlers, is_open = self._handlers, self._gate.is_open
@@ -224,6 +247,31 @@ class ProposalsDispatcher:
             call.refuse(self._gate.unreadable_row())
         else:  # the log has yet to be applied as far as its token needs
             self.later([call], partial(self._permissions.reached, error.index))
+
+    # -- The work that connections share
+
+    def flush(self) -> None:
+        """`BatchHandler.flush`."""
+        if self._gathered:
+            self._hand_over()
+        self.pending.propose()
+
+    def _hand_over(self) -> None:
+        """Give the gathered items to their receivers, which may submit calls that gather more."""
+        gathered, outer = self._gathered, self._limit_reads()
+        try:
+            while gathered:
+                self._gathered_from = None
+                receiver = next(iter(gathered))
+                receiver(gathered.pop(receiver))
+        finally:
+            self._reads_until = outer
+
+    def _limit_reads(self) -> float:
+        """Let the following batches share one limit of time; return the limit to restore."""
+        outer = self._reads_until
+        self._reads_until = min(outer, self._now() + SHARED_READ_SECONDS)
+        return outer
 
     # -- Calls that wait
 
@@ -318,7 +366,7 @@ class ProposalsDispatcher:
             batch.gather(self._wait_for_read_index, call)
 
     def _wait_for_read_index(self, calls: list[UnaryCall]) -> None:
-        """Request one read index for all reads of the chunk, and answer them once it is applied."""
+        """Request one read index for the gathered reads, and answer them once it is applied."""
         began = self._now()
 
         def end_wait() -> float:
@@ -334,10 +382,14 @@ class ProposalsDispatcher:
         def answer(_: None) -> None:
             waited = end_wait()
             self._times.responding = ReadIndexWait(waited)
-            connection = calls[0].connection
-            connection.cork()
-            self.submit(calls, waited, is_resumed=True)  # reads need no `flush`
-            connection.uncork()
-            self._times.responding = None
+            outer = self._limit_reads()
+            try:
+                for connection, own in groupby(calls, _connection_of):
+                    connection.cork()
+                    self.submit(list(own), waited, is_resumed=True)
+                    connection.uncork()
+            finally:
+                self._reads_until, self._times.responding = outer, None
+            self.flush()
 
         self._reads.ask(Reply(answer, refuse))

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
+from itertools import groupby
 from typing import TypeVar
 
 import trio
@@ -52,13 +53,18 @@ class Relay:
 
     def call(self, call: UnaryCall, batch: Batch, request: bytes, respond: Respond) -> None:
         """If the request is refused, so is `call`."""
-        batch.gather(self._submit, (call, request, respond))
+        batch.gather(_relay, (self, call, request, respond))
 
-    def _submit(self, requests: list[tuple[UnaryCall, bytes, Respond]]) -> None:
-        method = self.registry.methods[self.path.encode()]
-        responder = _RelayResponder(self.registry, requests[0][0].connection)
-        for call, payload, respond in requests:
-            context = Context(self.path, call.context.metadata, call.context.peer)
+
+def _relay(requests: list[tuple[Relay, UnaryCall, bytes, Respond]]) -> None:
+    """Submit the requests of each connection together, in their order."""
+    registry = requests[0][0].registry
+    awaited = (request for request in requests if not request[1].closed)
+    for connection, own in groupby(awaited, lambda request: request[1].connection):
+        responder = _RelayResponder(registry, connection)
+        for relay, call, payload, respond in own:
+            method = registry.methods[relay.path.encode()]
+            context = Context(relay.path, call.context.metadata, call.context.peer)
             inner = UnaryCall(responder, 0, method, context, payload)
             responder.outer[inner], call.on_close = (call, respond), inner.close
         assert method.batch is not None

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from itertools import groupby
 from typing import TypeVar
 
 import trio
@@ -36,7 +37,6 @@ from trioetcd.actors.mvcc.txn_cursor import Cursor, TxnCursor
 from trioetcd.actors.mvcc.txn_request import Txn, decode_txn, txn_of
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.observe.request_times import RANGE, READ_ONLY_TXN
-from trioetcd.server.api.pipeline.clients import READ_SECONDS
 from trioetcd.server.api.pipeline.dispatcher import Batch, Handler, ProposalsDispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
 from trioetcd.server.api.pipeline.permissions import Permissions
@@ -142,18 +142,19 @@ class KVService:
         self._accept_txn(txn, facts, call, batch)
 
     def _validate_later(self, txns: list[_LongTxn]) -> None:
-        """Validate a chunk's long transactions in slices, one after the other."""
+        for _, group in groupby(txns, lambda txn: txn[0].connection):
+            own = list(group)
+            self._dispatcher.later([call for call, *_ in own], partial(self._validate, own))
 
-        async def validate() -> None:
-            for call, txn, facts, work in txns:
-                try:
-                    if not call.closed:
-                        await in_turns(work, self._reads.clients.of(call.context), "calls")
-                        call.next_step = partial(self._accept_txn, txn, facts)
-                except EtcdError as refusal:
-                    call.refuse(refusal)
-
-        self._dispatcher.later([call for call, *_ in txns], validate)
+    async def _validate(self, txns: list[_LongTxn]) -> None:
+        """Validate a connection's long transactions in slices, one after the other."""
+        for call, txn, facts, work in txns:
+            try:
+                if not call.closed:
+                    await in_turns(work, self._reads.clients.of(call.context), "calls")
+                    call.next_step = partial(self._accept_txn, txn, facts)
+            except EtcdError as refusal:
+                call.refuse(refusal)
 
     def _accept_txn(self, txn: Txn, facts: TxnFacts, call: UnaryCall, batch: Batch) -> None:
         if facts.is_read_only:
@@ -264,7 +265,7 @@ class KVService:
         if must_wait and not self._dispatcher.admit(call, VALUE_BYTES):
             return
         began = self._now()
-        batch.is_spent = is_long or began - batch.began > READ_SECONDS
+        batch.is_spent = is_long or began > batch.reads_until
         try:
             long_read = answer(request, call, batch)
         except EtcdError:

@@ -133,8 +133,8 @@ class LeaseService:
             batch.gather(self._list_later, call)
 
     def _list_later(self, calls: list[UnaryCall]) -> None:
-        """Calls of a batch that have the same credentials share one list."""
-        for _, group in groupby(calls, lambda call: call.context.metadata):
+        """Calls share one list if they have the same token and connection, and so certificate."""
+        for _, group in groupby(calls, lambda call: (call.connection, call.context.metadata)):
             same = list(group)
             self._dispatcher.later(same, partial(self._answer_lists, same))
 

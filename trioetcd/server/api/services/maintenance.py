@@ -31,7 +31,7 @@ from trioetcd.actors.mvcc.store import Hash, Store
 from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.api.pipeline.admission import Gate, StorageQuota
-from trioetcd.server.api.pipeline.clients import READ_SECONDS, Client, FairLimiter
+from trioetcd.server.api.pipeline.clients import Client, FairLimiter
 from trioetcd.server.api.pipeline.dispatcher import Batch, ProposalsDispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
 from trioetcd.server.api.pipeline.permissions import Permissions
@@ -182,7 +182,7 @@ class MaintenanceService:
         self._permissions.auth.require_root(batch.user(call))
         revision = parse_flat(etcdserverpb.HashKVRequest, call).revision
         began = trio.current_time()
-        must_wait = began - batch.began > READ_SECONDS or self._reads.is_lagging_leader
+        must_wait = began > batch.reads_until or self._reads.is_lagging_leader
         found = None if must_wait else short_hash(self._store, revision)
         long_steps().ended("scans", began)
         if found is None:
