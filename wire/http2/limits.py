@@ -195,7 +195,7 @@ class PingMonitor:
 
 BANDWIDTH_PAYLOAD = bytes((2, 4, 16, 16, 9, 14, 7, 7))
 BANDWIDTH_ACK = frame(Type.PING, Flag.ACK, 0, BANDWIDTH_PAYLOAD)
-PAUSE_SECONDS = 0.5
+PAUSE_SECONDS = 5.0  # longer than most clients with a connection of their own take between calls
 IDLE_SECONDS = 0.5  # after the pause; a timer for each ping would cost as much as it saves
 
 
@@ -204,18 +204,18 @@ class BandwidthPings:
 
     def __init__(self) -> None:
         self.unanswered = 0
-        self._next_answer = -math.inf
+        self.next_answer = -math.inf  # the end of the pause
 
     @property
     def deadline(self) -> float:
         """When `take_acks` has to be called at the latest; usually input arrives earlier."""
-        return self._next_answer + IDLE_SECONDS if self.unanswered else math.inf
+        return self.next_answer + IDLE_SECONDS if self.unanswered else math.inf
 
     def take_acks(self, now: float, *, is_output_waiting: bool) -> bytes:
         """Return the frames to send now, if any."""
         count = self.unanswered
         # A client that sends a second one before the answer is not grpc-go.
-        if not count or (count == 1 and now < self._next_answer and not is_output_waiting):
+        if not count or (count == 1 and now < self.next_answer and not is_output_waiting):
             return b""
-        self.unanswered, self._next_answer = 0, now + PAUSE_SECONDS
+        self.unanswered, self.next_answer = 0, now + PAUSE_SECONDS
         return BANDWIDTH_ACK * count

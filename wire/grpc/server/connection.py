@@ -142,6 +142,7 @@ class Connection:
         self._refilled_at = self._now()
         self._steps = long_steps()
         self._submitted: list[BatchHandler] = []  # that have got calls in this batch
+        self._owes_flush = False  # for input of this batch, which has had no response yet
         self._is_blocked = False  # our half is closed, or a task is using it: see `_block`
         self._is_closed = False
         self._has_failed = False  # GOAWAY for a connection fault is in the output
@@ -217,29 +218,31 @@ class Connection:
             while self._submitted:
                 self._submitted.pop().flush()
             self._steps.ended("calls", began)
+        if self._owes_flush and self._streams.is_idle:  # else a flush is due
+            self.flush()
 
     def _step(self) -> bool:
-        """Submit up to `Limits.calls_in_batch` calls and flush; True if there is more input."""
+        """Submit up to `Limits.calls_in_batch` calls; True if there is more input."""
         protocol, streams = self._protocol, self._streams
-        now = self._now()
+        now, bandwidth = self._now(), protocol.bandwidth_pings
         self._pings.note_input(now)
         if now >= self._refilled_at + REFILL_SECONDS:
             protocol.refill_share(min(1.0, REFILL_SHARE * (now - self._refilled_at)))
             self._refilled_at = now
-        streams.is_idle = False  # `flush` follows
+        streams.is_idle = False  # a flush follows
         more = protocol.step(now)
         if streams.ready:
             self._submit()
         if protocol.pings:
             count, protocol.pings = protocol.pings, 0
             self._pings.check_client_pings(count, now, has_streams=protocol.open_streams > 0)
-        if protocol.bandwidth_pings.unanswered:
             self._acknowledge_bandwidth_pings(now)
-        if streams.flushes and not (self._submitted or more):
-            # Streams respond in `end_batch`, and acknowledgements can leave in the same write.
-            self._lifecycle.io.flush_soon(self.flush)
-        else:
+        elif bandwidth.unanswered and (now >= bandwidth.next_answer or streams.send_queue.size):
+            self._acknowledge_bandwidth_pings(now)
+        if more or streams.answers:
             self.flush()
+        else:  # responses may follow in `end_batch`, and one write can carry everything
+            streams.is_idle = self._owes_flush = True
         self._steps.ended("calls", now)
         return more
 
@@ -283,7 +286,7 @@ class Connection:
             return
         streams, sent = self._streams, 0
         queue = streams.send_queue
-        streams.is_idle = False  # output that is added meanwhile needs no further flush
+        streams.is_idle = self._owes_flush = False  # output that is added meanwhile needs no flush
         try:
             if streams.before_write:
                 for add_output in streams.before_write:
