@@ -266,7 +266,8 @@ class H2Server(H2Endpoint):
         hold the settings, so these are replaced before each change.
         """
         new = object.__new__(H2Server)
-        vars(new).update(vars(self))
+        for name, value in vars(self).items():  # `vars(new)` would slow each later access
+            setattr(new, name, value)
         new.state_machine = H2ConnectionStateMachine()
         new.state_machine.state = self.state_machine.state
         new.encoder, new.decoder = StatelessEncoder(), _Decoder(decode)

@@ -206,9 +206,11 @@ class Subscription:
     """One call of `IOLoop.feed`.  It keeps the errors of its connection from all others."""
 
     __slots__ = (
+        "_ahead",
         "_is_in_batch",
         "_limit",
         "_now",
+        "_read",
         "_receiver",
         "error",
         "is_active",
@@ -223,6 +225,7 @@ class Subscription:
         self.is_active = True
         self.is_at_end = False
         self.error: Exception | None = None
+        self._read, self._ahead = source.read, source.ahead
         self._receiver = receiver
         self._now = now
         self._limit = READ_BYTES
@@ -230,17 +233,17 @@ class Subscription:
 
     def read(self, data: bytes | None = None) -> None:
         """Pass `data`, or else one chunk from the stream, to the receiver."""
-        source, size, began = self.source, 0, self._now()
+        size, began = 0, self._now()
         try:
             if data is None:
-                data = source.read(self._limit)
+                data = self._read(self._limit)
             while data:
                 size += len(data)
                 self._is_in_batch = True
                 if not self._receiver.receive(data):
                     self._stop()
                     return
-                data = source.ahead()
+                data = self._ahead()
         except Exception as error:
             self._stop(error)
         else:

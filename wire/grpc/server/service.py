@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
 from typing import Any, Protocol
 
 from trioetcd.wire.back_pressure.backlog import LIST_BYTES, Account, Backlog, Backlogs
@@ -243,7 +242,7 @@ class BatchHandler(Protocol):
         ...
 
 
-@dataclass(frozen=True, eq=False)
+@dataclass(frozen=True, eq=False, slots=True)
 class Method:
     """One method, with exactly one of the three handlers set.
 
@@ -264,11 +263,11 @@ class Method:
     each_message: BatchHandler | None = None
     counts: MethodCounts = field(default_factory=lambda: MethodCounts(), repr=False)
 
-    @cached_property
+    @property
     def service(self) -> str:
         return self.path.split("/")[1]
 
-    @cached_property
+    @property
     def name(self) -> str:
         return self.path.split("/")[2]
 

@@ -54,9 +54,7 @@ class RequestTimes:
         """Count a batch of writes, whose types are the names of their methods."""
         methods = [call.method for call in calls]
         for method in set(methods):
-            is_auth = method.service == "etcdserverpb.Auth"
-            kind = f"Auth{method.name.removeprefix('Auth')}" if is_auth else method.name
-            self.requests[kind, success].note(seconds, methods.count(method))
+            self.requests[_type_at(method.path), success].note(seconds, methods.count(method))
 
     def note_proposal(self, entry: bytes, seconds: float, success: bool) -> None:
         """Count any other proposed request."""
@@ -75,6 +73,13 @@ class RequestTimes:
         self.requests[kind, success].note(waited + reading, count)
         if kind == RANGE:
             self.ranges[success].note(reading, count)
+
+
+@cache
+def _type_at(path: str) -> str:
+    """etcd's name of the write that a method makes, such as `Put` or `AuthUserAdd`."""
+    _, service, name = path.split("/")
+    return f"Auth{name.removeprefix('Auth')}" if service == "etcdserverpb.Auth" else name
 
 
 @cache
