@@ -8,6 +8,7 @@ Source: etcd server/storage/mvcc/watcher_group.go.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from typing import Any
 
 from trioetcd.actors.mvcc.change_feed import Event
 from trioetcd.actors.mvcc.rows import is_created_at
@@ -16,6 +17,10 @@ from trioetcd.actors.watch.intervals import IntervalTree
 from trioetcd.actors.watch.watcher import NO_DELETIONS, NO_PUTS, WITH_PREVIOUS, Watcher
 
 Previous = Callable[[bytes, int], bytes | None]  # (key, revision) -> the KeyValue before it
+
+# Shared by the interests that have no events, and never changed.  Two lists for each idle watch
+# would be a quarter of its objects, which the garbage collector has to examine.
+_NOTHING: list[Any] = []
 
 
 class Interest:
@@ -38,8 +43,8 @@ class Interest:
         self.skips_deletions = bool(options & NO_DELETIONS)
         self.with_previous = bool(options & WITH_PREVIOUS)
         self.watchers: dict[Watcher, None] = {}
-        self.events: list[bytes] = []
-        self.revisions: list[int] = []
+        self.events: list[bytes] = _NOTHING
+        self.revisions: list[int] = _NOTHING
 
     def gather(self, changes: Iterable[Event], previous: Previous) -> None:
         """Add the events of changes, all of which are of this interest's keys."""
@@ -47,8 +52,7 @@ class Interest:
 
     def clear(self) -> None:
         """Forget the events of a batch that was sent."""
-        self.events = []
-        self.revisions = []
+        self.events = self.revisions = _NOTHING
 
 
 _Interests = dict[int, Interest]  # options -> interest, for one key or range
@@ -143,6 +147,7 @@ def _gather(
                 continue
             if not interest.events:
                 matched.append(interest)
+                interest.events, interest.revisions = [], []
             if not interest.with_previous:
                 plain = plain or encode_event(main, keyvalue, is_deletion)
                 interest.events.append(plain)

@@ -15,7 +15,9 @@ from trioetcd.wire.support.timing import LongSteps, long_steps
 # For `gc.set_threshold`.  With thousands of busy connections, a full collection stops the event
 # loop for up to a second, so it waits for a million new objects (100 MB).  Collections of the
 # youngest objects take milliseconds, and are rare enough that most short connections see none.
-COLLECTOR_THRESHOLDS = (10_000, 0, 50)
+# With -1 each of them includes the middle generation, which so stays empty: the objects of a new
+# connection are examined once, while they are still in the CPU's cache.
+COLLECTOR_THRESHOLDS = (10_000, -1, 100)
 
 
 def spare_collector() -> None:
