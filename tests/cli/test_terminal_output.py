@@ -34,6 +34,7 @@ async def test_names_keys_and_values_are_escaped(shape: str):
                 ("doctor",),
                 ("migrate", "check"),
                 ("actors",),
+                ("clients",),
                 ("undo", "", "--to=2", "-y"),
             ),
             ("reclaim",),

@@ -100,6 +100,10 @@ STEADIED: dict[str, str] = {
         'Case("del app/new", "1"), '
         'Case("apply - --yes", "1 created", stdin=b"{prefix: applied/, keys: {a: 1}}"),'
     ),
+    'Case("endpoint status"),': (
+        'Case("endpoint status"), '
+        'Case("clients", "connected", calls=20, refusal_by_etcd="its clients are unknown"),'
+    ),
     # So does the comparison of dry runs.
     '    "undo": [\n': '    "apply": [f"DESIRED --yes --prune {ROOT}"],\n    "undo": [\n',
     'words = {"PREFIX": prefix, "REVISION": str(revision)}': (

@@ -55,6 +55,7 @@ class Row:
 # `ui` is a server with tests of its own.
 WITHOUT_ROWS = {
     *("actors", "alarm", "auth", "check", "completion", "doctor", "downgrade", "endpoint"),
+    "clients",
     *("member", "migrate", "move-leader", "options", "role", "top", "ui", "user", "version"),
 }
 

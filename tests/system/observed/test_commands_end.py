@@ -22,7 +22,7 @@ LINES = (
     *("compaction 1", "compaction 2 --physical", "alarm list", "alarm disarm", "member list"),
     *("quota list", "quota set q --keys 5", "quota remove r", "lease grant 5", "lease revoke 1"),
     *("lease list", "locks", "queue list", "schedule list", "auth status", "user list"),
-    *("role list", "move-leader m1", "downgrade validate 3.5", "apply desired --yes"),
+    *("role list", "move-leader m1", "downgrade validate 3.5", "clients", "apply desired --yes"),
 )
 # These run until they are stopped or for a set time, or they need no cluster.
 OTHERS = {

@@ -45,6 +45,7 @@ CATALOG = Catalog[Run](
             Entry("doctor", "tools.doctor.examination", since=(0, 1)),
             Entry("endpoint", "ctl.commands.endpoint", since=ETCD),
             Entry("top", "tools.monitor.top", since=(0, 1)),
+            Entry("clients", "tools.monitor.clients", since=(0, 12)),
             Entry("ui", "tools.ui.command", since=(0, 2)),
             Entry("actors", "tools.monitor.actors", since=(0, 1)),
             Entry("check", "ctl.commands.check", since=ETCD),

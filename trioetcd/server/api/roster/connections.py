@@ -190,8 +190,10 @@ class Visit(PeerRecord):
             if token is not None:  # otherwise permissions have changed during the call
                 self._reject(self._name if self.users else "", str(error), hash(token))
         elif isinstance(error, _DENIED) and self.door.roster.auth.enabled:
-            if self._name not in self.door.roster.auth.users:
-                self._reject(self._name, NO_SUCH_USER if self._name else str(error))
+            if not self._name:  # a certificate without a common name, and no token
+                self.lacks_login(f"it has not logged in: {error}")
+            elif self._name not in self.door.roster.auth.users:
+                self._reject(self._name, NO_SUCH_USER)
             elif isinstance(error, errors.PermissionDenied):  # its other calls may well work
                 self._record(self._name, str(error), None)
 
