@@ -3,22 +3,33 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from trioetcd.actors.wal.disk import RealDisk, read_file
 from trioetcd.cli.ctl.session import Session
 from trioetcd.client.values import prefix_end
 from trioetcd.wire.errors import EtcdError, PermissionDenied
 
+if TYPE_CHECKING:
+    from trioetcd.wire.certificates.certificate import Certificate
+
 
 def user_name(session: Session) -> str:
     """The name from --user, or else from the client certificate; empty if there is neither."""
     access = session.access
-    if access.user or access.token or not access.tls.client_cert_file:
+    if access.user or access.token:
         return access.user
+    own = own_certificate(session)
+    return own.subject_name.common_name if own else ""
+
+
+def own_certificate(session: Session) -> Certificate | None:
+    """The client certificate from --cert."""
+    if not (file := session.access.tls.client_cert_file):
+        return None
     from trioetcd.wire.certificates.certificate import certificates_in  # slow to import
 
-    chain = certificates_in(read_file(RealDisk(), access.tls.client_cert_file))
-    return chain[0].subject_name.common_name if chain else ""
+    return next(iter(certificates_in(read_file(RealDisk(), file))), None)
 
 
 async def is_root(session: Session) -> bool:

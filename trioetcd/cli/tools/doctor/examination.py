@@ -17,6 +17,7 @@ from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.tools.doctor.advice import Shell, shell_for
 from trioetcd.cli.tools.doctor.availability import answers
+from trioetcd.cli.tools.doctor.clients import client_findings
 from trioetcd.cli.tools.doctor.contents import add_contents
 from trioetcd.cli.tools.doctor.diagnosis import Certificate, diagnose
 from trioetcd.cli.tools.doctor.findings import Finding, Severity, finding_json, grouped, name_of
@@ -43,7 +44,10 @@ async def examine(invocation: Invocation, facts: ClusterFacts) -> tuple[list[Fin
         facts.auth_enabled = await _auth_enabled(invocation)
     certificates = _certificates(invocation, facts)
     certificates += _reported_certificates(facts, certificates)
-    found = diagnose(facts, certificates, datetime.datetime.now(datetime.UTC))
+    now = datetime.datetime.now(datetime.UTC)
+    found = diagnose(facts, certificates, now)
+    found += await client_findings(invocation.session, facts, now.timestamp())
+    found.sort(key=lambda finding: -finding.severity)
     shell = shell_for(invocation.session)
     return [
         replace(finding, fix=tuple(map(shell.runnable, finding.fix))) for finding in grouped(found)

@@ -1,0 +1,175 @@
+"""Advice on clients that are locked out or soon will be, and silence about all others."""
+
+import datetime
+from contextlib import suppress
+
+import pytest
+import trio
+
+from tests.cli.tools.secure_member import ADDRESS, flags_of, open_site, write
+from tests.wire.certificates import forge
+from trioetcd.server.api.roster.rejections import LOCKED_OUT_SECONDS
+
+DAY = datetime.timedelta(days=1)
+QUIET = "nothing is wrong"
+NO_NAME = forge.distinguished_name(forge.attribute("2.5.4.10", "json"))
+
+
+@pytest.fixture
+async def site(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    async with open_site() as site:
+        site.patience_seconds = 1  # findings must not be waited out
+        site.issue("app", site.old)
+        site.issue("json", site.old, name=NO_NAME)
+        yield site
+
+
+async def test_a_connected_clients_certificate_is_renewed_in_time(autojump_clock, site):
+    site.issue("app", site.old, ends=5 * DAY)
+    async with site.client("app") as client:
+        await client.get("key")
+        await site.expect(
+            "the certificate of a connected client expires soon",
+            advice=["# renew it; see", "then restart the client"],
+        )
+        assert "10.0.0.7" in await site.run_advised("clients")
+        site.issue("app", site.old)
+    async with site.client("app") as client:
+        await client.get("key")
+        await site.expect_no_finding()
+
+
+@pytest.mark.parametrize("cause", ["unknown authority", "revoked"])
+async def test_a_forgotten_client_is_reported_before_and_after_it_reconnects(
+    autojump_clock, site, cause
+):
+    issued = site.issue("app", site.old)
+    async with site.client("app") as client:
+        await client.get("key")
+        await site.expect_no_finding()
+        if cause == "revoked":
+            write("crl.der", forge.revocation_list(site.old, issued))
+        else:
+            site.trust(site.new)
+        await site.expect(
+            "a connected client would be rejected at its next connection",
+            advice=["give it a valid certificate before you restart a member"],
+        )
+        assert cause in await site.doctor()
+    assert not await site.connects("app")
+    await site.expect(
+        "a client that used to work is rejected", advice=["give the client the current password"]
+    )
+    assert 'certificate "app" at 10.0.0.7' in await site.doctor()
+    site.issue("app", site.new)
+    assert await site.connects("app")
+    await site.expect_no_finding()
+
+
+async def test_a_client_that_is_meant_to_be_rejected_is_stopped(autojump_clock, site):
+    assert await site.connects("app")
+    site.trust(site.new)
+    assert not await site.connects("app", host="10.0.0.8")
+    await site.expect("used to work", advice=["if it is meant to be rejected, stop it"])
+    await trio.sleep(15 * 60)
+    await site.expect_no_finding()
+    assert LOCKED_OUT_SECONDS == 15 * 60
+
+
+async def test_an_expired_certificate_of_the_clusters_ca_needs_no_earlier_connection(
+    autojump_clock, site
+):
+    site.issue("foreign", None, begins=-DAY / 2, ends=-DAY / 4)
+    assert not await site.connects("foreign")
+    await site.expect_no_finding()
+    site.issue("app", site.old, begins=-DAY / 2, ends=-DAY / 4)
+    assert not await site.connects("app")
+    assert "has expired" in await site.doctor()
+
+
+async def test_a_client_that_lacks_the_members_new_ca_is_reported(autojump_clock, site):
+    write("old.pem", site.old.pem)
+    assert await site.connects("app", "old.pem")
+    site.issue("m1", site.new, forge.names("m1"))
+    assert not await site.connects("app", "old.pem")
+    assert "10.0.0.7: it does not accept this member's certificate" in await site.doctor()
+    assert await site.connects("app")
+    await site.expect_no_finding()
+
+
+@pytest.mark.parametrize("change", ["user passwd app --interactive=false", "user delete app"])
+async def test_a_client_whose_login_has_stopped_working_is_reported(autojump_clock, site, change):
+    await site.enable_authentication()
+    assert await site.post("json", "auth/authenticate", name="app", password="secret") == 200
+    assert (await site.terminal.run(*site.flags, *change.split(), stdin=b"new\n")).status == 0
+    await site.expect_no_finding()
+    assert await site.post("json", "auth/authenticate", name="app", password="secret") == 400
+    assert 'user app with certificate "O=json" at 10.0.0.7' in await site.doctor()
+
+
+async def test_a_mistyped_password_is_forgiven_at_the_next_login(autojump_clock, site):
+    await site.enable_authentication()
+    for password in ("secret", "typo", "secret"):
+        await site.post("json", "auth/authenticate", name="app", password=password)
+    await site.expect_no_finding()
+
+
+async def test_scans_and_probes_from_the_host_of_a_client_cause_no_finding(autojump_clock, site):
+    assert await site.connects("app")
+    await site.post("json", "kv/range", key="aw==")
+    await site.enable_authentication()
+    site.issue("m1", site.old, forge.names("m1"))  # a renewal
+    site.issue("scanner", None)
+    write("public.pem", forge.authority("public").pem)
+    for data in (b"", b"\x16\x03\x01", b"GET /health HTTP/1.1\r\n\r\n", bytes(range(256))):
+        async with await site.host.connect(ADDRESS) as stream:
+            with suppress(trio.BrokenResourceError):
+                await stream.send_all(data)
+            await trio.sleep(1)
+    assert not await site.connects("")
+    assert not await site.connects("scanner")
+    assert not await site.connects("", "public.pem")
+    assert await site.post("json", "kv/range", key="aGVhbHRo") == 400
+    assert await site.post("json", "auth/authenticate", name="root", password="guess") == 400
+    assert QUIET in await site.doctor()
+
+
+async def test_a_ca_that_is_replaced_in_the_right_order_causes_no_finding(autojump_clock, site):
+    async with site.client("app") as client:
+        await client.get("key")
+        site.issue("m1", site.new, forge.names("m1"))
+        assert await site.connects("app")
+        assert QUIET in await site.doctor()
+    site.issue("app", site.new)
+    async with site.client("app") as client:
+        await client.get("key")
+        site.trust(site.new)
+        assert QUIET in await site.doctor()
+
+
+async def test_a_user_without_root_gets_the_findings_without_names(autojump_clock, site):
+    await site.enable_authentication()
+    await site.ctl("user add guest --no-password")
+    site.issue("guest", site.new, ends=5 * DAY)
+    assert "connected client" not in await site.doctor(*flags_of("guest"))
+    site.issue("soon", site.new, ends=2 * DAY)
+    async with site.client("app") as forgotten, site.client("soon") as soon:
+        await forgotten.get("key")
+        await soon.maintenance.status()
+        site.trust(site.new)
+        assert not await site.connects("app")
+        found = await site.doctor(*flags_of("guest"))
+    assert found.count("the clients are unknown: only a user with the role root") == 3
+    assert "10.0.0.7" not in found
+
+
+async def test_many_clients_make_one_short_finding(autojump_clock, site):
+    hosts = [f"10.0.1.{number}" for number in range(8)]
+    assert await site.connects("app")
+    site.trust(site.new)
+    for host in hosts:
+        assert not await site.connects("app", host=host)
+    found = await site.doctor()
+    assert (found.count("warning:"), found.count("10.0.1.")) == (1, 5)
+    assert "and 3 more" in found
