@@ -11,6 +11,7 @@ from tests.cli.tools.secure_member import flags_of, open_site, tls_of
 from tests.wire.certificates import forge
 from trioetcd.cli.ctl.member_http import get_page
 from trioetcd.cli.tools.monitor.clients import CANNOT_LIST
+from trioetcd.errors import PermissionDenied
 from trioetcd.server.api.roster import rejections, report
 from trioetcd.wire.net.network import parse_url
 from trioetcd.wire.support.log import NullLog
@@ -81,6 +82,42 @@ async def test_connections_are_counted_together_and_those_in_trouble_always_fit(
         assert [row["certificate"]["subject"] for row in listing["connected"]] == ["forgotten"]
         assert listing["omitted"] == 2
         assert "m1: 3 connected (2 are not listed)" in await site.ctl("clients")
+
+
+async def test_rejections_are_listed_with_their_reason_and_period(autojump_clock, site):
+    await site.enable_authentication()
+    await site.ctl("user add guest --no-password")
+    site.issue("json", site.old, name=forge.distinguished_name(forge.attribute("2.5.4.10", "j")))
+    for name, ca in [("foreign", None), ("guest", site.old), ("nobody", site.old)]:
+        site.issue(name, ca)
+    assert not any([await site.connects(name) for name in ("", "foreign", "foreign")])
+    assert await site.post("guest", "kv/range", key="aw==") == 400
+    assert await site.post("json", "kv/range", key="aw==") == 400
+    assert await site.post("json", "kv/range", "stale.1", key="aw==") == 401
+    assert await site.post("json", "auth/authenticate", name="app", password="typo") == 400
+    for name in ("guest", "nobody"):
+        async with site.client(name) as client:
+            with pytest.raises(PermissionDenied):
+                await client.put("key", "value")
+    await trio.sleep(120)
+    rows = (await site.listing())["rejected"][::-1]
+    expected = [
+        ("", 1, "didn't provide a certificate"),
+        ("", 2, "signed by unknown authority"),
+        ("", 1, "--no-common-name"),
+        ("", 1, "user name is empty"),
+        ("", 1, "invalid auth token"),
+        ("app", 1, "invalid user ID or password"),
+        ("guest", 1, "permission denied"),
+        ("nobody", 1, "the user does not exist"),
+    ]
+    for row, (user, times, words) in zip(rows, expected, strict=True):
+        assert (row["user"], row["times"], row["address"]) == (user, times, "10.0.0.7")
+        assert words in row["reason"]
+    assert "8 rejected; rejections cover the last 2m" in await site.ctl("clients")
+    assert "nothing is wrong" in await site.doctor()
+    await trio.sleep(rejections.KEPT_SECONDS)
+    assert "0 rejected; rejections cover the last 1h0m0s" in await site.ctl("clients")
 
 
 @pytest.mark.parametrize("shape", ["simple", "json"])

@@ -163,6 +163,7 @@ class UnaryCall:
     def refuse(self, error: EtcdError) -> None:
         if not self.closed:
             self.closed = True
+            self.context.peer.record.refused(error, self.context.metadata)
             self.connection.refuse(self, error)
             if self.account is not None:
                 self.account.leave(self)

@@ -8,8 +8,11 @@ import trio
 
 from tests.cli.tools.secure_member import ADDRESS, flags_of, open_site, write
 from tests.wire.certificates import forge
-from trioetcd.server.api.roster.rejections import LOCKED_OUT_SECONDS
+from trioetcd.errors import EtcdError
+from trioetcd.server.api.roster.rejections import LOCKED_OUT_SECONDS, RENEWAL_SECONDS
+from trioetcd.wire.pb import etcdserverpb
 
+pytestmark = pytest.mark.slow
 DAY = datetime.timedelta(days=1)
 QUIET = "nothing is wrong"
 NO_NAME = forge.distinguished_name(forge.attribute("2.5.4.10", "json"))
@@ -113,6 +116,59 @@ async def test_a_mistyped_password_is_forgiven_at_the_next_login(autojump_clock,
     for password in ("secret", "typo", "secret"):
         await site.post("json", "auth/authenticate", name="app", password=password)
     await site.expect_no_finding()
+
+
+async def test_a_client_whose_certificate_names_a_deleted_user_is_reported(autojump_clock, site):
+    await site.enable_authentication()
+    async with site.client("app") as client:
+        await client.put("key", "value")
+        await site.ctl("user delete app")
+        with pytest.raises(EtcdError):
+            await client.put("key", "value")
+        assert "the user does not exist" in await site.doctor()
+        await site.ctl("user add app --no-password")
+        await site.ctl("user grant-role app root")
+        await client.put("key", "value")
+        await site.expect_no_finding()
+
+
+async def test_a_client_without_a_login_is_reported_once_authentication_is_enabled(
+    autojump_clock, site
+):
+    async with (
+        site.client("json") as anonymous,
+        site.client("json", user="app", password="secret") as prepared,
+    ):
+        for client in (anonymous, prepared):
+            await client.put("key", "value")
+        await site.enable_authentication()
+        await prepared.put("key", "value")
+        await site.expect_no_finding()
+        with pytest.raises(EtcdError):
+            await anonymous.put("key", "value")
+        assert "it has not logged in" in await site.doctor()
+    await site.expect_no_finding()
+
+
+async def test_an_expired_token_is_reported_only_if_it_is_not_replaced(autojump_clock, site):
+    await site.enable_authentication()
+    async with site.client("json", user="app", password="secret") as client:
+        for _ in range(3):
+            await client.put("key", "value")
+            await trio.sleep(400)
+        assert "invalid auth token" in await site.ctl("clients")
+        await site.expect_no_finding()
+    login = etcdserverpb.AuthenticateRequest(name="app", password="secret")
+    async with site.client("json") as client:
+        path, kind = "/etcdserverpb.Auth/Authenticate", etcdserverpb.AuthenticateResponse
+        token = (await client.call(path, login, kind)).token
+    async with site.client("json", token=token) as client:
+        await client.get("key")
+        for pause in (400, RENEWAL_SECONDS):
+            await trio.sleep(pause)
+            with pytest.raises(EtcdError):
+                await client.get("key")
+        assert "invalid auth token" in await site.doctor()
 
 
 async def test_scans_and_probes_from_the_host_of_a_client_cause_no_finding(autojump_clock, site):
