@@ -7,6 +7,7 @@ import re
 import subprocess
 from functools import partial
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -21,6 +22,7 @@ from trioetcd.actors.apply.alarms import DISKS, NOSPACE
 from trioetcd.actors.backup.archive import open_archive
 from trioetcd.actors.kernel import InlineExecutor
 from trioetcd.actors.wal.disk import Space
+from trioetcd.server.api.roster.connections import Caller, Roster
 from trioetcd.server.metrics.disk_probe import DiskProbe
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import Transport
@@ -28,6 +30,7 @@ from trioetcd.server.peer.protocol import Objection
 from trioetcd.server.storage.disk_meter import DiskMeter
 from trioetcd.server.storage.disk_policy import Usage
 from trioetcd.wire.support.timing import long_steps
+from trioetcd.wire.tls.presented import Presented
 
 ALERTS = ROOT / "deploy" / "monitoring" / "alerts.yaml"
 DASHBOARD = ROOT / "deploy" / "monitoring" / "dashboard.json"
@@ -50,6 +53,8 @@ async def test_every_metric_is_there(autojump_clock, monkeypatch, tmp_path):
     monkeypatch.setattr("tests.server.peer.cluster.Seams", partial(Seams, backup=backup))
     monkeypatch.setattr(Transport, "reload_failures", lambda _: {"ca.pem"})
     monkeypatch.setattr(Transport, "expiries", lambda _: {"ca.pem": 1.0})
+    client = Caller("", "host", Presented(expires=1), "")
+    monkeypatch.setattr(Roster, "survey", AsyncMock(return_value={client: None}))
     monkeypatch.setattr("trioetcd.server.metrics.page.RealDisk", object)
     monkeypatch.setattr(DiskProbe, "stalled_seconds", lambda _: 0.0)
     space = Space(1 << 40, 1 << 40, 0)
@@ -140,6 +145,9 @@ def refusing(rule: str) -> dict[str, str]:
 
 LEADERLESS, NO_LEADER = series("etcd_server_has_leader", "0+0"), {"EtcdNoLeader": "critical"}
 BEHIND, STUCK = applied("7+0", "8+0"), {"EtcdMemberStuck": "warning"}
+CLIENT_EXPIRY = "trioetcd_client_certificate_expiry_timestamp_seconds"
+INVALID_CLIENTS = "trioetcd_clients_with_invalid_certificate"
+LOCKED_OUT = "trioetcd_clients_locked_out"
 PEERS, ETCD_MEMBERS = "etcd_network_known_peers", "trioetcd_cluster_etcd_members"
 
 
@@ -266,6 +274,15 @@ FAULTS = [
         6,
         {"EtcdCertificateExpiresSoon": "warning", "EtcdCertificateExpiring": "critical"},
     ),
+    (series(CLIENT_EXPIRY, f"{30 * 86400}+0"), 6, {}),
+    (series(CLIENT_EXPIRY, f"{20 * 86400}+0"), 6, {"EtcdClientCertificateExpiresSoon": "warning"}),
+    (series(INVALID_CLIENTS, "1+0"), 6, {"EtcdClientCertificateInvalid": "warning"}),
+    (series(LOCKED_OUT, "1+0"), 6, {"EtcdClientRejected": "warning"}),
+    (
+        series(LOCKED_OUT, "1 1 1 0+0") | series(INVALID_CLIENTS, "0+0"),
+        6,
+        {},
+    ),  # a typo
     (series("trioetcd_disk_stalled_seconds", "0+60"), 3, {"EtcdDiskStalled": "critical"}),
     (series("trioetcd_disk_stalled_seconds", "0.1+0"), 3, {}),
     (BEHIND, 6, STUCK),

@@ -221,6 +221,33 @@ groups:
           remedy: "renew the certificate, or replace the CA; after the expiry, new connections fail"
           manual: "trioetcd manual security 'Renew certificates'"
 
+      - alert: EtcdClientCertificateExpiresSoon
+        expr: trioetcd_client_certificate_expiry_timestamp_seconds{job="etcd"} - time() < 28 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the certificate of a client of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          remedy: "trioetcd ctl clients names the client; renew its certificate, and restart it"
+          manual: "trioetcd manual monitoring 'Clients'"
+
+      - alert: EtcdClientCertificateInvalid
+        expr: trioetcd_clients_with_invalid_certificate{job="etcd"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} would reject a connected client at its next connection"
+          remedy: "trioetcd ctl clients names the client; give it a valid certificate, and restart it"
+          manual: "trioetcd manual monitoring 'Clients'"
+
+      - alert: EtcdClientRejected
+        expr: trioetcd_clients_locked_out{job="etcd"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} rejects a client that used to work"
+          remedy: "trioetcd ctl clients says which and why; give it the current password, certificate or CA file"
+          manual: "trioetcd manual monitoring 'Clients'"
+
       - alert: EtcdNoLeader
         expr: etcd_server_has_leader{job="etcd"} == 0
         for: 1m
