@@ -18,6 +18,7 @@ from trioetcd.cli.main import main
 from trioetcd.cli.manual import pages
 from trioetcd.cli.manual.layout import for_terminal
 from trioetcd.cli.manual.pages import Manual, marked_lines
+from trioetcd.cli.manual.search import search
 
 DOCS = ROOT / "docs"
 MANUAL = Manual(DOCS)
@@ -92,13 +93,60 @@ def test_a_section_comes_with_its_subsections_and_its_code(manual, words):
     ],
 )
 @pytest.mark.quick(1)
-def test_other_words_find_sections_that_contain_them(manual, words, best):
-    found = re.findall(r"^trioetcd manual (.*)", manual(*words.split()), re.MULTILINE)
-    assert found
-    assert best in (None, found[0])
-    for command in found[:3]:
-        text = f"{command} {manual(*shlex.split(command))}".lower()
-        assert all(word in text for word in words.lower().split())
+def test_the_first_hit_for_a_few_words_contains_them(manual, words, best):
+    first = re.findall(r"^trioetcd manual (.*)", manual(*words.split()), re.MULTILINE)[0]
+    assert best in (None, first)
+    text = f"{first} {manual(*shlex.split(first))}".lower()
+    assert all(word in text for word in words.lower().split())
+
+
+LOG_LINE = (
+    '{"level":"warn","logger":"etcd-client","msg":"retrying of unary invoker failed","attempt":0,'
+    '"error":"rpc error: code = Unavailable desc = etcdserver: %s"}'
+)
+
+
+@pytest.mark.parametrize(
+    ("pasted", "section"),
+    [
+        ("Error: etcdserver: mvcc: database space exceeded", "Writes fail, but reads work"),
+        ("Error: context deadline exceeded", "The cluster does not respond"),
+        ("x509: certificate has expired or is not yet valid: current time 2031-01-02", "TLS"),
+        ("trioetcd.errors.TooManyRequests", "The cluster is slow or overloaded"),
+        (LOG_LINE % "no leader", "The cluster does not respond"),
+        (LOG_LINE % "rpc not supported for learner", "One member refuses clients"),
+    ],
+)
+@pytest.mark.quick(1)
+def test_a_pasted_error_finds_its_row_first(manual, pasted, section):
+    assert manual(pasted).splitlines()[0] == f'trioetcd manual troubleshooting "{section}"'
+
+
+@pytest.fixture
+def small_manual(tmp_path):
+    sections = {
+        "One": "A member serves keys.",
+        "Two": "A member renews leases.",
+        "Three": "A member compacts keys.",
+    }
+    text = "".join(f"## {title}\n\n{words}\n\n" for title, words in sections.items())
+    (tmp_path / "page.md").write_text(f"# Page\n\n{text}")
+    return Manual(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("query", "titles"),
+    [
+        ("compaction of a key", ["Three", "One"]),  # by stems, and the most words first
+        ("keys leases", ["Two", "One", "Three"]),  # the rarest word first
+        ("how would my zebra renew it?", ["Two"]),  # no word is required
+        ("ttl", ["Two"]),
+        ("what is it", []),
+    ],
+)
+def test_sections_are_ranked_by_the_most_and_the_rarest_words(small_manual, query, titles):
+    commands = [hit.command for hit in search(small_manual, query)]
+    assert commands == [f'trioetcd manual page "{title}"' for title in titles]
 
 
 @pytest.mark.parametrize("word", ["recovry", "internals/startup", "../pyproject.toml.x", "/etc/x"])
@@ -123,6 +171,9 @@ def test_words_that_match_nothing_lead_to_the_list(capsys, word):
         ("plain put makes leased key permanent", 'concepts "Leases"'),
         ("delete all keys", 'concepts "Delete all keys"'),
         ("wildcards", 'ctl "Search all keys"'),
+        ("we forgot the password of root, now what?", 'security "A lost root password"'),
+        ("why does my db keep growing", 'capacity "Keep it from filling"'),
+        ("give a node another IP", 'members "Move a member to another address"'),
         ("curl watch prefix", 'compatibility "The JSON API"'),
         ("address already in use", 'troubleshooting "A member does not start"'),
         ("holds the file lock", 'troubleshooting "A member does not start"'),

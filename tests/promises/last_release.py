@@ -177,6 +177,9 @@ CORRECTED: dict[str, list[str]] = {
     "a list of URLs was refused": [
         "tests/client/test_embedded.py::test_urls_in_a_list_are_refused_with_the_way_to_give_them"
     ],
+    "a search of the manual found nothing unless a section had every word": [
+        "tests/cli/test_manual.py::test_other_words_find_sections_that_contain_them",
+    ],
     "a started presence took a site down during an outage": [
         "tests/client/recipes/test_start.py::test_a_start_that_fails_or_is_cancelled_leaves_nothing"
     ],

@@ -11,7 +11,6 @@ from trioetcd.cli import hints
 from trioetcd.cli.manual import pages
 from trioetcd.cli.manual.layout import for_terminal, without_links, wrap
 from trioetcd.cli.manual.pages import Manual, Page
-from trioetcd.cli.manual.search import search
 from trioetcd.cli.standard_streams import say
 
 USAGE = """Lists, shows and searches the manual of this release.
@@ -23,7 +22,7 @@ Examples:
   trioetcd manual                           list the pages
   trioetcd manual recovery                  show a page
   trioetcd manual recovery "A damaged log"  show one of its sections
-  trioetcd manual database space exceeded   search for any other words
+  trioetcd manual database space exceeded   search for a question, an error or any words
 
 On a terminal, the text goes through $PAGER, less or more. Elsewhere, a page is plain Markdown.
 """
@@ -102,6 +101,8 @@ def _laid_out(text: str, page: Page, manual: Manual) -> str:
 
 
 def _hits(manual: Manual, words: list[str]) -> str:
+    from trioetcd.cli.manual.search import search  # the stemmer takes a while to import
+
     width = _width()
     return "\n".join(
         f"{hit.command}\n{wrap(f'    {hit.excerpt}', width, '    ')}\n"
@@ -117,7 +118,7 @@ def _not_found(manual: Manual, words: list[str], program: str) -> str:
     similar = [page.name] if page else get_close_matches(name.lower(), manual.by_name, cutoff=0.75)
     hint = hints.did_you_mean([f"{program} {one}" for one in similar]) or "\n"
     return (
-        f'Error: nothing in the manual matches "{" ".join(words)}"; try fewer words, '
+        f'Error: nothing in the manual matches "{" ".join(words)}"; try other words, '
         f"or list the pages with `{program}`{hint}"
     )
 

@@ -50,9 +50,9 @@ class Page(NamedTuple):
 
     def section(self, title: str) -> str | None:
         """The text of the section with this title or anchor, including its subsections."""
-        sections, wanted = self.sections(), _letters(title)
+        sections, wanted = self.sections(), letters_of(title)
         for number, first in enumerate(sections, 1):
-            if _letters(first.title) == wanted:
+            if letters_of(first.title) == wanted:
                 lines = list(first.lines)
                 for later in sections[number:]:
                     if later.level <= first.level:
@@ -114,6 +114,6 @@ def marked_lines(markdown: str) -> Iterator[tuple[str, bool]]:
         is_code ^= is_fence
 
 
-def _letters(title: str) -> str:
+def letters_of(title: str) -> str:
     """What a title has in common with its anchor, and with the title after any shell's quoting."""
     return re.sub(r"[\W_]", "", title.lower())
