@@ -146,6 +146,9 @@ INTERNAL = {
 }
 # Wrong results, and the tests that expect them.  The changelog announces each correction.
 CORRECTED: dict[str, list[str]] = {
+    "`migrate --output` refused a member whose last writes were only in its log": [
+        "tests/cli/util/test_migration_evidence.py::test_an_acknowledged_write_that_is_only_in"
+    ],
     "a known mistake only caused a warning": [
         "tests/cli/ctl/test_unused_input.py::test_input_that_is_not_used_gets_a_warning"
         "[user add a --no",

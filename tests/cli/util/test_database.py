@@ -126,16 +126,12 @@ async def everything_of(client) -> tuple[object, ...]:
 
 
 @pytest.mark.realtime
-def test_a_log_ahead_of_its_database_is_not_taken_over(run, tmp_path):
+def test_a_running_etcd_is_not_converted(run, tmp_path):
     with running("etcd-3.5.1", tmp_path) as server:
         server.etcdctl("put", "a", "1")
         done = run("migrate", "--data-dir", server.data_dir, "--output", tmp_path / "new")
         assert (done.status, "stop the member first" in done.err) == (1, True)
-        server.kill()  # before the database was written, which takes 100 ms
-    done = run("migrate", "--data-dir", server.data_dir, "--output", tmp_path / "new")
-    if done.status:
-        assert "start the member once more" in done.err
-    assert not (tmp_path / "new" / "member").exists() or done.status == 0
+    assert not (tmp_path / "new").exists()
 
 
 @pytest.mark.slow

@@ -34,6 +34,53 @@ async def add_again(operator: Operator, member: Member) -> None:
 # -- To trioetcd
 
 
+@pytest.mark.parametrize("kind", ["etcd-3.4.23", ETCD])
+async def test_the_member_that_stopped_last_is_converted_and_the_others_join(tmp_path, kind):
+    async with operating(tmp_path, 3) as operator:
+        operator.cluster.flags.append("--election-timeout=2000")  # the last one leads for a while
+        await operator.serve(*operator.members, kind=kind)
+        last = await operator.cluster.leader()
+        first, second = others = [one for one in operator.members if one is not last]
+        await first.end()
+        await operator.expect_writes(second, last)
+        await second.end()
+        later = f"--start-index={(await last.status()).raftIndex + 1}"
+
+        async def has_uncommitted_put() -> bool:
+            return "meanwhile/" in await util("wal", "dump", data_of(last), later, "--type=put")
+
+        await until(has_uncommitted_put)
+        await last.end()
+
+        async def convert(member: Member, *listed: Member, fails: bool = False) -> str:
+            return await util(
+                "migrate",
+                f"--data-dir={data_of(member)}",
+                f"--output={member.home}/new",
+                f"--name={member.name}",
+                f"--initial-advertise-peer-urls={member.peer_url}",
+                "--initial-cluster=" + ",".join(f"{one.name}={one.peer_url}" for one in listed),
+                fails=fails,
+            )
+
+        said = await convert(last, *operator.members, fails=True)
+        assert "convert only the member with the highest term and index" in said
+        assert "start each other member with an empty data directory and --join" in said
+        positions = {}
+        for member in operator.members:
+            [position] = re.findall(r"term (\d+) and index (\d+)", await convert(member, member))
+            positions[member] = [*map(int, position)]
+        assert max(positions, key=positions.get) is last
+
+        operator.cluster.flags.pop()
+        operator.move_away(*map(data_of, operator.members))
+        (last.home / "new").rename(data_of(last))
+        await operator.serve(last)
+        for member in others:
+            member.flags += [f"--join=http://{last.address}", "--initial-cluster="]
+            await operator.serve(member, joins=True)
+
+
 async def test_the_old_data_are_removed_after_each_move(tmp_path):
     async with operating(tmp_path, 3) as operator:
         await operator.serve(*operator.members, kind=ETCD)

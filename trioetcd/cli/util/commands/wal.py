@@ -9,12 +9,11 @@ import json
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import Any
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import DecodeError, Message
 
-from trioetcd.actors.backup.layout import is_request
 from trioetcd.actors.raft.types import (
     ConfChangeMalformed,
     ConfChangeV2,
@@ -157,35 +156,6 @@ def lines(disk: Disk, directory: str, *, values: bool = False) -> Iterator[LogRe
                 raise LogCorrupt(path, at, f"a malformed record ({error})") from error
         if scan.torn:
             yield LogRecord(segment, scan.offset, "torn", what="torn end")
-
-
-class LogEnd(NamedTuple):
-    """Indexes in a log; 0 for what it lacks."""
-
-    commit: int  # as it was last recorded
-    last_request: int  # no later entry is a request
-
-
-def log_end(disk: Disk, directory: str) -> LogEnd:
-    """Read a whole log.
-
-    Raises:
-        LogCorrupt: a checksum is wrong.
-        SegmentsBroken: a segment is missing.
-    """
-    commit = last_request = 0
-    for path, scan in _scans(disk, directory):
-        for record in scan.records():
-            try:
-                if record.kind == Kind.STATE:
-                    commit = parse_state(record.data).commit
-                elif record.kind == Kind.ENTRY:
-                    entry = parse_entry(record.data)  # it replaces all from its index on
-                    kept = min(last_request, entry.index - 1)
-                    last_request = entry.index if is_request(entry) else kept
-            except DecodeError as error:
-                raise LogCorrupt(path, scan.offset, f"a malformed record ({error})") from error
-    return LogEnd(commit, last_request)
 
 
 def _scans(disk: Disk, directory: str) -> Iterator[tuple[str, SegmentScan]]:
