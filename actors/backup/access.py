@@ -22,9 +22,9 @@ from trioetcd.actors.backup.archive import Archive
 from trioetcd.actors.backup.chain import Chain, histories_in, read_chain
 from trioetcd.actors.backup.destination import (
     BackupError,
-    Destination,
     DestinationError,
     Upload,
+    try_file,
 )
 from trioetcd.actors.backup.layout import WRITE_CHECK, History
 from trioetcd.actors.backup.own_histories import read_own_histories, write_own_histories
@@ -211,7 +211,7 @@ class ArchiveAccess:
             chains = [await self.read_chain(history) for history in self.status.listed]
             folders = (f"{chain.history.name}/" for chain in self.candidates(chains, unshipped))
             path = f"{next(folders, '')}{WRITE_CHECK}{self.source.member_id:x}"
-            await self.call(_try_file, self.archive.destination, path)
+            await self.call(try_file, self.archive.destination, path)
         except BackupError as error:
             self.failed("writing", error)
             self._write_checked_at = -math.inf
@@ -275,13 +275,3 @@ class ArchiveAccess:
     def succeeded(self, activity: str) -> None:
         if self.status.errors.pop(activity, None) is not None:
             self.log.info("backup works again", activity=activity)
-
-
-def _try_file(destination: Destination, path: str) -> None:
-    """Write a file, read it and remove it.  Blocks.  Raises DestinationError."""
-    destination.put(path, b"\n")
-    try:
-        b"".join(destination.read(path))
-    finally:
-        with suppress(DestinationError):  # a leader that cannot delete still keeps the backup
-            destination.delete(path)

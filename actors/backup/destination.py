@@ -81,6 +81,16 @@ class Destination(Protocol):
         ...
 
 
+def try_file(destination: Destination, path: str) -> None:
+    """Write a file, read it and remove it.  Blocks.  Raises DestinationError."""
+    destination.put(path, b"\n")
+    try:
+        b"".join(destination.read(path))
+    finally:
+        with suppress(DestinationError):  # a leader that cannot delete still keeps the backup
+            destination.delete(path)
+
+
 class Directory:
     """A directory, usually on a network file system.  Only the owner can read the files."""
 
