@@ -6,7 +6,8 @@ Each machine has an address, a host name, and /etc, /run and /var of its own; `c
 stands in for systemctl and scp.  A block of `sh` runs on infra1, or where its first line says:
 `# on infra2`, `# on infra2 and infra3`, `# on each machine`.  The block of `text` behind it is all
 that it prints, where `…` stands for anything.  Blocks with more words than `sh` need another
-machine, and are left out.  `#` and a heading name one section of a page.  Needs root and Linux.
+machine, and are left out.  `#` and a heading name one section of a page.  A second `#` names one of
+its subsections, or with no heading the part before them.  Needs root and Linux.
 """
 
 from __future__ import annotations
@@ -26,14 +27,16 @@ from typing import Protocol
 
 from tests.architecture.source import ROOT
 
-NAMES = ("infra1", "infra2", "infra3", "infra4")
-OWN = ("etc", "opt", "run", "root", "var/lib", "var/log", "var/backups")  # directories of a machine
+NAMES = ("infra1", "infra2", "infra3", "infra4", "app1")
+# The directories that each machine has for itself.
+OWN = ("etc", "opt", "run", "root", "srv", "var/lib", "var/log", "var/backups")
 BLOCK_SECONDS = 120.0
 OUTER = ("unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
 COMMANDS = Path(__file__).parent / "commands"
 _FENCE = re.compile(r"^( *)```([^\n]*)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
-_PLACE = re.compile(r"# on (infra[1-4](?: and infra[1-4])*|each machine)\b")
+_PLACE = re.compile(r"# on (infra[1-4](?: and infra[1-4])*|app1|each machine)\b")
 _HEADING = re.compile(r"^## (.*)$", re.MULTILINE)
+_SUBHEADING = re.compile(r"^(?:## .*|### (.*))$", re.MULTILINE)
 # Refusals that the pages say to wait for.
 _NOT_YET = re.compile("unhealthy cluster|in sync with leader|has never started")
 # What a shell begins with, and what is kept for the next one.
@@ -51,6 +54,12 @@ class Block:
     output: str | None  # None: the page does not say
     where: str  # page and line
     section: str  # the heading above it; empty before the first
+    subsection: str = ""
+
+    def is_in(self, headings: str) -> bool:
+        """`headings` is what follows the name of a page and its `#`."""
+        section, has_more, subsection = headings.partition("#")
+        return section in ("", self.section) and (not has_more or subsection == self.subsection)
 
     @property
     def machines(self) -> Sequence[str]:
@@ -70,7 +79,9 @@ def blocks(page: Path, kind: str = "sh") -> Iterator[Block]:
         follows = after and after[2] == "text" and not text[fence.end() : after.start()].strip()
         where = f"{page.name}, line {text.count(chr(10), 0, fence.start()) + 1}"
         section = ["", *_HEADING.findall(text, 0, fence.start())][-1]
-        yield Block(_body(fence), _body(after) if follows and after else None, where, section)
+        subsection = ["", *_SUBHEADING.findall(text, 0, fence.start())][-1]
+        output = _body(after) if follows and after else None
+        yield Block(_body(fence), output, where, section, subsection)
 
 
 def _body(fence: re.Match[str]) -> str:
@@ -154,6 +165,8 @@ def make_machines(home: Path) -> dict[str, Machine]:
     for at, name in enumerate(NAMES, 1):
         machines[name] = Machine(name, f"10.0.0.{at}", home / name)
         (home / name / "etc" / "hosts").write_text(f"127.0.0.1 localhost\n{hosts}")
+    (home / "etcd-backup").mkdir()
+    (home / "app1" / "etc" / "app").mkdir()
     return machines
 
 
@@ -163,7 +176,7 @@ def play(pages: Sequence[str], machines: Mapping[str, Machine], *, shows: bool =
         for machine in machines.values():
             machine.run(f"cd {ROOT}")
         path, _, section = page.partition("#")
-        chosen = [block for block in blocks(Path(path)) if section in ("", block.section)]
+        chosen = [block for block in blocks(Path(path)) if block.is_in(section)]
         if not chosen:
             raise Unlike(f"{page} has no commands")
         print(f"=== {page}", flush=True)

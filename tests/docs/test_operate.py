@@ -16,7 +16,7 @@ import pytest
 
 from tests.architecture.source import PACKAGES, ROOT, nodes_of, sources
 from tests.docs.machines import OUTER, blocks
-from tests.docs.year import PROCEDURES, year
+from tests.docs.year import INSTALL, PAGES, PROCEDURES, year
 from tests.polling import assert_in_time
 from tests.prerequisites import missing, require_program
 from trioetcd.wire import errors
@@ -24,39 +24,57 @@ from trioetcd.wire import errors
 OPERATE = ROOT / "docs" / "operate"
 UNITS = ROOT / "deploy" / "systemd"
 DEFAULTS = "../../tests/docs/pages/default_members.md"
+BY_HAND = "../reference/setup.md#Set up a cluster by hand"
+ONE_CA = tuple(
+    f"{BY_HAND}#{part}" for part in ("The service", "Certificates", "Settings", "The profile")
+)
 # Played one after the other on the same machines, which `install.md` has set up.
 SESSIONS = {
     "backup": (
-        *("install.md", "../../tests/docs/pages/kubernetes_object.md"),
+        *INSTALL,
+        f"{PAGES}/kubernetes_object.md",
         "../ctl.md",
         "capacity.md#Find the heavy client",
-        "security.md#Enable authentication",
+        "security.md#Add users",
         "security.md#With curl",
+        f"{PAGES}/without_backup.md",
         "backup.md#Back up continuously",
+        f"{PAGES}/new_machines.md#All",
+        "backup.md#Rebuild on new machines",
         "backup.md#Restore a cluster",
         "backup.md#Look at the past",
         "backup.md#Save a snapshot",
         "backup.md#Read one key of a snapshot",
         "backup.md#A snapshot every hour",
         "backup.md#Restore a snapshot",
+        "install.md#Move a data directory",
+    ),
+    "one_ca": (
+        *ONE_CA,
+        "security.md#Enable authentication",
+        "security.md#Add users",
+        "backup.md#Save a snapshot",
+        "backup.md#A snapshot every hour",
+        f"{BY_HAND}#Further members",
+        "security.md#Replace the CA",
+        "security.md#Renew certificates",
+        f"{PAGES}/application.md",
     ),
     "year": year(seed=1),
     "clones": (
-        "install.md",
+        *INSTALL,
         "backup.md#Save a snapshot",
         "backup.md#Read one key of a snapshot",
         "backup.md#Clone a cluster",
         "../../tests/docs/pages/clones.md",
     ),
     "tls": (
-        "install.md#Install the program",
-        "install.md#Certificates",
+        *ONE_CA[:2],
         "../../tests/docs/pages/plain_cluster.md",
         "security.md#Move a running cluster to TLS",
     ),
     "defaults": (
-        "install.md#Install the program",
-        "install.md#Certificates",
+        *ONE_CA[:2],
         f"{DEFAULTS}#Start",
         "security.md#A lost root password",
         f"{DEFAULTS}#Log in",
@@ -65,13 +83,13 @@ SESSIONS = {
         f"{DEFAULTS}#Check the peer ports",
     ),
     "recovery": (
-        "install.md",
+        *INSTALL,
         "recovery.md#Members with different data",
         "recovery.md#One member has lost its data",
         "recovery.md#Salvage a member",
     ),
     "space": (
-        "install.md",
+        *INSTALL,
         "../../tests/docs/pages/full_database.md",
         "capacity.md#Keep it from filling",
         "capacity.md#What fills the database",
@@ -81,7 +99,7 @@ SESSIONS = {
         "capacity.md#A slow network",
     ),
     "migration": (
-        "install.md",
+        *ONE_CA,
         "../../tests/docs/pages/etcd_cluster.md",
         "../migration.md#Check the cluster first",
         "../migration.md#Convert the members",
@@ -107,10 +125,11 @@ def has_machines() -> bool:
 def test_every_page_with_commands_is_played():
     played = {page for session in SESSIONS.values() for page in session}
     played.add("proxies.md")  # by test_pages.py, on one machine
-    elsewhere = ("../migration.md", "../reference/data-directory.md")
+    elsewhere = ("../migration.md", "../reference/data-directory.md", "../reference/setup.md")
     for page in (*elsewhere, *(path.name for path in OPERATE.glob("*.md"))):
         for block in blocks(OPERATE / page):
-            assert page in played or f"{page}#{block.section}" in played, block.where
+            parts = (one.partition("#") for one in played)
+            assert any(name == page and block.is_in(rest) for name, _, rest in parts), block.where
 
 
 def test_every_seed_plays_every_procedure():

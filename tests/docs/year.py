@@ -15,6 +15,8 @@ from tests.architecture.source import ROOT
 from tests.docs import machines
 
 ADD, REMOVE = "members.md#Add a member", "members.md#Remove a member"
+PAGES = "../../tests/docs/pages"
+NEW_MACHINE = "members.md#Replace a member#On a new machine"
 # These name the machines of a cluster of three.
 FOR_THREE = (
     ADD,
@@ -24,7 +26,10 @@ FOR_THREE = (
 )
 PROCEDURES = (
     *FOR_THREE,
-    "members.md#Replace a member",
+    "members.md#Replace a member#",
+    "members.md#Replace a member#On the same machine",
+    NEW_MACHINE,
+    "security.md#Change the root password",
     "members.md#Change the leader",
     "security.md#Renew certificates",
     "security.md#Replace the CA",
@@ -33,12 +38,18 @@ PROCEDURES = (
     "capacity.md#Keep it from filling",
     "upgrade.md",
 )
+INSTALL = tuple(
+    f"install.md#{section}"
+    for section in ("Write the cluster's files", "Start the members", "Check the cluster")
+)
 FIRST = (
-    *("install.md", "backup.md#Save a snapshot", "backup.md#A snapshot every hour"),
-    "security.md#Enable authentication",
+    *INSTALL,
+    *("backup.md#Save a snapshot", "backup.md#A snapshot every hour"),
+    "security.md#Add users",
     *("backup.md#Back up continuously", "backup.md#Save a snapshot"),
 )
-LAST = "../../tests/docs/pages/end_of_the_year.md"
+RESTART = "members.md#Stop and start the whole cluster"
+LAST = (f"{PAGES}/end_of_the_year.md", f"{PAGES}/application.md")
 
 
 def year(seed: int, rounds: int = 1) -> tuple[str, ...]:
@@ -46,13 +57,15 @@ def year(seed: int, rounds: int = 1) -> tuple[str, ...]:
     shuffled = list(PROCEDURES * rounds)
     random.Random(seed).shuffle(shuffled)
     order, has_fourth = list(FIRST), False
-    for procedure in (*shuffled, LAST):
-        if has_fourth and procedure in (*FOR_THREE, LAST):
+    for procedure in (*shuffled, RESTART):
+        if has_fourth and procedure in (*FOR_THREE, RESTART):
             order.append(REMOVE)
             has_fourth = False
+        if procedure == NEW_MACHINE:
+            order.append(f"{PAGES}/new_machines.md#infra3")
         order.append(procedure)
         has_fourth = has_fourth or procedure == ADD
-    return tuple(order)
+    return (*order, *LAST)
 
 
 if __name__ == "__main__":

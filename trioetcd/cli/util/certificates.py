@@ -24,6 +24,8 @@ from trioetcd.wire.certificates.keys import private_key_in
 from trioetcd.wire.certificates.pem import certificate_blocks, flaw_of
 from trioetcd.wire.certificates.verification import Purpose
 
+CA = "ca"  # the name of its files
+CA_DAYS, DAYS = 3650, 365  # of validity, by default
 # Certificates are backdated by this much, because clocks differ.
 SKEW = datetime.timedelta(hours=1)
 RSA_BITS = 3072

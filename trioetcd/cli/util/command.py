@@ -62,7 +62,10 @@ CATALOG = Catalog[Run](
             Entry("salvage", "salvage", since=(0, 4)),
             Entry("wal", "wal", since=(0, 1)),
         ),
-        "Certificates": (Entry("certs", "certs", since=(0, 1)),),
+        "Setting up a cluster": (
+            Entry("cluster", "cluster", since=(0, 12)),
+            Entry("certs", "certs", since=(0, 1)),
+        ),
         "This program": (
             Entry("completion", "...completion.commands:UTIL_COMMANDS", since=ETCD),
             Entry("link", "program", since=(0, 3)),

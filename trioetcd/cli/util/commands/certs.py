@@ -13,6 +13,9 @@ from trioetcd.cli.formatting import Table, unsupported_format
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.certificate_files import Inspection
 from trioetcd.cli.util.certificates import (
+    CA,
+    CA_DAYS,
+    DAYS,
     CertificateSummary,
     KeyPair,
     UnusableCertificate,
@@ -29,8 +32,6 @@ from trioetcd.wire.support.durable_files import write_files
 from trioetcd.wire.tls.errors import TLSError
 from trioetcd.wire.tls.files import read_file
 
-CA = "ca"
-CA_DAYS, DAYS = 3650, 365
 WARN_DAYS = 30
 DIRECTORY = "certs"
 _DIR = {"dir": Flag(DIRECTORY, "The directory of the certificates", may_be_empty=False)}

@@ -29,7 +29,7 @@ def link(invocation: Invocation) -> None:
     directory = Path(invocation.only_argument("link requires exactly one argument, a directory"))
     if not os_files.CAN_LINK_SCRIPTS:
         raise CommandFailed("links are not supported on Windows: run `trioetcd ctl` instead")
-    target = _executable()
+    target = executable()
     links = [directory / name for name in ETCD_NAMES]
     missing = [path for path in links if os.path.realpath(path) != str(target)]
     taken = [path for path in missing if os.path.lexists(path)]
@@ -48,14 +48,14 @@ def link(invocation: Invocation) -> None:
     invocation.print("".join(f"{path} -> {target}\n" for path in links))
 
 
-def _executable() -> Path:
+def executable() -> Path:
     """The script that started this process, or else the one that was installed with the package."""
     schemes = (sysconfig.get_default_scheme(), sysconfig.get_preferred_scheme("user"))
     installed = [Path(sysconfig.get_path("scripts", scheme), "trioetcd") for scheme in schemes]
     for path in map(Path.resolve, (Path(sys.argv[0]), *installed)):
         if path.name == "trioetcd" and path.is_file():
             return path
-    raise CommandFailed(f"there is no {installed[0]} to link to: install trioetcd with pip")
+    raise CommandFailed(f"there is no {installed[0]}: install trioetcd with pip")
 
 
 COMMANDS = [

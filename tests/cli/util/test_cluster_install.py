@@ -1,0 +1,222 @@
+"""`util cluster install` in a directory that stands in for a machine, and its trial of settings.
+
+tests/docs and tests/machines run the command on whole machines.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.cli.util.trees import tree
+from trioetcd.actors.backup.layout import History
+from trioetcd.actors.cluster.member import cluster_id, member_id
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.util.cluster.installation import Host, Installation, read_folder
+from trioetcd.cli.util.cluster.trial import try_settings
+from trioetcd.wire.net.network import Address, RealNetwork
+
+PROGRAM = Path("/usr/local/lib/venv/bin/trioetcd")
+
+
+class FakeHost(Host):
+    """Records commands, and fails the one that contains `failing`."""
+
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self.commands: list[str] = []
+        self.failing = "nothing"
+        self.has_user = False
+        self.has_mount = True
+        for directory in ("etc/systemd/system", "var/lib", "mnt/backup"):
+            (root / directory).mkdir(parents=True)
+
+    def path(self, absolute: str) -> Path:
+        return self.root / absolute.lstrip("/")
+
+    def is_mounted(self, directory: str) -> bool:
+        return self.has_mount
+
+    def run(self, *command: str, **_: object) -> str:
+        self.commands.append(" ".join(command))
+        is_unknown = command == ("getent", "passwd", "etcd") and not self.has_user
+        if self.failing in self.commands[-1] or is_unknown:
+            raise CommandFailed("it has failed")
+        self.has_user = {"useradd": True, "userdel": False}.get(command[0], self.has_user)
+        return f"etcd:x:{os.getuid()}:{os.getgid()}::/:"
+
+
+@pytest.fixture
+def host(tmp_path) -> FakeHost:
+    return FakeHost(tmp_path / "machine")
+
+
+@pytest.fixture
+def folder(run, tmp_path, monkeypatch) -> Path:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(os, "fsync", lambda _: None)
+    run("cluster", "init", "c", "a=127.0.0.1", "b=127.0.0.2", "--backup-to=/mnt/backup")
+    return tmp_path / "c/machines/a"
+
+
+def install(host: Host, folder: Path, program: Path = PROGRAM) -> Installation:
+    installation = Installation(host, read_folder(folder, program), program)
+    installation.install(is_behind_nat=False)
+    return installation
+
+
+@pytest.mark.parametrize("umask", [0, 0o077])
+def test_the_files_get_their_modes_whatever_the_copy_and_the_umask_are(host, folder, umask):
+    for path in folder.rglob("*"):
+        path.chmod(0o777)
+    earlier = os.umask(umask)
+    try:
+        install(host, folder)
+    finally:
+        os.umask(earlier)
+    modes = {name: mode for name, (_, mode) in tree(host.path("/etc/etcd")).items()}
+    certificates = {"": 0o755, "/ca.pem": 0o644, "/a.pem": 0o644, "/a-key.pem": 0o640}
+    assert modes == {"etcd.env": 0o600, "root-password": 0o640} | {
+        f"{certs}{name}": mode
+        for certs in ("certs", "peer-certs")
+        for name, mode in certificates.items()
+    }
+
+
+def test_the_units_name_the_program_the_member_and_the_backup(host, folder):
+    install(host, folder)
+    units = {
+        name: data.decode() for name, (data, _) in tree(host.path("/etc/systemd/system")).items()
+    }
+    assert f"ExecStart={PROGRAM} serve" in units["trioetcd.service"]
+    assert "ReadWritePaths=-/mnt/backup" in units["trioetcd.service.d/backup.conf"]
+    for part in (f"{PROGRAM} ctl", "CERT=/etc/etcd/certs/a.pem", "ETCDCTL_USER=root\n"):
+        assert part in units["trioetcd-backup.service"]
+    assert not any("/opt/trioetcd/bin" in unit for unit in units.values())
+
+
+def test_the_sandbox_shows_a_program_in_a_home_directory(host, folder):
+    install(host, folder, Path("/home/alice/bin/trioetcd"))
+    unit = host.path("/etc/systemd/system/trioetcd.service").read_text()
+    assert "ProtectHome=tmpfs\nBindReadOnlyPaths=/home/alice/bin" in unit
+    with pytest.raises(CommandFailed, match="without spaces"):
+        read_folder(folder, Path("/opt/my tools/trioetcd"))
+
+
+def test_only_a_joining_member_is_waited_for(host, folder, run, monkeypatch, tmp_path):
+    install(host, folder).start()
+    assert host.commands[-1] == "systemctl start --no-block trioetcd.service"
+    monkeypatch.chdir("c")
+    run("cluster", "add", "d=127.0.0.4")
+    other = FakeHost(tmp_path / "other")
+    install(other, folder.with_name("d")).start()
+    assert other.commands[-1] == "systemctl start trioetcd.service"
+
+
+@pytest.mark.parametrize(
+    ("existing", "cause"),
+    [
+        ("/var/lib/etcd/member/wal/0.wal", "already has data"),
+        ("/var/lib/etcd/default/member/snap/db", "already has data"),
+        ("/etc/etcd/etcd.env", "already has settings in /etc/etcd/etcd.env"),
+        ("/etc/etcd/certs/ca.pem", "already has settings in /etc/etcd/certs/ca.pem"),
+        ("/etc/systemd/system/trioetcd.service", "already has settings"),
+    ],
+)
+def test_existing_data_and_settings_are_refused(host, folder, existing, cause):
+    host.path(existing).parent.mkdir(parents=True, exist_ok=True)
+    host.path(existing).write_text("old")
+    before = tree(host.root)
+    with pytest.raises(CommandFailed, match=cause):
+        install(host, folder)
+    assert (tree(host.root), host.commands) == (before, [])
+
+
+def test_a_second_run_is_refused_unless_the_first_was_cut_short(host, folder):
+    host.path("/var/lib/etcd/lost+found").mkdir(parents=True)
+    install(host, folder)
+    complete = tree(host.root)
+    with pytest.raises(CommandFailed, match="already has settings"):
+        install(host, folder)
+    host.path("/etc/etcd/etcd.env").unlink()
+    install(host, folder)
+    assert tree(host.root) == complete
+
+
+def test_the_backups_directory_has_to_be_mounted(host, folder):
+    host.has_mount = False
+    with pytest.raises(CommandFailed, match="root file system"):
+        install(host, folder)
+    host.path("/mnt/backup").rmdir()
+    with pytest.raises(CommandFailed, match="is missing"):
+        install(host, folder)
+
+
+def test_the_user_gets_the_id_that_owns_the_backup(host, folder):
+    owner = host.path("/mnt/backup").stat().st_uid
+    host.failing = f"getent passwd {owner}"
+    install(host, folder)
+    assert any(f"--uid={owner} " in command for command in host.commands)
+
+
+@pytest.mark.parametrize("had_user", [False, True])
+@pytest.mark.parametrize("failing", ["version", "cluster.trial", "daemon-reload", "enable"])
+def test_a_failed_step_leaves_the_machine_as_it_was(host, folder, failing, had_user):
+    host.failing, host.has_user, before = failing, had_user, tree(host.root)
+    with pytest.raises(CommandFailed, match="it has failed"):
+        install(host, folder)
+    assert (tree(host.root), host.has_user) == (before, had_user)
+
+
+def test_a_wrong_or_damaged_folder_is_refused(folder):
+    with pytest.raises(CommandFailed, match="not a machine's folder"):
+        read_folder(folder.parent.parent, PROGRAM)
+    shutil.copy(folder / "certs/a-key.pem", folder / "peer-certs")
+    with pytest.raises(CommandFailed, match=r"peer-certs/a-key\.pem holds a key that matches none"):
+        read_folder(folder, PROGRAM)
+
+
+PEER_URL = "http://127.0.0.1:2380"
+
+
+def settings_with(backup: Path) -> dict[str, str]:
+    return {
+        "ETCD_NAME": "a",
+        "ETCD_INITIAL_ADVERTISE_PEER_URLS": PEER_URL,
+        "ETCD_INITIAL_CLUSTER": f"a={PEER_URL}",
+        "ETCD_INITIAL_CLUSTER_TOKEN": "token",
+        "ETCD_ADVERTISE_CLIENT_URLS": "http://127.0.0.1:2379",
+        "ETCD_LISTEN_PEER_URLS": "http://127.0.0.1:0",
+        "ETCD_LISTEN_CLIENT_URLS": "http://127.0.0.2:0",
+        "ETCD_BACKUP_TO": str(backup),
+    }
+
+
+async def test_the_trial_refuses_only_the_backup_of_another_cluster(tmp_path):
+    variables = settings_with(tmp_path)
+    await try_settings(variables, is_behind_nat=False)
+    assert tree(tmp_path) == {}
+    (tmp_path / History(1, "0" * 8, "").name).mkdir()
+    with pytest.raises(CommandFailed, match="another cluster"):
+        await try_settings(variables, is_behind_nat=False)
+    await try_settings(variables | {"ETCD_JOIN": "http://127.0.0.1:1"}, is_behind_nat=False)
+    (tmp_path / History(cluster_id([member_id([PEER_URL], "token")]), "0" * 8, "").name).mkdir()
+    await try_settings(variables, is_behind_nat=False)
+
+
+async def test_the_trial_refuses_a_destination_that_cannot_be_written(tmp_path):
+    (tmp_path / "file").touch()
+    with pytest.raises(CommandFailed, match="cannot write its backup"):
+        await try_settings(settings_with(tmp_path / "file"), is_behind_nat=False)
+
+
+async def test_the_trial_refuses_a_port_that_is_taken(tmp_path):
+    [listener] = await RealNetwork().listen(Address("127.0.0.1"))
+    async with listener:
+        url = f"http://127.0.0.1:{listener.socket.getsockname()[1]}"
+        variables = settings_with(tmp_path) | {"ETCD_LISTEN_METRICS_URLS": url}
+        with pytest.raises(CommandFailed, match="address already in use"):
+            await try_settings(variables, is_behind_nat=False)

@@ -1,0 +1,182 @@
+"""Creates a cluster's directory, and adds machines to it.
+
+Both first write all files into a temporary folder, and then rename them into place.  After an error
+or a signal, the directory is as it was.
+"""
+
+from __future__ import annotations
+
+import datetime
+import os
+import secrets
+import shutil
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.text_lines import read_configuration
+from trioetcd.cli.util.certificates import KeyPair, UnusableCertificate, inspect
+from trioetcd.cli.util.cluster import contents, settings
+from trioetcd.cli.util.cluster.contents import DESCRIPTION, MACHINES, SET_ASIDE, Cluster, Files
+from trioetcd.cli.util.cluster.machines import Machine, check_name, check_together, parse_machines
+from trioetcd.cli.util.cluster.settings import CLIENT_CERTS, PEER_CERTS, ROOT_PASSWORD
+from trioetcd.wire.support.durable_files import (
+    PRIVATE,
+    make_directory,
+    replace_file,
+    sync_directory,
+    write_files,
+)
+from trioetcd.wire.support.portability import os_files
+from trioetcd.wire.support.text import decode_text
+
+PASSWORD_BYTES = 24
+TOKEN_BYTES = 4  # gives a cluster an id of its own, even at the addresses of an earlier one
+PUBLIC = 0o644
+
+
+def create(directory: Path, machines: Sequence[Machine], shared_settings: str) -> None:
+    """Write the directory of a new cluster, which gets its name.  Raises CommandFailed, OSError."""
+    name, now = directory.name, datetime.datetime.now(datetime.UTC)
+    if os.path.lexists(directory):
+        raise CommandFailed(
+            f"{directory} already exists: choose another name, or run `trioetcd util cluster add` "
+            "in a cluster's directory"
+        )
+    password = f"{secrets.token_hex(PASSWORD_BYTES)}\n".encode()
+    cluster = Cluster(
+        name, machines, contents.new_authorities(name, now), password, shared_settings
+    )
+    start = settings.founding(machines, f"{name}-{secrets.token_hex(TOKEN_BYTES)}")
+    files = contents.administrator_files(cluster, now) | contents.machine_lists(cluster, directory)
+    for machine in machines:
+        files |= contents.machine_files(cluster, machine, start, now)
+    inside = {f"{name}/{path}": data for path, data in files.items()}
+    with _staged(directory.parent, inside) as staged, ExitStack() as undo:
+        _move(staged / name, directory, undo)
+        undo.pop_all()
+
+
+def add(directory: Path, added: Sequence[Machine]) -> tuple[list[Machine], Path]:
+    """Write the folders of further or replacing machines.
+
+    Returns the machines that are replaced, and the folder with the earlier versions of all files.
+    Raises CommandFailed, OSError.
+    """
+    if not (directory / DESCRIPTION).exists():
+        raise CommandFailed(
+            f"there is no {DESCRIPTION} here: run this command in the directory that `trioetcd "
+            "util cluster init` has written"
+        )
+    with _locked(directory):
+        before, now = _read_cluster(directory), datetime.datetime.now(datetime.UTC)
+        known = {one.name: one for one in before.machines}
+        cluster = replace(before, machines=[*(known | {one.name: one for one in added}).values()])
+        check_together(cluster.machines)
+        files: Files = {}
+        for machine in added:
+            _check_no_client(directory, machine.name)
+            start = settings.joining(machine, cluster.machines, replaces=machine.name in known)
+            try:
+                files |= contents.machine_files(cluster, machine, start, now)
+            except UnusableCertificate as error:
+                raise CommandFailed(f"cannot issue certificates with the CAs: {error}") from error
+        aside = _free_name(directory / SET_ASIDE, f"{now:%Y-%m-%d-%H%M%S}")
+        _exchange(directory, files | contents.machine_lists(cluster, directory), aside)
+    return [known[one.name] for one in added if one.name in known], aside
+
+
+def text_of(path: Path) -> str:
+    """A text file as an editor has saved it.  Raises CommandFailed, OSError."""
+    try:
+        return decode_text(read_configuration(str(path))).text.replace("\r\n", "\n")
+    except UnicodeError:
+        raise CommandFailed(f"{path} is not text; save it as UTF-8") from None
+
+
+def _read_cluster(directory: Path) -> Cluster:
+    def authority(folder: Path) -> KeyPair:
+        return KeyPair((folder / "ca.pem").read_bytes(), (folder / "ca-key.pem").read_bytes())
+
+    try:
+        name, *words = text_of(directory / DESCRIPTION).split() or [""]
+        check_name(name, "the cluster")
+        machines = parse_machines(words)
+    except CommandFailed as error:
+        raise CommandFailed(f"{directory / DESCRIPTION}: {error.text}") from error
+    shared = text_of(directory / contents.SHARED_SETTINGS)
+    settings.parse_settings(shared, contents.SHARED_SETTINGS)
+    authorities = {folder: authority(directory / folder) for folder in (CLIENT_CERTS, PEER_CERTS)}
+    return Cluster(name, machines, authorities, (directory / ROOT_PASSWORD).read_bytes(), shared)
+
+
+def _check_no_client(directory: Path, name: str) -> None:
+    """The member's certificate would displace the client's, and act as the same user."""
+    path = directory / CLIENT_CERTS / f"{name}.pem"
+    try:
+        is_client = path.exists() and "server" not in inspect(path.read_bytes()).usages
+    except UnusableCertificate as error:
+        raise CommandFailed(f"{path}: {error}") from error
+    if is_client:
+        raise CommandFailed(f"{path} is the certificate of a client: choose another name")
+
+
+@contextmanager
+def _locked(directory: Path) -> Iterator[None]:
+    """Two commands at once would each leave the other's machines out of the lists."""
+    with ExitStack() as stack:
+        try:
+            descriptor = os_files.open_directory(directory)
+            stack.callback(os.close, descriptor)
+            os_files.lock_file(descriptor)
+        except BlockingIOError:
+            raise CommandFailed("another `cluster add` is running in this directory") from None
+        except PermissionError:  # Windows opens no directories
+            pass
+        yield
+
+
+def _free_name(parent: Path, name: str) -> Path:
+    path, number = parent / name, 1
+    while os.path.lexists(path):
+        number += 1
+        path = parent / f"{name}.{number}"
+    return path
+
+
+def _exchange(directory: Path, files: Files, aside: Path) -> None:
+    """Put files and machines' folders in place, in order, and set their predecessors aside."""
+    in_folder = f"{MACHINES}/"
+    entries = ("/".join(one.split("/")[:2]) if one.startswith(in_folder) else one for one in files)
+    with _staged(directory, files) as staged, ExitStack() as undo:
+        for entry in dict.fromkeys(entries):
+            if os.path.lexists(directory / entry):
+                _move(directory / entry, aside / entry, undo)
+            _move(staged / entry, directory / entry, undo)
+        undo.pop_all()
+
+
+@contextmanager
+def _staged(parent: Path, files: Files) -> Iterator[Path]:
+    """A temporary folder with these files, which only this user can enter."""
+    staged = Path(tempfile.mkdtemp(prefix=".unfinished-", dir=parent))
+    try:
+        for path, data in files.items():
+            file, mode = staged / path, PRIVATE if contents.is_secret(path) else PUBLIC
+            write_files(file.parent, [(file.name, data, mode)])
+        yield staged
+    finally:
+        shutil.rmtree(staged, ignore_errors=True)
+
+
+def _move(source: Path, target: Path, undo: ExitStack) -> None:
+    for folder in reversed(target.parents):
+        if not folder.exists():
+            make_directory(folder)
+            undo.callback(folder.rmdir)
+    replace_file(source, target)
+    undo.callback(replace_file, target, source)
+    sync_directory(target.parent)

@@ -1,0 +1,147 @@
+"""A member's settings as variables of `serve`, in the format of systemd's EnvironmentFile=.
+
+A member's file has a part of its own, followed by the settings that all members share.  Pure.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import shlex
+from collections.abc import Mapping, Sequence
+
+from trioetcd.actors.backup.destination import BackupError
+from trioetcd.actors.backup.location import check_outside, parse_location
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.util.cluster.machines import CLIENT_PORT, METRICS_PORT, PEER_PORT, Machine
+from trioetcd.server.config.server import load
+from trioetcd.server.config.sources import ConfigError
+from trioetcd.wire.net.network import Address
+
+CONFIGURATION = "/etc/etcd"
+DATA = "/var/lib/etcd"
+CLIENT_CERTS, PEER_CERTS = "certs", "peer-certs"  # the same on a machine as next to the CAs
+ROOT_PASSWORD = "root-password"
+BACKUP_TO = "ETCD_BACKUP_TO"
+# Needs no quotes in a file of settings, in a unit or in a shell.
+PLAIN_WORD = re.compile(r"[\w./:@+=,-]+")
+_COMPACTION = {"ETCD_AUTO_COMPACTION_RETENTION": "24h", "ETCD_AUTO_RECLAIM": "true"}
+# Shared, these would contradict or override a member's own part.
+_NEVER_SHARED = re.compile(
+    r"ETCD_(INITIAL_CLUSTER.*|FOUNDERS|JOIN|REPLACE|FORCE_NEW_CLUSTER|CONFIG_FILE|ROOT_PASSWORD)"
+)
+
+Variables = Mapping[str, str]
+
+
+def founding(machines: Sequence[Machine], token: str) -> Variables:
+    """How the initial members find each other."""
+    members = ",".join(f"{one.name}={one.url(PEER_PORT)}" for one in machines)
+    return {"ETCD_INITIAL_CLUSTER": members, "ETCD_INITIAL_CLUSTER_TOKEN": token}
+
+
+def joining(machine: Machine, cluster: Sequence[Machine], *, replaces: bool) -> Variables:
+    """How a later member finds the cluster.  With these settings, it never bootstraps one."""
+    others = [one for one in cluster if one != machine] or [machine]
+    join = {"ETCD_JOIN": ",".join(one.url(CLIENT_PORT) for one in others)}
+    return join | {"ETCD_REPLACE": "true"} if replaces else join
+
+
+def shared_settings(backup_to: str, further: str) -> str:
+    """The settings of all members; `further` is the operator's text.  Raises CommandFailed."""
+    chosen = {**_COMPACTION, BACKUP_TO: _destination(backup_to)} if backup_to else _COMPACTION
+    return f"# The settings that all members share.\n{_lines(chosen)}{further}"
+
+
+def member_settings(machine: Machine, start: Variables, shared: str) -> str:
+    """The whole file of a member.  Raises CommandFailed if the member would not accept it."""
+    own, common = {**_own(machine), **start}, parse_settings(shared, "the shared settings")
+    for name in common:
+        if name in own or _NEVER_SHARED.fullmatch(name):
+            raise CommandFailed(f"{name} cannot be among the settings that all members share")
+    if common.get(BACKUP_TO):
+        _destination(common[BACKUP_TO])
+    _check({**own, **common})
+    # The manual's procedures append lines to this file.
+    return f"# See `trioetcd manual setup`.\n{_lines(own)}\n{shared.rstrip()}\n"
+
+
+def parse_settings(text: str, source: str) -> dict[str, str]:
+    """Raises CommandFailed, whose message never repeats a value: it may be a secret."""
+    found = {}
+    for number, line in enumerate(map(str.strip, text.split("\n")), 1):
+        if not line or line.startswith(("#", ";")):
+            continue
+        setting = re.fullmatch(r"""([A-Za-z_]\w*)=("[^"\\]*"|'[^']*'|(?!["'])[^\\\0]*)""", line)
+        if setting is None:
+            raise CommandFailed(
+                f"{source}, line {number}: write each setting as NAME=value on one line, without "
+                "`export` or backslashes"
+            )
+        name, value = setting.groups()
+        found[name] = shlex.split(value)[0] if value.startswith(("'", '"')) else value.strip()
+    return found
+
+
+def backup_directory(settings: Variables) -> str:
+    """Empty if the backup goes to a bucket, or if there is none.  Raises CommandFailed."""
+    if not settings.get(BACKUP_TO):
+        return ""
+    bucket, path = parse_location(_destination(settings[BACKUP_TO]))
+    return "" if bucket else path
+
+
+def _own(machine: Machine) -> Variables:
+    def listener(port: int) -> Address:
+        return Address(machine.host if machine.is_loopback else "0.0.0.0", port)
+
+    def certificates(prefix: str, folder: str) -> Variables:
+        return {
+            f"{prefix}CERT_FILE": f"{CONFIGURATION}/{folder}/{machine.name}.pem",
+            f"{prefix}KEY_FILE": f"{CONFIGURATION}/{folder}/{machine.name}-key.pem",
+            f"{prefix}TRUSTED_CA_FILE": f"{CONFIGURATION}/{folder}/ca.pem",
+            f"{prefix}CLIENT_CERT_AUTH": "true",
+        }
+
+    return {
+        "ETCD_NAME": machine.name,
+        "ETCD_DATA_DIR": DATA,
+        "ETCD_INITIAL_ADVERTISE_PEER_URLS": machine.url(PEER_PORT),
+        "ETCD_ADVERTISE_CLIENT_URLS": machine.url(CLIENT_PORT),
+        "ETCD_LISTEN_PEER_URLS": f"https://{listener(PEER_PORT)}",
+        "ETCD_LISTEN_CLIENT_URLS": f"https://{listener(CLIENT_PORT)}",
+        "ETCD_LISTEN_METRICS_URLS": f"http://{listener(METRICS_PORT)}",
+        **certificates("ETCD_", CLIENT_CERTS),
+        **certificates("ETCD_PEER_", PEER_CERTS),
+        "ETCD_ROOT_PASSWORD_FILE": f"{CONFIGURATION}/{ROOT_PASSWORD}",
+    }
+
+
+def _lines(variables: Variables) -> str:
+    return "".join(f"{name}={value}\n" for name, value in variables.items())
+
+
+def _destination(text: str) -> str:
+    """Return a backup's destination if it means the same on all machines.  Raises CommandFailed."""
+    try:
+        is_bucket = parse_location(text).bucket
+        check_outside(text, DATA)
+    except BackupError as error:
+        raise CommandFailed(f"--backup-to: {error}") from error
+    if not (is_bucket or posixpath.isabs(text)):
+        raise CommandFailed(
+            "--backup-to: give the absolute path that the directory has on the machines"
+        )
+    if not PLAIN_WORD.fullmatch(text):
+        raise CommandFailed("--backup-to: use only letters, digits and the characters ./:@+=,_-")
+    return text
+
+
+def _check(variables: Variables) -> None:
+    try:
+        config = load([], variables, lambda path: "the file is on another machine")
+    except ConfigError as error:
+        raise CommandFailed(f"a member would refuse these settings: {error}") from error
+    for remark in config.remarks:
+        if unknown := remark.fields.get("environment_variable"):
+            raise CommandFailed(f"{unknown} is not a setting of `trioetcd serve`")

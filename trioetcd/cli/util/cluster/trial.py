@@ -1,0 +1,92 @@
+"""Tries what a member needs of its machine: its address, its ports and the backup's destination.
+
+`install` runs this module as a program, with the member's user and variables.  It prints the first
+obstacle, and then exits with status 1.  It contacts no other member.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Mapping, Sequence
+
+import trio
+
+from trioetcd.actors.backup.archive import open_archive
+from trioetcd.actors.backup.chain import histories_in
+from trioetcd.actors.backup.destination import BackupError, try_file
+from trioetcd.actors.backup.layout import WRITE_CHECK
+from trioetcd.actors.cluster.initial_cluster import initial_members
+from trioetcd.actors.cluster.member import cluster_id, member_id
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.text_lines import read_configuration
+from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.config.server import load
+from trioetcd.server.config.sources import ConfigError
+from trioetcd.wire.net.network import Address, NetworkError, RealNetwork, look_up, parse_url
+
+BEHIND_NAT = "--behind-nat"
+
+
+async def try_settings(variables: Mapping[str, str], *, is_behind_nat: bool) -> None:
+    """Raises CommandFailed."""
+    try:
+        config = load([], variables, read_configuration)
+        node, listen = config.node, config.listen
+        if not is_behind_nat:
+            await _require_own_address(node)
+        for url in (*listen.client_urls, *listen.peer_urls, *listen.metrics_urls):
+            await _try_listening(parse_url(url))
+    except (ConfigError, NetworkError) as error:
+        raise CommandFailed(str(error)) from error
+    if node.backup_to:
+        _try_backup(node)
+
+
+async def _require_own_address(node: NodeSettings) -> None:
+    """Another machine's folder would give that member a second process."""
+    address = parse_url(node.peer_urls[0])
+    for host in await look_up(RealNetwork(), address):
+        try:
+            return await _try_listening(Address(host))
+        except NetworkError:
+            continue
+    raise CommandFailed(
+        f"this is the folder of {node.name}, but {address.host} is not an address of this machine: "
+        f"copy the right folder, or add {BEHIND_NAT} if that address is forwarded to this machine"
+    )
+
+
+async def _try_listening(address: Address) -> None:
+    for listener in await RealNetwork().listen(address):
+        await listener.aclose()
+
+
+def _try_backup(node: NodeSettings) -> None:
+    try:
+        destination = open_archive(str(node.backup_to), node.backup_key_file).destination
+        clusters = {history.cluster_id for history in histories_in(destination.folders())}
+        try_file(destination, f"{WRITE_CHECK}{member_id(node.peer_urls, node.cluster_token):x}")
+    except BackupError as error:
+        raise CommandFailed(
+            f"the member, whose user has the ID {os.getuid()}, cannot write its backup: {error}"
+        ) from error
+    members = initial_members(node.initial_cluster, node.cluster_token).values()
+    if clusters and not node.join and cluster_id(one.id for one in members) not in clusters:
+        raise CommandFailed(
+            f"{destination.url} has the backup of another cluster, so the members would not begin "
+            "a new one: give this cluster a destination of its own, or see `trioetcd manual backup "
+            "'Rebuild on new machines'`"
+        )
+
+
+def main(arguments: Sequence[str]) -> str | None:
+    try:
+        trio.run(lambda: try_settings(os.environ, is_behind_nat=BEHIND_NAT in arguments))
+    except CommandFailed as error:
+        return error.text
+    return None
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
