@@ -52,6 +52,8 @@ def prepare(cache: Cache, stages: Sequence[str]) -> None:
     """Download what the stages need, while there still is a network."""
     cache.machine()
     cache.wheels()
+    if "systemd" in stages:
+        cache.patroni()
     if set(stages) - {"systemd"}:
         cache.base_image()
     if set(stages) & {"kubernetes", "rollouts"}:

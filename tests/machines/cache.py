@@ -22,7 +22,7 @@ IMAGE_PYTHON = "3.14"
 DOWNLOAD_SECONDS = 1800.0
 DEBIAN_PACKAGES = (
     *("systemd", "dbus", "iproute2", "iptables", "procps", "curl", "python3-venv"),
-    *("openssh-client", "openssh-server"),
+    *("openssh-client", "openssh-server", "jq", "postgresql-15"),
     *("podman", "runc", "netavark", "aardvark-dns", "catatonit"),
     *("containerd", "containernetworking-plugins"),
 )
@@ -38,8 +38,10 @@ MASKED_UNITS = (
     *("sys-kernel-config.mount", "sys-kernel-debug.mount", "sys-kernel-tracing.mount"),
     *("sys-fs-fuse-connections.mount", "dev-hugepages.mount", "e2scrub_reap.service"),
     *("apt-daily.timer", "apt-daily-upgrade.timer", "fstrim.timer", "e2scrub_all.timer"),
-    "podman-auto-update.timer",
+    *("podman-auto-update.timer", "postgresql.service"),
 )
+PATRONI = "patroni[etcd3,psycopg3]>=4,<5"
+WITHOUT_WHEELS = ("python-etcd", "ydiff==1.4.2")  # which Patroni needs; both are pure Python
 
 
 class Cache:
@@ -75,6 +77,10 @@ class Cache:
             wanted += [*project["build-system"]["requires"], *project["project"]["dependencies"]]
         inputs = [DEBIAN_PYTHON, IMAGE_PYTHON, *wanted]
         return self._item("wheels", inputs, lambda to: _download_wheels(wanted, to))
+
+    def patroni(self) -> Path:
+        """Whatever pip needs for Patroni on a machine."""
+        return self._item("patroni", [DEBIAN_PYTHON, PATRONI, *WITHOUT_WHEELS], _download_patroni)
 
     def image(self, name: str, source_hash: str, build: Callable[[Path], None]) -> Path:
         """An image of the project. It replaces the earlier images with this name."""
@@ -137,6 +143,9 @@ def _install_machine(debian: Path, to: Path) -> None:
     script = f"""
         mount -t proc -o ro proc /proc
         export DEBIAN_FRONTEND=noninteractive
+        # Patroni creates the database.
+        mkdir /etc/postgresql-common
+        echo create_main_cluster = false >/etc/postgresql-common/createcluster.conf
         apt-get -qq update
         apt-get -qq -o Dpkg::Options::=--force-unsafe-io install --no-install-recommends \
             {" ".join(DEBIAN_PACKAGES)}
@@ -166,14 +175,20 @@ def _conda(to: Path, *arguments: str) -> None:
 
 
 def _download_wheels(requirements: list[str], to: Path) -> None:
-    download = [
-        sys.executable,
-        "-m",
-        "pip",
-        "download",
-        "-q",
-        "--only-binary=:all:",
-        f"--dest={to}",
-    ]
     for version in (DEBIAN_PYTHON, IMAGE_PYTHON):
-        run(*download, f"--python-version={version}", *requirements, seconds=DOWNLOAD_SECONDS)
+        _download(version, to, *requirements)
+
+
+def _download_patroni(to: Path) -> None:
+    _pip("wheel", "--no-deps", f"--wheel-dir={to}", *WITHOUT_WHEELS)
+    _download(DEBIAN_PYTHON, to, f"--find-links={to}", PATRONI)
+
+
+def _download(python: str, to: Path, *arguments: str) -> None:
+    _pip(
+        "download", "--only-binary=:all:", f"--dest={to}", f"--python-version={python}", *arguments
+    )
+
+
+def _pip(*arguments: str) -> None:
+    run(sys.executable, "-m", "pip", "-q", *arguments, seconds=DOWNLOAD_SECONDS)

@@ -7,13 +7,14 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from tests.docs.machines import NAMES
 from tests.machines import cgroups
 from tests.machines.boot import CONFINED
 from tests.machines.processes import COMMAND_SECONDS, ROOT, CommandFailed, run, write
 from tests.polling import retry, wait_until
 
 SWITCH = "switch"
-ADDRESSES = {f"infra{number}": f"10.0.0.{number}" for number in range(1, 5)}  # as in the manual
+ADDRESSES = {name: f"10.0.0.{number}" for number, name in enumerate(NAMES, 1)}  # as in the manual
 NAMESPACES = ("--mount", "--net", "--pid", "--ipc", "--uts", "--cgroup")
 PATH = "/usr/local/bin:/usr/sbin:/usr/bin:/share/kubernetes/bin"
 PATIENCE_SECONDS = 300.0  # for any one step, on a busy host
@@ -38,7 +39,7 @@ class Machine:
         self._init = 0  # the id of process 1, outside the machine
 
     def start(self, template: Path, share: Path, cpu_weight: int) -> None:
-        home = self._home
+        home, self._origin = self._home, (template, share, cpu_weight)
         for folder in ("upper", "work", "root"):
             (home / folder).mkdir(parents=True)
         run("cp", "-a", template / "var", home)
@@ -80,6 +81,13 @@ class Machine:
         self._parent.wait()
         for group in self._groups:
             cgroups.remove(group)
+
+    def replace(self, address: str) -> None:
+        """Lose the machine with its disk, and start a blank one with the same name."""
+        self.stop()
+        run("rm", "-rf", "--one-file-system", self._home)
+        self.address = address
+        self.start(*self._origin)
 
     def shell(self, script: str, stdin: str = "", seconds: float = COMMAND_SECONDS) -> str:
         """Run a script as root in the clone, and return its output. Raises CommandFailed."""

@@ -1,6 +1,6 @@
 """Takes commands from the pages of the manual, so that the stages test what readers type."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from tests.docs.machines import Block, blocks, play_block
 from tests.machines.machine import Machine
@@ -9,15 +9,24 @@ from tests.machines.processes import ROOT, report
 PAGES = ROOT / "docs" / "operate"
 
 
-def follow(page: str, section: str, machines: Sequence[Machine]) -> None:
-    """Run a section's blocks on the machines that they name, and compare their output."""
+def follow(
+    page: str,
+    section: str,
+    machines: Sequence[Machine],
+    after_each: Callable[[], None] = lambda: None,
+) -> None:
+    """Run a section's blocks on the machines that they name, and compare their output.
+
+    `after_each` does what the page's text asks for after a block.
+    """
     report(f"{page}: {section}")
-    chosen = [block for block in blocks(PAGES / page) if block.section == section]
+    chosen = [block for block in blocks(PAGES / page) if block.is_in(section)]
     assert chosen, f"{page} has no commands under {section!r}"
     by_name = {machine.name: machine for machine in machines}
     for block in chosen:
         for name in block.machines:
             play_block(block, by_name[name])
+        after_each()
 
 
 def commands(page: str, containing: str) -> list[str]:

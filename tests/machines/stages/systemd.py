@@ -1,45 +1,144 @@
-"""Four machines follow the manual under systemd: installation, backup, and changes of members."""
+"""Machines follow the manual under systemd, from the installation to a restore on new machines."""
 
 import json
 from collections.abc import Sequence
 
+from tests.docs.year import PAGES
 from tests.machines import manual
 from tests.machines.lab import Lab
 from tests.machines.machine import Machine
+from tests.machines.patroni import Patroni
 from tests.machines.processes import report
 
 AUDIT_LOG = "/var/log/etcd/audit.log"
+NEW_ADDRESS = "10.0.0.13"  # of the manual's replacement for infra3
 
 
 def run(lab: Lab) -> None:
-    with lab.machines(4) as machines:
-        first, *_, added = machines
+    lab.add("patroni", lab.cache.patroni())
+    (lab.share / "mnt" / "etcd-backup").mkdir()
+    with lab.machines(5) as machines:
+        first, *_, application = machines
+        patroni = Patroni(application, first)
         _install(machines)
-        for machine in machines[:3]:  # the next section restarts the members
-            machine.shell(f"echo ETCD_AUDIT_LOG={AUDIT_LOG} >>/etc/etcd/etcd.env")
-        for section in ("Back up continuously", "Save a snapshot", "A snapshot every hour"):
+        manual.follow("security.md", "Add users", machines)
+        patroni.install()
+        for section in ("Save a snapshot", "A snapshot every hour"):
             manual.follow("backup.md", section, machines)
-        manual.follow("members.md", "Add a member", machines)
-        _check_backup_under(added, first)
-        for machine in machines:
-            _check_audit_log(machine, first)
-        _check_restart_after_crash(machines[1], first)
-        manual.follow("members.md", "Remove a member", machines)
-        before = _member_ids(first)
-        manual.follow("members.md", "Replace a member", machines)
-        after = _member_ids(first)
-        assert [name for name in before | after if before[name] != after[name]] == ["infra3"]
-        manual.follow("backup.md", "Restore a cluster", machines)
-        for key, value in (("greeting", "hello"), ("leader", added.name)):
+        _replace_secrets(machines, patroni)
+        _add_and_remove(machines)
+        _replace_machine(machines)
+        patroni.check()
+        manual.follow("install.md", "Move a data directory", machines)
+        manual.follow("members.md", "Stop and start the whole cluster", machines)
+        patroni.check()
+        _lose_everything(machines)
+        patroni.check()
+        manual.follow(f"{PAGES}/application.md", "", machines)
+        for key, value in (("greeting", "hello"), ("leader", "infra4")):
             assert first.shell(f"{_ctl_at(machines[2])} get {key}") == f"{key}\n{value}\n"
+        first.until("trioetcd ctl doctor")
 
 
 def _install(machines: Sequence[Machine]) -> None:
-    install = "\n".join(manual.commands("install.md", "pip install"))
-    for machine in machines:
-        machine.shell(install)
-    for section in ("Install the program", "Certificates", "Settings", "Check the cluster"):
+    first, second, *_, application = machines
+    first.shell("\n".join(manual.commands("install.md", "pip install")))
+    first.shell("tar -C / -cf /share/program.tar opt/trioetcd usr/local/bin/trioetcd")
+    for machine in machines[1:]:
+        _copy_program(machine)
+    application.shell("mkdir /etc/app")
+    manual.follow("install.md", "Write the cluster's files", machines)
+    _check_refusal(second, first)
+    for section in ("Start the members", "Check the cluster"):
         manual.follow("install.md", section, machines)
+
+
+def _copy_program(machine: Machine) -> None:
+    """This is much quicker than another installation with pip."""
+    machine.shell("tar -C / -xf /share/program.tar")
+
+
+def _check_refusal(machine: Machine, admin: Machine) -> None:
+    report(f"{machine.name} refuses the folder of another machine, and stays as it was")
+    admin.shell(f"scp -r /root/prod/machines/infra3 {machine.name}:")
+    status, printed = machine.run("trioetcd util cluster install ~/infra3")
+    assert status, printed
+    assert "10.0.0.3 is not an address of this machine" in printed, printed
+    machine.shell("""
+        rm -r ~/infra3
+        test -z "$(getent passwd etcd; find /etc/systemd -name 'trioetcd*')"
+        test $(stat -c %u /mnt/etcd-backup) = 0
+        test ! -e /etc/etcd
+    """)
+
+
+def _replace_secrets(machines: Sequence[Machine], patroni: Patroni) -> None:
+    first = machines[0]
+    manual.follow("security.md", "Renew certificates", machines)
+    first.shell("cd /root/prod; trioetcd util certs renew patroni")
+    patroni.restart_with("certs")
+    folders = iter(("certs", "new/certs", "certs"))
+
+    def restart_applications() -> None:
+        patroni.restart_with(next(folders))
+        manual.follow(f"{PAGES}/application.md", "", machines)
+
+    manual.follow("security.md", "Replace the CA", machines, restart_applications)
+    manual.follow("security.md", "Change the root password", machines)
+    first.shell("systemctl start trioetcd-backup")
+
+
+def _add_and_remove(machines: Sequence[Machine]) -> None:
+    first, second, _, added, _ = machines
+    first.shell(f"echo ETCD_AUDIT_LOG={AUDIT_LOG} >>/root/prod/shared.env")
+    manual.follow("members.md", "Add a member", machines)
+    _check_backup_under(added, first)
+    _check_audit_log(added, first)
+    _check_restart_after_crash(second, first)
+    manual.follow("members.md", "Remove a member", machines)
+
+
+def _replace_machine(machines: Sequence[Machine]) -> None:
+    first, before = machines[0], _member_ids(machines[0])
+    first.until("trioetcd ctl doctor --can-stop infra3")
+    machines[2].replace(NEW_ADDRESS)
+    _copy_program(machines[2])
+    _set_address_of_infra3(machines, NEW_ADDRESS)
+    manual.follow("members.md", "Replace a member#On a new machine", machines)
+    after = _member_ids(first)
+    assert [name for name in before | after if before[name] != after[name]] == ["infra3"]
+
+
+def _lose_everything(machines: Sequence[Machine]) -> None:
+    """Only the archive and the operator's own files are left."""
+    first = machines[0]
+    first.shell("trioetcd ctl put backed-up yes; tar -C /root -cf /share/own.tar prod .config")
+    _wait_for_backup(first, "last", "write")
+    for machine in machines[:3]:
+        machine.shell("systemctl kill --signal=STOP trioetcd")
+    for number, machine in enumerate(machines[:3], 1):
+        machine.replace(f"10.0.0.{number}")
+        _copy_program(machine)
+    _set_address_of_infra3(machines, "10.0.0.3")
+    first.shell("tar -C /root -xf /share/own.tar; export ETCDCTL_PROFILE=prod")
+    for section in ("Rebuild on new machines", "Restore a cluster"):
+        manual.follow("backup.md", section, machines)
+
+
+def _set_address_of_infra3(machines: Sequence[Machine], address: str) -> None:
+    for machine in machines:
+        machine.shell(f"sed -i 's/.* infra3$/{address} infra3/' /etc/hosts")
+
+
+def _wait_for_backup(admin: Machine, key: str, value: str) -> None:
+    """Write a key, and wait until the archive has it."""
+    revision = json.loads(admin.shell(f"trioetcd ctl put {key} {value} -w json"))["header"][
+        "revision"
+    ]
+    admin.until(f"""
+        trioetcd util backup list /mnt/etcd-backup |
+            awk '$1 == "restorable" && $5 + 0 >= {revision}' | grep .
+    """)
 
 
 def _ctl_at(member: Machine) -> str:
@@ -55,9 +154,7 @@ def _check_backup_under(leader: Machine, admin: Machine) -> None:
     """Only the leader writes the archive, so a new member's sandbox matters only once it leads."""
     report(f"The backup continues with {leader.name} as the leader")
     admin.until(f"trioetcd ctl move-leader {leader.name}")
-    written = json.loads(admin.shell(f"trioetcd ctl put leader {leader.name} -w json"))
-    revision = written["header"]["revision"]
-    admin.until(f"trioetcd util backup list /mnt/etcd-backup | grep ' to {revision},'")
+    _wait_for_backup(admin, "leader", leader.name)
     leader.shell("curl -s http://127.0.0.1:2381/metrics | grep -x 'etcd_server_is_leader 1.*'")
     admin.until("trioetcd ctl doctor")
 
