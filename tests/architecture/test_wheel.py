@@ -41,6 +41,14 @@ def test_a_wheel_has_every_module(wheel: Path):
     assert "trioetcd/py.typed" in names
 
 
+def test_a_wheel_has_the_units(wheel: Path):
+    units = {
+        f"trioetcd/cli/util/cluster/systemd/{path.name}" for path in ROOT.glob("deploy/systemd/*")
+    }
+    assert len(units) == 3
+    assert units <= set(zipfile.ZipFile(wheel).namelist())
+
+
 def test_a_wheel_has_the_pages_for_users_and_nothing_else_of_the_manual(wheel: Path):
     docs = ROOT / "docs"
     pages = {*docs.rglob("*.md"), docs / "reference/etcd.yaml"} - {*docs.glob("internals/*")}
