@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.cli.tools.doctor.samples import GOOD, NOW, cluster, member
+from tests.cli.tools.doctor.samples import GOOD, NOW, cluster, member, said_of
 from trioetcd.cli.tools.doctor.advice import Shell
 from trioetcd.cli.tools.doctor.diagnosis import diagnose
 from trioetcd.cli.tools.doctor.findings import Finding, Severity, grouped
@@ -71,3 +71,23 @@ def test_no_new_cluster_is_advised_while_a_member_leads():
     [finding] = findings_of(member(3, leader=0))
     assert finding.what == "m3 knows of no leader"
     assert "force-new-cluster" not in " ".join(finding.fix)
+
+
+@pytest.mark.parametrize(
+    ("step", "merged"),
+    [
+        ("# check its log", "# for each of them: check its log"),
+        ("# it is running", "# each of them is running"),
+        ("# check the network", "# check the network"),
+        ("trioetcd ctl del it", "trioetcd ctl del it"),
+    ],
+)
+def test_a_step_for_several_members_does_not_speak_of_one(step: str, merged: str):
+    found = [Finding.about(Severity.WARNING, ("", name, " is down"), "", (step,)) for name in "ab"]
+    assert grouped(found)[0].fix == (merged,)
+    assert grouped(found[:1])[0].fix == (step,)
+
+
+def test_a_database_above_its_quota_is_not_called_nearly_full():
+    over = member(3, GOOD.replace("2147483648", "900"), dbSize=1000)
+    assert "the database of m3 has outgrown its quota" in said_of(cluster(over))

@@ -238,9 +238,11 @@ def nearly_full(facts: ClusterFacts) -> Iterator[Finding]:
         what = f"the disk of {names} is nearly full"
         yield Finding(Severity.WARNING, what, "; ".join(map(str, disks)), _disk_fix(facts))
     if tight := _at_quota(facts):
+        is_over = all(size_of(one) > quota_of(one) > 0 for one in tight)
+        state = "has outgrown its quota" if is_over else "is nearly full"
         yield Finding(
             Severity.WARNING,
-            f"the database of {', '.join(map(name_of, tight))} is nearly full",
+            f"the database of {', '.join(map(name_of, tight))} {state}",
             ", ".join(map(_of_quota, tight)),
             _quota_fix(facts),
         )

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum
@@ -74,8 +76,18 @@ def _merged(group: list[Finding]) -> Finding:
     evidence = "; ".join(f"{finding.member}: {finding.evidence}" for finding in group)
     if all(finding.evidence == first.evidence for finding in group):
         evidence = first.evidence
-    fixes = dict.fromkeys(finding.fix for finding in group)
+    members = Counter(fix for fix, _ in dict.fromkeys((one.fix, one.member) for one in group))
+    fixes = (_for_each(fix) if count > 1 else fix for fix, count in members.items())
     return Finding(first.severity, what, evidence, tuple(step for fix in fixes for step in fix))
+
+
+def _for_each(fix: tuple[str, ...]) -> tuple[str, ...]:
+    """Steps that speak of one member as "it", for several members."""
+    if not (fix and re.match(r"# .*\bits?\b", fix[0])):
+        return fix
+    if fix[0].startswith("# it "):
+        return fix[0].replace("it", "each of them", 1), *fix[1:]
+    return fix[0].replace("#", "# for each of them:", 1), *fix[1:]
 
 
 def answering_members(facts: ClusterFacts) -> list[tuple[MemberFacts, etcdserverpb.StatusResponse]]:
