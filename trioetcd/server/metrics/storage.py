@@ -211,6 +211,7 @@ def watchers(watches: WatchSet | None, store: Store) -> Iterator[Family]:
 
 def leases(table: LeaseTable, lessor: Lessor) -> Iterator[Family]:
     debugging = "etcd_debugging"
+    yield gauge("trioetcd_leases", "Leases that exist.", len(table))
     yield counter(f"{debugging}_lease_granted_total", "Leases granted.", table.granted_total)
     yield counter(f"{debugging}_lease_revoked_total", "Leases revoked.", table.revoked_total)
     yield counter(f"{debugging}_lease_renewed_total", "Renewals.", lessor.renewed_total)

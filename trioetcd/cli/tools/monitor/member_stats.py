@@ -6,7 +6,12 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from trioetcd.cli.ctl.prometheus import Samples, quantile
+from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.fan_out import ask_all
 
 _HISTOGRAMS = {
     "fsync": "etcd_disk_wal_fsync_duration_seconds",
@@ -30,8 +35,8 @@ class MemberStats:
     reads: float | None = None
     p99: dict[str, float | None] | None = None  # seconds, by histogram
     probe: float | None = None  # duration of one read, in seconds
-    watchers: float = 0
-    leases: float = 0
+    watchers: float | None = None
+    leases: float | None = None
     version: str = ""
     error: str = ""
     release: str = ""  # see `MemberFacts.release`
@@ -51,10 +56,35 @@ def stats_of(facts: ClusterFacts, before: dict[str, Samples], seconds: float) ->
     return sorted(rows, key=lambda row: (row.role != "leader", row.name))
 
 
+async def with_leases(
+    session: Session, facts: ClusterFacts, rows: list[MemberStats]
+) -> list[MemberStats]:
+    """Count the leases of members whose metrics lack that number, as etcd's do.
+
+    The counters of grants and revocations would not do, because they start at 0 with the process.
+    """
+
+    async def count(one: MemberFacts) -> int | None:
+        request, kind = etcdserverpb.LeaseLeasesRequest(), etcdserverpb.LeaseLeasesResponse
+        path = "/etcdserverpb.Lease/LeaseLeases"
+        listed = await session.call_at(one.endpoint, path, request, kind)
+        return len(listed.leases) if one.has_sent(listed.header) else None
+
+    lacking = {row.name for row in rows if row.leases is None}
+    asked = [one for one in facts.members if one.has_committed and _name(one) in lacking]
+    found = await ask_all(asked, count, ignoring=(EtcdError, CommandFailed))
+    counts = {_name(one): number for one, number in found.items()}
+    return [replace(row, leases=counts.get(row.name, row.leases)) for row in rows]
+
+
+def _name(one: MemberFacts) -> str:
+    return one.name or one.endpoint
+
+
 def heaviest_clients(facts: ClusterFacts) -> list[dict[str, Any]]:
     """The clients that members list, each with its member's name, by the time they have used."""
     rows = [
-        {"member": one.name or one.endpoint, **asdict(client)}
+        {"member": _name(one), **asdict(client)}
         for one in (*facts.members, *facts.replicas)
         for client in one.clients
     ]
@@ -74,7 +104,7 @@ def _replica_row(
 
 
 def _row(one: MemberFacts, before: Samples | None, seconds: float, furthest: int) -> MemberStats:
-    name, status = one.name or one.endpoint, one.status
+    name, status = _name(one), one.status
     if status is None:
         return MemberStats(name, "silent", error=one.error)
     leads = status.leader == status.header.member_id
@@ -100,9 +130,8 @@ def _row(one: MemberFacts, before: Samples | None, seconds: float, furthest: int
         reads / seconds if has_rates else None,
         {key: quantile(0.99, buckets[key], past[key]) for key in buckets},
         one.probe_seconds,
-        metrics.number("etcd_debugging_mvcc_watcher_total"),
-        metrics.number("etcd_debugging_lease_granted_total")
-        - metrics.number("etcd_debugging_lease_revoked_total"),
+        metrics.get("etcd_debugging_mvcc_watcher_total"),
+        metrics.get("trioetcd_leases"),
         status.version,
         release=one.release,
     )

@@ -16,7 +16,12 @@ from trioetcd.cli.formatting import Table, binary_size, one_line, unsupported_fo
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts
 from trioetcd.cli.tools.monitor.gathering import gather_facts
-from trioetcd.cli.tools.monitor.member_stats import MemberStats, heaviest_clients, stats_of
+from trioetcd.cli.tools.monitor.member_stats import (
+    MemberStats,
+    heaviest_clients,
+    stats_of,
+    with_leases,
+)
 
 ROWS = ("fsync", "commit", "rtt")
 COLUMNS = (
@@ -54,7 +59,7 @@ async def _refresh(invocation: Invocation, interval: float) -> None:
     while True:
         facts = await gather_facts(session)
         now = trio.current_time()
-        rows = stats_of(facts, before, now - looked)
+        rows = await with_leases(session, facts, stats_of(facts, before, now - looked))
         asked = (*facts.members, *facts.replicas)
         before = {one.endpoint: one.metrics for one in asked if one.metrics is not None}
         looked = now
@@ -125,13 +130,13 @@ def _cells(row: MemberStats) -> tuple[str, ...]:
     return (
         *(row.name, row.role, str(row.term), str(row.index), str(row.behind)),
         *(binary_size(row.db_bytes), binary_size(row.used_bytes)),
-        *(_rate(row.puts), _rate(row.reads)),
+        *(_whole(row.puts), _whole(row.reads)),
         *(_ms(p99.get(key)) for key in ROWS),
-        *(_ms(row.probe), f"{row.watchers:.0f}", f"{row.leases:.0f}", row.version),
+        *(_ms(row.probe), _whole(row.watchers), _whole(row.leases), row.version),
     )
 
 
-def _rate(value: float | None) -> str:
+def _whole(value: float | None) -> str:
     return "-" if value is None else f"{value:.0f}"
 
 
