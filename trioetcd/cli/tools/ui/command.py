@@ -10,17 +10,16 @@ from contextlib import AsyncExitStack
 import trio
 
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.errors import Misused
+from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.cli.tools.ui.cluster import open_cluster, parsed_of
 from trioetcd.cli.tools.ui.request_guard import Guard
 from trioetcd.cli.tools.ui.server import Pages, serving
-from trioetcd.wire.net.network import RealNetwork
+from trioetcd.wire.net.network import NetworkError, RealNetwork
 from trioetcd.wire.support.portability import os_terminals
 
 PORT = 2385  # fixed, so that links to the page can be shared
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
-# Without a desktop a text browser would take the terminal.
 
 
 async def ui(invocation: Invocation) -> None:
@@ -29,24 +28,29 @@ async def ui(invocation: Invocation) -> None:
     may_write = parsed.is_on("write")
     if may_write and "read-only" in parsed.given and parsed.is_on("read-only"):
         raise Misused("--read-only and --write cannot both be set")
+    if not 0 <= parsed.number("port") < 1 << 16:
+        raise Misused("--port must be a number from 0 to 65535")
     named = {name: parsed_of(name, parsed, session.console) for name in invocation.arguments}
     named = named or {parsed.text("profile") or "default": parsed}
-    async with AsyncExitStack() as clients:
+    async with AsyncExitStack() as stack:
         clusters = [
-            await open_cluster(name, flags, session.console, clients, session.network)
+            await open_cluster(name, flags, session.console, stack, session.network)
             for name, flags in named.items()
         ]
         guard = Guard(
             secrets.token_urlsafe(), secrets.token_urlsafe(), f"ui-{secrets.token_hex(4)}"
         )
         pages = Pages(clusters, guard, may_write=may_write)
+        try:
+            port = await stack.enter_async_context(serving(pages, RealNetwork(), *_ports(parsed)))
+        except NetworkError as error:
+            raise CommandFailed(f"{error}; pass another --port, or 0 for any free port") from error
         with trio.open_signal_receiver(*SIGNALS) as signals:
             async with trio.open_nursery() as nursery:
                 for cluster in clusters:
                     nursery.start_soon(cluster.monitor.run)
-                async with serving(pages, RealNetwork(), *_ports(parsed)) as port:
-                    _announce(invocation, f"http://127.0.0.1:{port}/?token={guard.token}")
-                    await anext(signals)
+                _announce(invocation, f"http://127.0.0.1:{port}/?token={guard.token}")
+                await anext(signals)
                 nursery.cancel_scope.cancel()
 
 
@@ -56,7 +60,10 @@ def _ports(parsed: Parsed) -> tuple[int, ...]:
 
 
 def _announce(invocation: Invocation, address: str) -> None:
-    """Print the address, and open it in the browser if there is a desktop."""
+    """Print the address, and open it in the browser if there is a desktop.
+
+    Without a desktop, a text browser would take over the terminal.
+    """
     console = invocation.session.console
     console.print(f"{address}\n")
     has_desktop = os_terminals.has_desktop(console.environ)
