@@ -31,6 +31,9 @@ LONG = ("tests/cli/ctl/doctor/advice", "tests/client/contract/test_every_point.p
 # Internal names that the tests use and that have changed since, as replacements of text.  Prefer
 # this list to the next one, because the tests keep running.
 RENAMED: dict[str, str] = {
+    # The browser writes the file of a watch, so the page's server has no such request.
+    ', "save?prefix=a&from=1&to=2&text="': "",
+    'Case(f"save?prefix=nodes/&from={REVISIONS - 9}&to={REVISIONS}", "PUT"),': "",
     "import PARTS, markdown": "import markdown\nPARTS = {}",
     # The changelog's step for `client.count`.
     **{
@@ -134,6 +137,15 @@ STEADIED: dict[str, str] = {
 }
 # Tests of internals, by the beginning of their IDs.
 INTERNAL = {
+    "tests/cli/ctl/ui/test_json_layout.py": "tests a module that the editor does not need",
+    **{
+        f"tests/cli/ctl/ui/{test}": "uses the address from which the page saved a watch"
+        for test in (
+            "test_keys.py::test_a_watch_resumes_at_its_revision",
+            "test_page.py::test_changes_are_watched_and_announced",
+            "test_refresh.py::test_new_events_move_neither",
+        )
+    },
     "tests/blocking/test_docstrings.py::test_no_blocking": "checks the wording of docstrings",
     "tests/cli/ctl/doctor/advice/test_coverage.py": "compares the source with the tests",
     "tests/client/bridge/test_proxy_decorators.py": "lists the methods with a private decorator",
@@ -146,6 +158,13 @@ INTERNAL = {
 }
 # Wrong results, and the tests that expect them.  The changelog announces each correction.
 CORRECTED: dict[str, list[str]] = {
+    "the page said that nothing was changed when it could not know": [
+        "tests/cli/ctl/ui/test_page.py::test_an_unsaved_edit_is_discarded_only_after_a_question"
+    ],
+    "the page's editor showed another text than it saved": [
+        f"tests/cli/ctl/ui/test_first_sight.py::test_only_what_the_user_has_edited_is_changed[{name}"
+        for name in ("numbers", "duplicates", "escapes")
+    ],
     "`migrate --output` refused a member whose last writes were only in its log": [
         "tests/cli/util/test_migration_evidence.py::test_an_acknowledged_write_that_is_only_in"
     ],

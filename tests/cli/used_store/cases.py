@@ -164,7 +164,6 @@ VIEWS = [
     Case("search?prefix=&text=169999", "users/169999", 10 * MB, 220),
     Case("space?prefix=/registry/", "/registry/pods/", 250 * MB, 100),
     Case(f"watch?watch=key:{EARLY}:app/deleted", "delete", is_endless=True),
-    Case(f"save?prefix=nodes/&from={REVISIONS - 9}&to={REVISIONS}", "PUT"),
     Case(f"undo?prefix=app/&to={EARLY}", "app/config"),
     Case("leases", "locks/1/1", 100 * KB, 240),
     Case("queues"),

@@ -31,6 +31,9 @@ from tests.prerequisites import missing
 
 # The selection's own toString() gains a line break when a block is added after it.
 SELECTED = "getSelection().getRangeAt(0).toString()"
+# The texts of the elements that reach beyond the right edge of the screen.
+OUTSIDE = """[...document.querySelectorAll('main :is(td, a, button, input, .tag), nav > a')]
+  .filter((one) => one.getBoundingClientRect().right > innerWidth).map((one) => one.innerText)"""
 PROGRAMS = ("chromium", "chromium-browser", "google-chrome")
 WAIT_SECONDS = 30.0  # for what a page is to show
 FLAGS = (
@@ -40,6 +43,14 @@ FLAGS = (
     *("--disable-dev-shm-usage", "--force-color-profile=srgb", "--mute-audio"),
     *("--renderer-process-limit=1", "--disable-site-isolation-trials"),
 )
+_KEY_CODES = {
+    "Tab": 9,
+    "Enter": 13,
+    "Escape": 27,
+    "ArrowLeft": 37,
+    "ArrowRight": 39,
+    "ArrowDown": 40,
+}
 
 
 def program() -> str | None:
@@ -57,6 +68,10 @@ _LOOK = """new Promise((done) => {
   };
   look();
 })"""
+
+_KEEP_FILE = """window.file = null;
+URL.createObjectURL = (blob) => ((window.file = blob), 'data:,');
+void 0"""
 
 
 class BrowserError(Exception):
@@ -172,6 +187,23 @@ class Page:
         """The first such element that has a text in it, once it is there and can be used."""
         await self.until(f"{_find(selector, text)} && ({_find(selector, text)}.click(), true)")
 
+    async def centre(self, selector: str, text: str = "") -> dict[str, float]:
+        """The point at which the mouse hits an element, once that can be used."""
+        box = await self.until(f"{_find(selector, text)}.getBoundingClientRect().toJSON()")
+        return {"x": box["x"] + box["width"] / 2, "y": box["y"] + box["height"] / 2}
+
+    async def click_at(self, point: dict[str, float], count: int = 1) -> None:
+        """Click with the mouse; `count` is 2 for the second half of a double click."""
+        for kind in ("mousePressed", "mouseReleased"):
+            mouse = {**point, "button": "left", "clickCount": count}
+            await self.call("Input.dispatchMouseEvent", type=kind, **mouse)
+
+    async def download(self, label: str) -> str:
+        """Click a button, and return the text of the file that it offers."""
+        await self.run(_KEEP_FILE)
+        await self.click("button", label)
+        return await self.run("file.text()")
+
     @asynccontextmanager
     async def mouse_held(self, selector: str, text: str = "") -> AsyncIterator[None]:
         """Press the mouse button on an element, and release it at that point after the block."""
@@ -192,10 +224,10 @@ class Page:
         await self.run(f"{_find(selector, '')}.focus()")
         await self.call("Input.insertText", text=text)
 
-    async def press(self, key: str) -> None:
-        code = {"Enter": 13, "ArrowDown": 40, "ArrowRight": 39, "ArrowLeft": 37}.get(key, 0)
+    async def press(self, key: str, *, is_repeated: bool = False) -> None:
+        code = _KEY_CODES.get(key, 0)
         text = {"text": "\r"} if key == "Enter" else {"text": key} if len(key) == 1 else {}
-        payload = {"key": key, "windowsVirtualKeyCode": code}
+        payload = {"key": key, "windowsVirtualKeyCode": code, "autoRepeat": is_repeated}
         await self.call("Input.dispatchKeyEvent", type="keyDown", **payload, **text)
         await self.call("Input.dispatchKeyEvent", type="keyUp", **payload)
 

@@ -20,3 +20,17 @@ async def page(scene: Scene):
             await opened.until("document.querySelector('main h1')")  # before a test navigates
         yield opened
         assert opened.complaints == []
+
+
+@pytest.fixture
+async def ours(scene: Scene):
+    """A client of trioetcd in a `secure_pair`."""
+    async with scene.client("ours") as client:
+        yield client
+
+
+@pytest.fixture(params=["ours", "go"])
+async def place(request: pytest.FixtureRequest, scene: Scene):
+    """The address of each cluster of a `secure_pair`, and a client of it."""
+    async with scene.client(request.param) as client:
+        yield f"/c/{request.param}", client

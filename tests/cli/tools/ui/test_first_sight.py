@@ -8,14 +8,13 @@ import time
 import pytest
 
 from tests.cli.tools.jobs.samples import make_dead, run_job
-from tests.cli.tools.ui.browser import Page
+from tests.cli.tools.ui.browser import OUTSIDE, Page
 from tests.cli.tools.ui.scene import go, single_member
+from trioetcd.cli.tools.values.value_views import indented
 
 pytestmark = [pytest.mark.realtime, pytest.mark.timeout(600)]
 
 LONG = "w" * 120
-OUTSIDE = """[...document.querySelectorAll('main :is(td, a, button, input, .tag), nav > a')]
-  .filter((one) => one.getBoundingClientRect().right > innerWidth).map((one) => one.innerText)"""
 
 
 @pytest.fixture(scope="module")
@@ -85,9 +84,9 @@ VALUES = {
 }
 
 
-async def edit(page: Page, key: str, view: str = "") -> str:
+async def edit(page: Page, key: str) -> str:
     """Open the editor, and return its text."""
-    await go(page, f"/c/default/keys?key={key}&as={view}")
+    await go(page, f"/c/default/keys?key={key}")
     await page.until(f"document.querySelector('.heading h2').innerText == '{key}'")
     await page.until("document.querySelector('pre')")
     await page.click("button", "Edit")
@@ -104,7 +103,7 @@ async def test_only_what_the_user_has_edited_is_changed(name: str, page: Page, c
     stored = VALUES[name]
     await client.put(name, stored)
     shown = await edit(page, name)
-    assert shown == stored if name in ("lines", "text") else '\n  "port": 80' in shown
+    assert shown == stored
     await save(page)
     kv = await client.get(name)
     assert (kv.version, kv.value) == (1, stored.encode())
@@ -115,12 +114,32 @@ async def test_only_what_the_user_has_edited_is_changed(name: str, page: Page, c
     assert (await client.get(name)).value == stored.replace("80", "8080").encode()
 
 
-async def test_the_text_view_edits_the_layout(page: Page, client):
-    await client.put("layout", '{"a":1}')
-    assert await edit(page, "layout", "text") == '{"a":1}'
-    await page.write("textarea", '{\n "a": 1\n}')
+@pytest.mark.parametrize(
+    ("stored", "typed"),
+    [
+        ('{"a": 1, "ports": [80,443]}', '{"a": 2, "b": 3, "ports": [80,443]}'),
+        ('{"a":1,"b":[1,2]}', '{"a":${A},"b":[1,2]}'),
+    ],
+)
+async def test_the_editor_saves_exactly_its_text(stored: str, typed: str, page: Page, client):
+    key = f"exact{len(stored)}"
+    await client.put(key, stored)
+    assert await edit(page, key) == stored
+    await page.write("textarea", typed)
+    await page.click("button", "Save")
+    if "$" in typed:
+        await page.click("button", "Save anyway")
+    await page.until("!document.querySelector('textarea')")
+    assert (await client.get(key)).text == typed
+
+
+async def test_formatting_changes_only_whitespace(page: Page, client):
+    stored = r'{"id":12345678901234567890123,"a":1.50,"a":[[],{},{"s":"\u00e9 \"{[,:]}\\"}]}'
+    await client.put("formatted", stored)
+    await edit(page, "formatted")
+    await page.click("button", "Format")
     await save(page)
-    assert (await client.get("layout")).text == '{\n "a": 1\n}'
+    assert (await client.get("formatted")).text + "\n" == indented(stored)
 
 
 async def test_carriage_returns_cannot_be_lost_in_the_editor(page: Page, client):

@@ -256,8 +256,6 @@ async def test_a_watch_resumes_at_its_revision(browser: Browser):
         (line["watch"], one["key"], one["kind"]) for line in asked for one in line.get("events", ())
     ]
     assert events == [(0, "a/1", "put"), (1, "b", "put"), (0, "a/1", "delete")]
-    saved = await browser.lines("save?prefix=&from=2&to=5&text=a")
-    assert [one["type"] for one in saved] == ["PUT", "DELETE"]
 
 
 @pytest.mark.slow

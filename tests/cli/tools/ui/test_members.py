@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import json
+import socket
 
 import pytest
 import trio
 
-from tests.cli.ctl.terminal import URL
+from tests.cli.ctl.terminal import URL, Terminal
 from tests.cli.tools.ui.pages import COOKIE, Browser, open_pages
 from tests.seams import open_client, open_node
 from trioetcd import NodeSettings
 from trioetcd.actors.apply.alarms import CORRUPT
+from trioetcd.cli.tools.doctor.advice import Shell
+from trioetcd.cli.tools.doctor.findings import Finding, Severity
+from trioetcd.cli.tools.ui import leases, overview
 from trioetcd.cli.tools.ui.members import WAITS_ON
 from trioetcd.cli.tools.ui.server import READS
 from trioetcd.server.node.embedded_node import serve_clients
@@ -95,7 +99,60 @@ async def test_a_silent_cluster_is_reported_as_silent(autojump_clock):
                 504,
                 "The cluster does not answer",
             )
-        for what in ("history?key=a", "search?text=a", "save?prefix=a&from=1&to=2&text="):
+        for what in ("history?key=a", "search?text=a"):
             with trio.fail_after(60):
                 assert "does not answer" in (await browser.lines(what))[-1]["error"]
         assert (await browser.read("health"))["health"] == "critical"
+
+
+async def test_good_news_expire_while_members_are_slow(autojump_clock, monkeypatch):
+    gather, delays = overview.gather_facts, []
+
+    async def slowly(session):
+        facts = await gather(session)
+        await trio.sleep(delays.pop() if delays else 0)  # they stop after their first responses
+        return facts
+
+    async def healths(seconds: int) -> list[str]:
+        found = []
+        for _ in range(seconds):
+            found.append((await browser.read("overview"))["health"])
+            await trio.sleep(1)
+        return found
+
+    monkeypatch.setattr(overview, "gather_facts", slowly)
+    async with open_pages() as browser:
+        assert set(await healths(20)) == {"good"}
+        delays += [10, 10]
+        assert set((await healths(19))[9:]) == {"unknown"}
+        assert (await healths(20))[-1] == "good"
+
+
+async def test_leases_beyond_the_search_are_counted(monkeypatch):
+    monkeypatch.setattr(leases, "SEARCHED_LEASES", 2)
+    async with open_pages(is_monitored=False) as browser:
+        for _ in range(5):
+            await browser.client.grant_lease(600)
+        found = await browser.read("leases")
+    assert (found["count"], found["unsearched"], len(found["leases"])) == (5, 3, 2)
+
+
+@pytest.mark.slow
+async def test_reclaim_is_offered_with_its_price():
+    async with open_pages() as browser:
+        await browser.client.maintenance._alarm("ACTIVATE", 1, "NOSPACE")
+        [harmless] = [one for one in (await browser.read("overview"))["findings"] if one["mend"]][
+            :1
+        ]
+    assert "--keep-history" in harmless["mend"][0]
+    assert "discards" not in str(harmless["steps"])
+    finding = Finding(Severity.WARNING, "full", "", ("# then: trioetcd ctl reclaim",))
+    assert "discards the history" in overview._finding(finding, Shell())["steps"][-1][0]
+
+
+async def test_a_port_that_cannot_be_used_is_an_error_without_a_traceback():
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        done = await Terminal(MemoryNetwork()).run("ui", f"--port={other.getsockname()[1]}")
+    assert done.status == 1
+    assert "address already in use; pass another --port" in done.err
+    assert "from 0 to 65535" in (await Terminal(MemoryNetwork()).run("ui", "--port=70000")).err

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import json
-import subprocess
-import sys
+import os
+import signal
 from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 
 import pytest
@@ -14,9 +15,9 @@ import trio
 from tests.cli.ctl.terminal import Terminal, say
 from tests.cli.ctl.users import enable_users
 from tests.cli.tools.jobs.samples import make_dead, run_job
-from tests.cli.tools.ui.browser import BrowserProcess, Page, connected
-from tests.cli.tools.ui.scene import Scene, go
-from tests.interop.processes import Server, clean_environment
+from tests.cli.tools.ui.browser import Page, connected
+from tests.cli.tools.ui.scene import Scene, go, serving, write_profiles
+from tests.interop.processes import Server
 from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads
 from trioetcd import Client, NodeSettings, open_node
 from trioetcd.wire.support.tasks import background_tasks
@@ -45,23 +46,9 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
             "three": [f"http://{one.address}" for one in members],
             "go": [f"http://{go.address}"],
         }
-        profiles = home / "trioetcd" / "profiles.yaml"
-        profiles.parent.mkdir()
-        profiles.write_text(json.dumps({name: {"endpoints": at} for name, at in urls.items()}))
-        page = subprocess.Popen(
-            [sys.executable, "-m", "trioetcd", "ctl", "ui", "--write", "--port=0", *urls],
-            env=clean_environment(XDG_CONFIG_HOME=str(home)),
-            stdout=subprocess.PIPE,
-            text=True,
-        )
-        browser = BrowserProcess(home)
-        assert page.stdout is not None
-        try:
-            yield Scene(browser, page.stdout.readline().strip(), urls, members)
-        finally:
-            browser.close()
-            page.terminate()
-            page.communicate()
+        write_profiles(home, {name: {"endpoints": at} for name, at in urls.items()})
+        with serving(home, *urls) as (browser, address):
+            yield Scene(browser, address, urls, members)
 
 
 @pytest.fixture(params=["three", "go"])
@@ -245,7 +232,7 @@ async def test_an_unsaved_edit_is_discarded_only_after_a_question(page: Page, sc
     await page.until("asked == 6 && location.search.endsWith('key=draft/a')")
     await offline(page, is_offline=True)
     await page.click("button", "Save")
-    await page.shows("Nothing was changed")
+    await page.shows("It is unknown whether the change was made")
     await offline(page, is_offline=False)
     await page.until("document.querySelector('.lost').hidden")
     page.complaints.clear()  # of the connection
@@ -401,8 +388,7 @@ async def test_changes_are_watched_and_announced(page: Page, place: Place):
     await page.click("button", "Go on")
     await page.write("[aria-label='Filter by key']", "b")
     await page.until("document.querySelectorAll('.events tbody tr').length == 1")
-    saved = "fetch(document.querySelector('[download]').href).then((found) => found.text())"
-    assert json.loads(await page.run(saved))["value"] == "Mg=="
+    assert json.loads(await page.download("Save"))["value"] == "Mg=="
 
 
 async def test_a_lost_connection_is_reported_and_resumed(page: Page, place: Place):
@@ -432,6 +418,11 @@ async def test_a_member_dies_and_returns(page: Page, scene: Scene):
     await page.shows("2 of 3")
     await page.until("document.querySelector('[data-member=a].absent')")
     await page.shows("does not answer")
+    await go(page, f"/c/three/actors?member={scene.urls['three'][0]}")
+    await page.shows("There are no actors to show")
+    await page.click("main .segments a", "b")
+    await page.shows("snapshotter")
+    await go(page, "/c/three/overview")
     scene.members[0].start()
     await page.shows("3 of 3")
 
@@ -456,6 +447,8 @@ async def test_a_lost_quorum_and_its_remedy_come_first(page: Page, scene: Scene)
     try:
         await page.until(f"/no quorum[^]*What to do[^]*start it again/.test({first}.innerText)")
         await page.shows("cannot be checked without a leader")
+        await page.shows("for each of them: check its log")
+        assert await page.run(f"{first}.querySelector('.hint > code').innerText") == "no leader yet"
         for width in (390, 1280):
             await page.resize(width, 800)
             assert await page.run(f"{first}.getBoundingClientRect().bottom <= main.clientHeight")
@@ -463,3 +456,29 @@ async def test_a_lost_quorum_and_its_remedy_come_first(page: Page, scene: Scene)
         for member in scene.members[1:]:
             member.start()
     await page.shows("3 of 3")
+
+
+@contextmanager
+def suspended(members: list[Server]) -> Iterator[None]:
+    for member in members:
+        os.kill(member.pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for member in members:
+            os.kill(member.pid, signal.SIGCONT)
+
+
+async def test_a_write_without_a_quorum_has_an_unknown_outcome(page: Page, scene: Scene):
+    leader = until_one_leads(scene.members)
+    async with scene.client("three") as client:
+        await client.put("undecided", "old")
+    await go(page, "/c/three/keys?key=undecided")
+    await page.click("button", "Edit")
+    await page.write("textarea", "new")
+    with suspended([one for one in scene.members if one is not leader]):
+        await page.click("button", "Save")
+        title = await page.until("document.querySelector('.editor .error .title').innerText")
+    assert title == "It is unknown whether the change was made"
+    await page.click("button", "Cancel")
+    await page.until("!document.querySelector('textarea')")

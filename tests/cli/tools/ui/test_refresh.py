@@ -9,6 +9,7 @@ import pytest
 from tests.cli.tools.jobs.samples import make_dead, run_job
 from tests.cli.tools.ui.browser import SELECTED, Page
 from tests.cli.tools.ui.scene import go, single_member
+from tests.polling import until
 from trioetcd import blocking
 
 pytestmark = [pytest.mark.realtime, pytest.mark.timeout(600)]
@@ -88,6 +89,10 @@ async def test_only_a_change_of_the_selected_text_pauses_a_view(page, client):
 
 
 async def test_new_events_move_neither_a_scrolled_list_nor_a_pressed_link(page, client):
+    async def is_received() -> bool:
+        """The file has an event even while the list may not show it."""
+        return len((await page.download("Save")).splitlines()) == 32
+
     await show(page, "watch?prefix=events/", height=400)
     await page.shows("Live; 0 changes")
     for number in range(30):
@@ -100,8 +105,8 @@ async def test_new_events_move_neither_a_scrolled_list_nor_a_pressed_link(page, 
     assert await page.run("row.getBoundingClientRect().top") == pytest.approx(top, abs=1)
     await page.run("main.scrollTop = 0")
     async with page.mouse_held("td a", "events/30"):
-        put = await client.put("events/31", "")
-        await page.until(f"main.querySelector('[download]').href.includes('to={put.revision}')")
+        await client.put("events/31", "")
+        await until(is_received)
         await page.run("new Promise(requestAnimationFrame)")
     await page.until("location.search.includes('key=events/30')")
 

@@ -36,6 +36,11 @@ class ListingDenied(CommandFailed):
     """The user may not read the keys by which queues or schedules are found."""
 
 
+class NoSuchSchedule(CommandFailed):
+    def __init__(self, name: bytes) -> None:
+        super().__init__(f"there is no schedule named {go_quote(name)} in this namespace")
+
+
 class Inventory:
     """The queues and schedules of one namespace."""
 
@@ -95,20 +100,20 @@ class Inventory:
             return await self._client.schedules()
 
     async def schedule_status(self, name: bytes) -> ScheduleStatus:
-        """Raises CommandFailed if there is no such schedule."""
+        """Raises NoSuchSchedule."""
         with self._session.limit():
             status = await self._client.schedule_control(name).status()
         if status is None:
-            raise _no_schedule(name)
+            raise NoSuchSchedule(name)
         return status
 
     async def steer(self, name: bytes, action: ScheduleAction) -> None:
-        """Raises CommandFailed if there is no such schedule."""
+        """Raises NoSuchSchedule."""
         try:
             with self._session.limit():
                 await action(self._client.schedule_control(name))
         except LookupError as error:
-            raise _no_schedule(name) from error
+            raise NoSuchSchedule(name) from error
 
     @asynccontextmanager
     async def _listing(self, what: str, prefix: bytes) -> AsyncIterator[None]:
@@ -120,10 +125,6 @@ class Inventory:
                 f"permission denied: to list {what}, the user must be able to read the prefix "
                 f"{go_quote(self.namespace + prefix)}. Grant that, or give their names"
             ) from error
-
-
-def _no_schedule(name: bytes) -> CommandFailed:
-    return CommandFailed(f"there is no schedule named {go_quote(name)} in this namespace")
 
 
 async def inventory_of(invocation: Invocation) -> Inventory:

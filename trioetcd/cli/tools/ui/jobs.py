@@ -8,7 +8,9 @@ from http import HTTPStatus
 from trioetcd.cli.tools.jobs.inventory import Inventory, ScheduleAction
 from trioetcd.cli.tools.jobs.schedule import times_text
 from trioetcd.cli.tools.ui.cluster import Cluster
+from trioetcd.cli.tools.ui.failures import needing
 from trioetcd.cli.tools.ui.protocol import JSONObject, Query, Refusal, key_of, text_field, text_of
+from trioetcd.cli.tools.ui.queue_details import queue_details
 from trioetcd.cli.tools.ui.schedule_health import has_no_worker, is_failing, unattended_seconds
 from trioetcd.client import DeadLetter, ScheduleStatus
 
@@ -18,10 +20,20 @@ SHOWN_VALUE_BYTES = 400
 
 async def queues(cluster: Cluster, query: Query) -> JSONObject:
     inventory, name = _inventory(cluster, query.text("namespace")), query.key("name")
-    found = [await inventory.queue_status(name)] if name else await inventory.queues()
+    async with needing(cluster.session, _reading("queue", name), inventory.namespace):
+        found = [await inventory.queue_status(name)] if name else await inventory.queues()
+        with cluster.session.limit():
+            client = cluster.client.namespace(inventory.namespace)
+            details = await queue_details(client, name, found[0]) if name else {}
     if found:
         cluster.monitor.include(inventory.namespace)
-    return {"queues": [asdict(one) for one in found]}
+    return {"queues": [asdict(one) for one in found], **details}
+
+
+def _reading(kind: str, name: bytes) -> str:
+    if name:
+        return f"the right to read this {kind}'s keys"
+    return f"the right to read the keys that list this namespace's {kind}s, which begin with __"
 
 
 async def dead_letters(cluster: Cluster, query: Query) -> JSONObject:
@@ -55,7 +67,8 @@ def _id(text: str) -> str:
 
 async def schedules(cluster: Cluster, query: Query) -> JSONObject:
     inventory, name = _inventory(cluster, query.text("namespace")), query.key("name")
-    found = [await inventory.schedule_status(name)] if name else await inventory.schedules()
+    async with needing(cluster.session, _reading("schedule", name), inventory.namespace):
+        found = [await inventory.schedule_status(name)] if name else await inventory.schedules()
     if found:
         cluster.monitor.include(inventory.namespace)
     return {"schedules": list(map(_schedule, found))}

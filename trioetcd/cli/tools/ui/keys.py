@@ -7,6 +7,7 @@ of keys in the folder is the difference of the two responses' counts.
 from __future__ import annotations
 
 import re
+import unicodedata
 from dataclasses import dataclass
 from http import HTTPStatus
 
@@ -15,9 +16,9 @@ import trio
 from trioetcd.cli.ctl.key_history import KeyHistory
 from trioetcd.cli.formatting import printable
 from trioetcd.cli.tools.attribution import attributions
-from trioetcd.cli.tools.own_access import readable_prefixes
 from trioetcd.cli.tools.ui.cluster import Cluster
-from trioetcd.cli.tools.ui.json_layout import formatted, in_stored_layout
+from trioetcd.cli.tools.ui.diff_lines import changed_lines
+from trioetcd.cli.tools.ui.failures import READING, needing
 from trioetcd.cli.tools.ui.protocol import (
     JSONObject,
     Query,
@@ -29,30 +30,25 @@ from trioetcd.cli.tools.ui.protocol import (
     text_of,
 )
 from trioetcd.cli.tools.values.kubernetes import kind_of
-from trioetcd.cli.tools.values.value_views import compare, piece, readable, views_of
+from trioetcd.cli.tools.values.value_views import piece, readable, views_of
 from trioetcd.client import Client, KeyValue, Listing
 from trioetcd.client import key as condition_on
-from trioetcd.client.errors import MaybeApplied
 from trioetcd.client.txn import Operation, delete, get
 from trioetcd.client.values import prefix_end, prefix_range
-from trioetcd.wire.errors import PermissionDenied
 from trioetcd.wire.pb import etcdserverpb
 
 SEARCH_KEYS = 1_000  # keys in one read
 MAX_FOUND = 1_000  # matches after which a search stops
 PAGE_VERSIONS = 100  # of a key's history
 EXCERPT = 160  # characters of a value in a list
-LINE = 2_000  # characters of a line that differs
 EDITED_BYTES = 1 << 20  # largest value that can be edited in the page
 
 
 async def folder(cluster: Cluster, query: Query) -> JSONObject:
     prefix = query.key("prefix")
-    try:
+    async with needing(cluster.session, READING, prefix):
         with cluster.session.limit():
             found = await level(cluster.client, prefix, query.key("from"), query.number("revision"))
-    except PermissionDenied as error:
-        raise await refusal_to_read(cluster, prefix, error) from error
     return {
         "entries": [
             {"path": text_of(one.path), "folder": one.is_folder, "keys": one.keys}
@@ -61,12 +57,6 @@ async def folder(cluster: Cluster, query: Query) -> JSONObject:
         "rest": text_of(found.rest),
         "revision": found.revision,
     }
-
-
-async def refusal_to_read(cluster: Cluster, prefix: bytes, error: PermissionDenied) -> Refusal:
-    """The refusal of a prefix, with the prefixes inside it to which the page can go instead."""
-    readable = await readable_prefixes(cluster.session, prefix)
-    return Refusal(HTTPStatus.BAD_GATEWAY, str(error), {"readable": list(map(text_of, readable))})
 
 
 async def key(cluster: Cluster, query: Query) -> JSONObject:
@@ -99,8 +89,7 @@ async def value(cluster: Cluster, query: Query) -> JSONObject:
     if view == "edit":
         if not _is_editable(kv.value):
             raise Refusal(HTTPStatus.BAD_REQUEST, "This value cannot be edited as text.")
-        text = kv.value.decode()
-        return {"text": text, "formatted": formatted(text), "rest": None}
+        return {"text": kv.value.decode(), "rest": None}
     found = piece(kv.value, view, query.number("at"))
     return {"text": found.text, "rest": found.rest}
 
@@ -178,18 +167,7 @@ async def differences(cluster: Cluster, query: Query) -> JSONObject:
     texts = [readable(side) if side else "" for side in sides]
     if texts[0] is None or texts[1] is None:
         return {"lines": [], "note": f"Binary value: {len(old)} bytes before, {len(new)} after."}
-    lines = await trio.to_thread.run_sync(compare, texts[0], texts[1])
-    if lines is None:
-        return {"lines": [], "note": "Too many lines differ to be shown side by side."}
-    return {
-        "lines": [[one.kind, _line(one.text), one.old, one.new] for one in lines],
-        "note": "" if lines else "The values differ only in whitespace, which this view ignores.",
-    }
-
-
-def _line(text: str) -> str:
-    """A line, shortened: a value of 10 MB may be a single line."""
-    return printable(text[:LINE].encode()) + ("…" if len(text) > LINE else "")
+    return await trio.to_thread.run_sync(changed_lines, texts[0], texts[1])
 
 
 async def search(cluster: Cluster, query: Query, send_line: Send) -> None:
@@ -198,26 +176,33 @@ async def search(cluster: Cluster, query: Query, send_line: Send) -> None:
     It pauses as long as each read has taken, so it causes at most half of the load that one client
     can cause.
     """
-    start, end = prefix_range(query.key("prefix"))
-    wanted = query.key("text").lower()
+    prefix, wanted = query.key("prefix"), _folded(query.key("text"))
+    start, end = prefix_range(prefix)
     scanned = total = found = revision = 0
     while True:
         began = trio.current_time()
-        with cluster.session.limit():
-            page = await cluster.client.range(
-                start, end, limit=SEARCH_KEYS, revision=revision, keys_only=True
-            )
+        async with needing(cluster.session, READING, prefix):
+            with cluster.session.limit():
+                page = await cluster.client.range(
+                    start, end, limit=SEARCH_KEYS, revision=revision, keys_only=True
+                )
         revision, total = revision or page.revision, total or page.count
         scanned += len(page.items)
-        hits = [text_of(kv.key) for kv in page.items if wanted in kv.key.lower()]
-        hits = hits[: MAX_FOUND - found]
-        found += len(hits)
+        hits = [text_of(kv.key) for kv in page.items if wanted in _folded(kv.key)]
+        room, found = MAX_FOUND - found, found + len(hits)
         is_last = not page.more or found >= MAX_FOUND
-        await send_line({"found": hits, "scanned": scanned, "total": total, "complete": is_last})
+        is_cut = is_last and (page.more or found > MAX_FOUND)
+        progress = {"scanned": scanned, "total": total, "complete": is_last, "is_cut": is_cut}
+        await send_line({"found": hits[:room], **progress})
         if is_last:
             return
         start = page.items[-1].key + b"\0"
         await trio.sleep(trio.current_time() - began)
+
+
+def _folded(key: bytes) -> str:
+    """The form in which texts are equal that differ in case, or in how accents are encoded."""
+    return unicodedata.normalize("NFC", text_of(key).casefold())
 
 
 # The tree
@@ -293,19 +278,13 @@ def _take(found: Listing, prefix: bytes, entries: list[Entry]) -> int:
 
 # Edits: each succeeds only if the key is still as it was shown
 
-UNKNOWN = "The connection was lost, so the change may or may not have been applied. Reload the key."
-
 
 async def put(cluster: Cluster, body: JSONObject) -> JSONObject:
-    """Write a key, which keeps its lease.  Revision 0: the key must not exist.
-
-    `formatted_from` is the stored text, if the user has edited its formatted form.
-    """
+    """Write a key, which keeps its lease.  Revision 0: the key must not exist."""
     name, revision, text = _key(body), revision_field(body), text_field(body, "value")
-    if "formatted_from" in body:
-        text = in_stored_layout(text, text_field(body, "formatted_from"))
     request = etcdserverpb.PutRequest(key=name, value=key_of(text), ignore_lease=revision > 0)
-    return await _change(cluster, name, revision, etcdserverpb.RequestOp(request_put=request))
+    change = etcdserverpb.RequestOp(request_put=request)
+    return await _change(cluster, name, revision, change, request.value)
 
 
 async def remove(cluster: Cluster, body: JSONObject) -> JSONObject:
@@ -315,25 +294,28 @@ async def remove(cluster: Cluster, body: JSONObject) -> JSONObject:
     return await _change(cluster, name, revision, delete(name))
 
 
-async def _change(cluster: Cluster, name: bytes, revision: int, change: Operation) -> JSONObject:
-    """Change a key.  Raises Refusal if it is not as it was shown."""
-    try:
-        with cluster.session.limit():
-            done = await cluster.client.txn(
-                when=[condition_on(name).mod_revision == revision],
-                then=[change],
-                otherwise=[get(name)],
-            )
-    except MaybeApplied as error:
-        raise Refusal(HTTPStatus.BAD_GATEWAY, UNKNOWN) from error
+async def _change(
+    cluster: Cluster, name: bytes, revision: int, change: Operation, value: bytes | None = None
+) -> JSONObject:
+    """Write `value` to a key, or delete the key.  Raises Refusal if it is not as it was shown."""
+    with cluster.session.limit():
+        done = await cluster.client.txn(
+            when=[condition_on(name).mod_revision == revision], then=[change], otherwise=[get(name)]
+        )
     if done.succeeded:
         return {"revision": done.revision}
     found = done.results[0]
     assert isinstance(found, Listing)
-    if found.items:
-        text = f"Another client changed this key at revision {found.items[0].mod_revision}."
-        raise Refusal(HTTPStatus.CONFLICT, text, {"conflict": facts_of(found.items[0])})
-    raise Refusal(HTTPStatus.CONFLICT, "Another client has deleted this key.", {"conflict": None})
+    # After a change whose outcome was unknown, the writer may have been this page.
+    if not found.items:
+        raise Refusal(HTTPStatus.CONFLICT, "The key has been deleted.", {"conflict": None})
+    [kv] = found.items
+    text = f"Another client changed this key at revision {kv.mod_revision}."
+    if not revision:
+        text = "This key already exists."
+    elif kv.value == value:
+        text = f"The key already has this value, since revision {kv.mod_revision}."
+    raise Refusal(HTTPStatus.CONFLICT, text, {"conflict": facts_of(kv)})
 
 
 def _key(body: JSONObject) -> bytes:

@@ -9,17 +9,21 @@ from trioetcd.cli.tools.ui.keys import excerpt
 from trioetcd.cli.tools.ui.protocol import JSONObject, Query, text_of
 from trioetcd.client import TimeToLive
 
-MAX_LEASES = 1_000  # leases that are read: those with the lowest ids
+SEARCHED_LEASES = 10_000  # leases that are read to find locks: those with the lowest ids
+MAX_LEASES = 1_000  # leases that are shown: those that expire first
 MAX_KEYS = 20  # keys of a lease that are shown
 MAX_WAITERS = 100  # holders and waiters of a lock that are shown
 
 
 async def leases(cluster: Cluster, query: Query) -> JSONObject:
     ids = sorted(lease.ID for lease in (await list_leases(cluster.session)).leases)
-    found = await read_leases(cluster.session, cluster.client, ids[:MAX_LEASES])
+    found = await read_leases(cluster.session, cluster.client, ids[:SEARCHED_LEASES])
+    shown = sorted(found, key=lambda one: found[one])[:MAX_LEASES]
     return {
         "count": len(ids),
-        "leases": [_lease(one, found[one]) for one in sorted(found, key=lambda i: found[i])],
+        "unsearched": len(ids[SEARCHED_LEASES:]),
+        "unlisted": len(found) - len(shown),
+        "leases": [_lease(one, found[one]) for one in shown],
         "locks": await _locks(cluster, found),
     }
 

@@ -14,6 +14,7 @@ from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.tools.ui.cluster import Cluster
 from trioetcd.cli.tools.ui.protocol import JSONObject, Query, Refusal, number_of, text_of
 from trioetcd.client import Auth, EtcdError
+from trioetcd.client.auth import AuthStatus
 from trioetcd.client.values import ALL, prefix_end
 from trioetcd.wire.errors import Status
 
@@ -53,8 +54,16 @@ async def actors(cluster: Cluster, query: Query) -> JSONObject:
 
 
 async def access(cluster: Cluster, query: Query) -> JSONObject:
-    """Users and roles; the permissions of a role are ranges of keys."""
+    """Users and roles; the permissions of a role are ranges of keys.
+
+    Each is a request through the log, so they are left out if the page has `known` their edition.
+    """
     auth = cluster.client.auth
+    with cluster.session.limit():
+        status = await _status(auth)
+    edition = f"{status.enabled}-{status.revision}" if status else ""
+    if edition and edition == query.text("known"):
+        return {"is_known": True}
     users: dict[str, list[str]] = {}
     roles: dict[str, list[JSONObject]] = {}
 
@@ -70,21 +79,21 @@ async def access(cluster: Cluster, query: Query) -> JSONObject:
         ]
 
     with cluster.session.limit():
-        enabled = await _is_enabled(auth)
         names = await auth.users(), await auth.roles()
     await run_parallel(PARALLEL_CALLS, names[0], ask_user)
     await run_parallel(PARALLEL_CALLS, names[1], ask_role)
     return {
-        "enabled": enabled,
+        "edition": edition,
+        "enabled": status.enabled if status else None,
         "users": [{"name": name, "roles": users[name]} for name in sorted(users)],
         "roles": [{"name": name, "permissions": roles[name]} for name in sorted(roles)],
     }
 
 
-async def _is_enabled(auth: Auth) -> bool | None:
-    """Whether authentication is on; None for etcd 3.4, which does not report it."""
+async def _status(auth: Auth) -> AuthStatus | None:
+    """None for etcd 3.4, which does not report it."""
     try:
-        return (await auth.status()).enabled
+        return await auth.status()
     except EtcdError as error:
         if error.status is Status.UNIMPLEMENTED:
             return None

@@ -15,17 +15,24 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.cli.ctl.member_http import fetch_page
+from trioetcd.cli.ctl.reasons import Cause, cause_of
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.tools.doctor import backup
 from trioetcd.cli.tools.doctor.advice import Shell
-from trioetcd.cli.tools.doctor.disk_space import quota_of
+from trioetcd.cli.tools.doctor.availability import answers
+from trioetcd.cli.tools.doctor.disk_space import RECLAIM, quota_of
 from trioetcd.cli.tools.doctor.examination import examine
 from trioetcd.cli.tools.doctor.findings import Finding, Severity, answering_members, finding_json
 from trioetcd.cli.tools.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.cli.tools.monitor.gathering import add_hashes, gather_facts
-from trioetcd.cli.tools.monitor.member_stats import MemberStats, heaviest_clients, stats_of
+from trioetcd.cli.tools.monitor.member_stats import (
+    MemberStats,
+    heaviest_clients,
+    stats_of,
+    with_leases,
+)
 from trioetcd.cli.tools.ui.applications import MAX_NAMESPACES, Report, check_applications
-from trioetcd.cli.tools.ui.protocol import JSONObject
+from trioetcd.cli.tools.ui.protocol import JSONObject, without_code
 from trioetcd.client import Client
 from trioetcd.wire.support.tasks import background_tasks
 
@@ -39,12 +46,22 @@ OPEN_SECONDS = 10.0  # a page counts as open for this long after its last reques
 WAKE_SECONDS = 1.0  # pause after a page was opened, since the browser needs the CPU first
 CLIENTS = 10  # that the page lists
 SAMPLES = 120  # polls of ten minutes
-LINKS = 5  # of one finding about applications
+LINKS = 500  # of one finding about applications
+# A poll waits for its timeouts when members stop answering.  Once it has taken this much longer
+# than the previous poll, the last result cannot be trusted.
+LATE_SECONDS = 3.0
 # The pause after a check of the applications is this many times as long as the check, but
 # between SECONDS and IDLE_SECONDS.
 PAUSE_FACTOR = 10
 _NOT_YET = "Queues, schedules and quotas have not been checked yet."
 _NO_LEADER = "Queues, schedules and quotas cannot be checked without a leader."
+_NO_STATUS = (
+    "Queues, schedules and quotas were not checked, because no member has given its status."
+)
+_DISCARDS_HISTORY = (
+    "reclaim discards the history of all keys, so that their earlier versions can be neither read "
+    "nor restored with undo"
+)
 
 
 class Monitor:
@@ -55,7 +72,8 @@ class Monitor:
         self._client = client
         self._applications = Report(unchecked=[_NOT_YET])
         self._namespaces: deque[bytes] = deque(maxlen=MAX_NAMESPACES)  # that pages have opened
-        self._has_leader = False
+        self._obstacle = _NOT_YET  # why the applications cannot be checked; empty if they can
+        self._late_at = inf  # from then on, the last result is outdated
         self._samples: deque[JSONObject] = deque(maxlen=SAMPLES)
         self._event_json: JSONObject = {}
         self._has_looked = trio.Event()
@@ -80,6 +98,9 @@ class Monitor:
         if not self._event_json:
             return {}
         overview = _with_applications(self._event_json, self._applications)
+        if now > self._late_at:
+            health = "unknown" if overview["health"] == "good" else overview["health"]
+            overview |= {"is_outdated": True, "health": health}
         return {**overview, "samples": list(self._samples), "now": now}
 
     def include(self, namespace: bytes) -> None:
@@ -104,9 +125,8 @@ class Monitor:
         session, due = self._invocation.session, -inf
         while True:
             began = trio.current_time()
-            if not (self._is_open and self._has_leader):
-                is_leaderless = self._has_looked.is_set() and not self._has_leader
-                self._applications = Report(unchecked=[_NO_LEADER if is_leaderless else _NOT_YET])
+            if self._obstacle or not self._is_open:
+                self._applications = Report(unchecked=[self._obstacle or _NOT_YET])
                 due = -inf
             elif began >= due:
                 opened = list(self._namespaces)
@@ -117,8 +137,11 @@ class Monitor:
 
     async def _poll_members(self) -> None:
         before: ClusterFacts | None = None
-        looked = trio.current_time()
+        looked, took = trio.current_time(), inf
         while True:
+            began = trio.current_time()
+            allowed = took + LATE_SECONDS
+            self._late_at = min(self._late_at, began + allowed)
             try:
                 facts = await gather_facts(self._invocation.session)
                 # Hashes read every key, so they are requested only to explain an alarm.
@@ -137,11 +160,16 @@ class Monitor:
                 )
                 self._event_json = {
                     "members": [],
+                    "answering": None,
                     "findings": [_finding(what, Shell())],
                     "health": "critical",
                 }
             self._looked_at = trio.current_time()
             self._has_looked.set()
+            took = self._looked_at - began
+            if took > allowed and self._event_json["answering"] == len(self._event_json["members"]):
+                continue  # members may have stopped after their first responses
+            self._late_at = inf
             with trio.CancelScope() as self._pause:
                 await trio.sleep(SECONDS if self._is_open else IDLE_SECONDS)
 
@@ -149,28 +177,39 @@ class Monitor:
         asked = (*before.members, *before.replicas) if before else ()
         older = {one.endpoint: one.metrics for one in asked}
         scrapes = {at: metrics for at, metrics in older.items() if metrics is not None}
-        rows = stats_of(facts, scrapes, seconds)
+        rows = await with_leases(self._invocation.session, facts, stats_of(facts, scrapes, seconds))
         if before is not None:
             facts.compare_with(before)
         found, shell = await examine(self._invocation, facts)
         await self._check_actors(facts)
-        self._has_leader = facts.has_leader
+        statuses = [status for _, status in answering_members(facts)]
+        self._obstacle = "" if facts.has_leader else _NO_LEADER if statuses else _NO_STATUS
         by_name = {one.name or one.endpoint: one for one in facts.members}
         self._samples.append(_sample(rows, trio.current_time()))
+        members = [self._member(row, by_name.get(row.name)) for row in rows]
         self._event_json = {
-            "members": [self._member(row, by_name.get(row.name)) for row in rows],
+            "members": members,
+            "answering": sum(one["role"] not in ("silent", "not started") for one in members),
+            "is_listed": not facts.list_error,
+            "has_leader": facts.has_leader if statuses else None,
             "clients": heaviest_clients(facts)[:CLIENTS],
             "findings": [_finding(one, shell) for one in found],
             "health": _health(facts, found),
             "backup": backup.summary(facts),
-            "revision": max(
-                (status.header.revision for _, status in answering_members(facts)), default=0
-            ),
+            "revision": max((status.header.revision for status in statuses), default=None),
         }
 
     def _member(self, row: MemberStats, one: MemberFacts | None) -> JSONObject:
         payload = {name: value for name, value in asdict(row).items() if value not in (None, "")}
+        if row.error:
+            payload["error"] = without_code(row.error)
         if one is not None:
+            if (
+                one.status is None
+                and answers(one)
+                and cause_of(one.error) is not Cause.OTHER_HISTORY
+            ):
+                payload["role"] = "unknown"  # it has responded with a refusal
             payload |= {"quota_bytes": quota_of(one), "endpoint": one.endpoint}
             payload |= {
                 "id": f"{one.member_id:x}",
@@ -207,7 +246,10 @@ def _ms(seconds: float | None) -> float | None:
 
 
 def _finding(one: Finding, shell: Shell) -> JSONObject:
-    return {**finding_json(one), "steps": [shell.pieces(step) for step in one.fix]}
+    steps = [shell.pieces(step) for step in one.fix]
+    if any(step.endswith(shell.runnable(RECLAIM)) for step in one.fix):
+        steps.append([_DISCARDS_HISTORY])
+    return {**finding_json(one), "evidence": without_code(one.evidence), "steps": steps}
 
 
 def _with_applications(overview: JSONObject, report: Report) -> JSONObject:

@@ -9,7 +9,8 @@ exact integers of JavaScript.
 from __future__ import annotations
 
 import json
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+import re
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any
@@ -25,6 +26,7 @@ JSON = (b"content-type", b"application/json")
 LINES = (b"content-type", b"application/x-ndjson")
 JSONObject = dict[str, Any]  # is sent as JSON
 Send = Callable[[JSONObject], Awaitable[None]]
+_GRPC_CODE = re.compile(r"rpc error: code = \w+ desc = ")
 
 
 class Refusal(Exception):
@@ -103,16 +105,14 @@ def answer(payload: Mapping[str, Any], status: int = HTTPStatus.OK) -> HTTPRespo
     return HTTPResponse(status, _encoded(payload), [JSON])
 
 
-def stream(
-    work: Callable[[Send], Awaitable[None]], headers: Sequence[tuple[bytes, bytes]] = ()
-) -> HTTPResponse:
+def stream(work: Callable[[Send], Awaitable[None]]) -> HTTPResponse:
     """Send each result of `work` as a line, at once; an error is the last line."""
 
     async def produce(sender: BodySender) -> None:
         async def send_line(payload: JSONObject) -> None:
             await sender.send(_encoded(payload) + b"\n")
 
-        await sender.begin(HTTPStatus.OK, [LINES, *headers])
+        await sender.begin(HTTPStatus.OK, [LINES])
         await sender.send(b"\n")  # so that the page sees at once that the stream is open
         try:
             await work(send_line)
@@ -132,9 +132,14 @@ def refusal_of(error: EtcdError | CommandFailed | Refusal) -> Refusal:
                 "The cluster does not answer. It may have no leader, or cannot be reached.",
             )
         case CommandFailed():
-            return Refusal(HTTPStatus.BAD_GATEWAY, error.text)
+            return Refusal(HTTPStatus.BAD_GATEWAY, without_code(error.text))
         case _:
-            return Refusal(HTTPStatus.BAD_GATEWAY, error_text(error))
+            return Refusal(HTTPStatus.BAD_GATEWAY, without_code(error_text(error)))
+
+
+def without_code(reason: str) -> str:
+    """An error's text without the gRPC status, which commands print because etcdctl does."""
+    return _GRPC_CODE.sub("", reason)
 
 
 def _encoded(payload: Mapping[str, Any]) -> bytes:

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from http import HTTPStatus
+from typing import TypeVar
 from urllib.parse import quote, urlencode
 
 import trio
@@ -24,6 +25,7 @@ from trioetcd.cli.tools.ui import (
     watch_stream,
 )
 from trioetcd.cli.tools.ui.cluster import Cluster
+from trioetcd.cli.tools.ui.failures import READING, is_unapplied, needing
 from trioetcd.cli.tools.ui.protocol import (
     JSONObject,
     Query,
@@ -43,6 +45,7 @@ from trioetcd.wire.net.network import Address, Network, NetworkError
 from trioetcd.wire.version import ETCD_VERSION, RELEASE
 
 BODY_BYTES = 32 << 20  # largest body of a change
+T = TypeVar("T")
 
 READS: Mapping[str, Callable[[Cluster, Query], Awaitable[JSONObject]]] = {
     "health": members.health,
@@ -67,7 +70,6 @@ STREAMS: Mapping[str, Callable[[Cluster, Query, Send], Awaitable[None]]] = {
     "search": keys.search,
     "space": space.space,
     "watch": watch_stream.watch,
-    "save": watch_stream.save,
 }
 CHANGES: Mapping[str, Callable[[Cluster, JSONObject], Awaitable[JSONObject]]] = {
     "put": keys.put,
@@ -81,7 +83,14 @@ CHANGES: Mapping[str, Callable[[Cluster, JSONObject], Awaitable[JSONObject]]] = 
     "resume": partial(jobs.steer, ScheduleControl.resume),
     "run-now": partial(jobs.steer, ScheduleControl.run_now),
 }
-_ATTACHMENT = (b"content-disposition", b'attachment; filename="changes.jsonl"')
+# The right that a request needs, unless it is to read the keys that it names.
+RIGHTS = {
+    "leases": "the right to read the keys of all leases, including those of other users",
+    **dict.fromkeys(("access", "quotas", "set-quota", "remove-quota"), "the role root"),
+    **dict.fromkeys(("put", "delete"), "the right to read and write this key"),
+    **dict.fromkeys(("requeue", "discard"), "the right to write this queue's keys"),
+    **dict.fromkeys(("pause", "resume", "run-now"), "the right to write this schedule's keys"),
+}
 
 
 class Pages:
@@ -97,7 +106,8 @@ class Pages:
             response = await self._answer(request)
         except (EtcdError, CommandFailed, Refusal) as error:
             refusal = refusal_of(error)
-            response = answer(refusal.payload, refusal.status)
+            outcome = {"is_unapplied": is_unapplied(error)} if request.method == "POST" else {}
+            response = answer(refusal.payload | outcome, refusal.status)
         is_kept = static_files.KEPT in response.headers
         response.add_headers([one for one in HEADERS if not (is_kept and one == NO_STORE)])
         return response
@@ -152,13 +162,12 @@ class Pages:
             case "GET", ["clusters"]:
                 return answer(self._about())
             case "GET", [*name, what] if what in READS:
-                return answer(await READS[what](self._cluster(name), query_of(request)))
+                return answer(await _run(READS, what, self._cluster(name), query_of(request)))
             case "GET", [*name, what] if what in STREAMS:
-                work = partial(STREAMS[what], self._cluster(name), query_of(request))
-                return stream(work, [_ATTACHMENT] if what == "save" else [])
+                return stream(partial(_run, STREAMS, what, self._cluster(name), query_of(request)))
             case "POST", [*name, what] if what in CHANGES:
                 self._check_change(request)
-                return answer(await CHANGES[what](self._cluster(name), body_of(request)))
+                return answer(await _run(CHANGES, what, self._cluster(name), body_of(request)))
         raise Refusal(HTTPStatus.NOT_FOUND, "there is nothing at this address")
 
     def _about(self) -> JSONObject:
@@ -184,6 +193,13 @@ class Pages:
             text = f"This page was not started with a cluster named {name}."
             raise Refusal(HTTPStatus.NOT_FOUND, text, {"clusters": list(self._clusters)})
         return self._clusters[name]
+
+
+async def _run(
+    handlers: Mapping[str, Callable[..., Awaitable[T]]], what: str, cluster: Cluster, *rest: object
+) -> T:
+    async with needing(cluster.session, RIGHTS.get(what, READING)):
+        return await handlers[what](cluster, *rest)
 
 
 @asynccontextmanager

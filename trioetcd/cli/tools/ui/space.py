@@ -11,9 +11,9 @@ from trioetcd.cli.du.report import Measurement
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.tools.du.measure import measure
 from trioetcd.cli.tools.ui.cluster import Cluster
-from trioetcd.cli.tools.ui.keys import refusal_to_read
-from trioetcd.cli.tools.ui.protocol import JSONObject, Query, Send, text_of
-from trioetcd.wire.errors import EtcdError, PermissionDenied
+from trioetcd.cli.tools.ui.failures import READING, needing
+from trioetcd.cli.tools.ui.protocol import JSONObject, Query, Refusal, Send, text_of
+from trioetcd.wire.errors import EtcdError
 
 SHOWN_GROUPS, SHOWN_KEYS = 100, 10
 PROGRESS_SECONDS = 0.25
@@ -35,16 +35,15 @@ async def space(cluster: Cluster, query: Query, send_line: Send) -> None:
             with trio.move_on_after(PROGRESS_SECONDS):
                 await has_ended.wait()
 
-    failure: EtcdError | CommandFailed | None = None
+    failure: EtcdError | CommandFailed | Refusal | None = None
     async with trio.open_nursery() as nursery:  # not cancelled, which could cut a line
         nursery.start_soon(send_progress)
         try:
-            found = await measure(cluster.session, tally, note_progress)
-        except (EtcdError, CommandFailed) as error:
+            async with needing(cluster.session, READING, prefix):
+                found = await measure(cluster.session, tally, note_progress)
+        except (EtcdError, CommandFailed, Refusal) as error:
             failure = error
         has_ended.set()
-    if isinstance(failure, PermissionDenied):
-        raise await refusal_to_read(cluster, prefix, failure) from failure
     if failure is not None:
         raise failure
     await send_line(_result(found))

@@ -1,15 +1,21 @@
-"""Streams the changes of many keys and prefixes to a page, in one response."""
+"""Streams the changes of many keys and prefixes to a page, in one response.
+
+A watch waits through an outage in silence, so a small read tells whether the cluster still serves.
+"""
 
 from __future__ import annotations
 
-from contextlib import AsyncExitStack
-from dataclasses import dataclass, replace
+import json
+from contextlib import suppress
+from dataclasses import dataclass
 from http import HTTPStatus
 
 import trio
 
 from trioetcd.cli.ctl.output.go_json import kv_json
+from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.tools.ui.cluster import Cluster
+from trioetcd.cli.tools.ui.failures import READING, needing
 from trioetcd.cli.tools.ui.keys import excerpt
 from trioetcd.cli.tools.ui.protocol import (
     JSONObject,
@@ -18,98 +24,107 @@ from trioetcd.cli.tools.ui.protocol import (
     Send,
     key_of,
     number_of,
+    refusal_of,
     text_of,
 )
 from trioetcd.client import Event, WatchCompacted
-from trioetcd.client.values import prefix_range
-from trioetcd.wire.errors import EtcdError
+from trioetcd.client.values import ALL, prefix_range
+from trioetcd.wire.errors import EtcdError, PermissionDenied, UserEmpty
 
 MAX_WATCHES = 100  # watches of one page
 MAX_EVENTS = 200  # events in one line, which the page shows in one step
+PROBE_SECONDS = 2.0  # between two of those reads, and before a refused watch is tried again
 
 
-@dataclass(frozen=True)
+@dataclass
 class Wanted:
-    """A watch of a key or prefix from a revision on (0: the next), as `prefix:100:/registry/`."""
+    """A watch of a key or prefix from a revision on (0: the next), as `prefix:100:/registry/`.
+
+    The kind `records` is a prefix whose events also have their whole values, for a file.
+    """
 
     number: int  # number of the watch in its page
     key: bytes
     end: bytes
-    revision: int
+    revision: int  # it advances with the events that were sent
+    has_records: bool
 
     @classmethod
     def parse(cls, number: int, text: str) -> Wanted:
         """Raises Refusal."""
         kind, _, rest = text.partition(":")
         revision, _, name = rest.partition(":")
-        if kind not in ("key", "prefix") or (kind == "key" and not name):
+        if kind not in ("key", "prefix", "records") or (kind == "key" and not name):
             raise Refusal(
                 HTTPStatus.BAD_REQUEST,
                 f"invalid watch {text!r}: expected key:REVISION:KEY or prefix:REVISION:PREFIX",
             )
-        start, end = prefix_range(key_of(name)) if kind == "prefix" else (key_of(name), b"")
-        return cls(number, start, end, number_of(revision or "0"))
+        start, end = (key_of(name), b"") if kind == "key" else prefix_range(key_of(name))
+        return cls(number, start, end, number_of(revision or "0"), kind == "records")
 
 
 async def watch(cluster: Cluster, query: Query, send_line: Send) -> None:
     """Run all watches of a page; each line has its watch's number and the revision it has reached.
 
-    Raises:
-        EtcdError: one of the watches is not allowed.
+    A line without a number says that the cluster does not serve, or serves again.
     """
     wanted = [Wanted.parse(number, text) for number, text in enumerate(query.all("watch"))]
     if not 0 < len(wanted) <= MAX_WATCHES:
         raise Refusal(HTTPStatus.BAD_REQUEST, f"a request must have 1 to {MAX_WATCHES} watches")
-    sending, receiving = trio.open_memory_channel[JSONObject | EtcdError](0)
-    failure: EtcdError | None = None
+    sending, receiving = trio.open_memory_channel[JSONObject](0)
     async with trio.open_nursery() as nursery:
+        nursery.start_soon(_probe, cluster, sending.send)
         for one in wanted:
-            nursery.start_soon(_follow, cluster, one, sending.clone())
-        sending.close()
+            nursery.start_soon(_follow, cluster, one, sending.send)
         async for payload in receiving:
-            if isinstance(payload, EtcdError):
-                failure = payload
-                nursery.cancel_scope.cancel()
-                break
             await send_line(payload)
-    if failure is not None:
-        raise failure
 
 
-async def _follow(
-    cluster: Cluster, wanted: Wanted, sending: trio.MemorySendChannel[JSONObject | EtcdError]
-) -> None:
+async def _probe(cluster: Cluster, send: Send) -> None:
+    was_serving = True
+    while True:
+        await trio.sleep(PROBE_SECONDS)
+        is_serving = False
+        with suppress(EtcdError, CommandFailed), cluster.session.limit():
+            with suppress(PermissionDenied, UserEmpty):  # a denial is a response too
+                await cluster.client.range(ALL, b"", keys_only=True)
+            is_serving = True
+        if not (is_serving and was_serving):
+            await send({"is_serving": is_serving})
+        was_serving = is_serving
+
+
+async def _follow(cluster: Cluster, wanted: Wanted, send: Send) -> None:
     """Run one watch; compacted changes are reported as a gap, and the watch resumes after it."""
-    async with sending:
-        while True:
-            try:
-                await _send_events(cluster, wanted, sending)
-            except WatchCompacted as gap:
-                await sending.send({"watch": wanted.number, "gap": gap.compact_revision})
-                wanted = replace(wanted, revision=gap.compact_revision)
-            except EtcdError as error:
-                await sending.send(error)
-                return
+    while True:
+        try:
+            async with needing(cluster.session, READING):
+                await _send_events(cluster, wanted, send)
+        except WatchCompacted as gap:
+            await send({"watch": wanted.number, "gap": gap.compact_revision})
+            wanted.revision = gap.compact_revision
+        except (EtcdError, Refusal) as error:
+            await send({"watch": wanted.number, "failure": str(refusal_of(error))})
+            await trio.sleep(PROBE_SECONDS)
 
 
-async def _send_events(
-    cluster: Cluster, wanted: Wanted, sending: trio.MemorySendChannel[JSONObject | EtcdError]
-) -> None:
+async def _send_events(cluster: Cluster, wanted: Wanted, send: Send) -> None:
     watching = cluster.client.watch(
         wanted.key, end=wanted.end, start_revision=wanted.revision, previous=False
     )
     async with watching as batches:
-        started = {"watch": wanted.number, "revision": max(batches.next_revision - 1, 0)}
-        await sending.send(started)
+        wanted.revision = batches.next_revision
+        await send({"watch": wanted.number, "revision": max(wanted.revision - 1, 0)})
         async for batch in batches:
             for first in range(0, len(batch.events), MAX_EVENTS):
                 last = first + MAX_EVENTS
-                payload: JSONObject = {"watch": wanted.number, "revision": batch.revision}
-                payload |= {"events": [_event_json(event) for event in batch.events[first:last]]}
-                await sending.send({**payload, "more": last < len(batch.events)})
+                events = [_event_json(one, wanted.has_records) for one in batch.events[first:last]]
+                payload = {"watch": wanted.number, "revision": batch.revision, "events": events}
+                await send({**payload, "more": last < len(batch.events)})
+            wanted.revision = batch.revision + 1
 
 
-def _event_json(event: Event) -> JSONObject:
+def _event_json(event: Event, has_record: bool) -> JSONObject:
     payload: JSONObject = {
         "key": text_of(event.key),
         "revision": event.revision,
@@ -118,29 +133,7 @@ def _event_json(event: Event) -> JSONObject:
     if not event.is_delete:
         payload |= {"version": event.kv.version, "size": len(event.value)}
         payload |= {"text": excerpt(event.value)}
+    if has_record:  # as text, because the ID of a lease exceeds the exact integers of JavaScript
+        record = {"type": event.kind.upper(), **kv_json(event.kv)}
+        payload["record"] = json.dumps(record, separators=(",", ":"))
     return payload
-
-
-async def save(cluster: Cluster, query: Query, send_line: Send) -> None:
-    """Send the changes of a prefix between two revisions, with whole values.
-
-    `to` must be a revision that changed the prefix.  With `text`, only keys that contain it are
-    sent.
-    """
-    start, end = prefix_range(query.key("prefix"))
-    last, wanted = query.number("to"), query.key("text").lower()
-    if not 0 < query.number("from") <= last:
-        raise Refusal(
-            HTTPStatus.BAD_REQUEST,
-            "`from` and `to` must be revisions, and `from` must not be after `to`",
-        )
-    watching = cluster.client.watch(start, end=end, start_revision=query.number("from"))
-    async with AsyncExitStack() as stack:
-        with cluster.session.limit():
-            batches = await stack.enter_async_context(watching)
-        async for batch in cluster.session.each(batches):
-            for event in batch.events:
-                if event.revision <= last and wanted in event.key.lower():
-                    await send_line({"type": event.kind.upper(), **kv_json(event.kv)})
-            if batch.revision >= last:
-                return

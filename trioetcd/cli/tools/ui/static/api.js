@@ -88,5 +88,5 @@ async function* pieces(reader) {
   }
 }
 
-export const saveAddress = (cluster, parameters) => address(cluster, "save", parameters);
 export const isAbort = (error) => error.name === "AbortError";
+export const reasonOf = (error) => (error instanceof Refused ? error.message : "The page cannot reach its server.");

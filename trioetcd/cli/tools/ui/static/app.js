@@ -34,7 +34,8 @@ const toasts = el("div", { id: "toasts", "aria-live": "polite" });
 
 async function start() {
   setTheme(localStorage.getItem("theme") ?? THEMES[0]);
-  document.body.append(el("a", { class: "skip", href: "#main" }, "Skip to content"), header, lost, navigation, main, toasts, pauseNote);
+  const skip = el("a", { class: "skip", href: "#main", onclick: (event) => (event.preventDefault(), main.focus()) }, "Skip to content");
+  document.body.append(skip, header, lost, navigation, main, toasts, pauseNote);
   try {
     about = await askClusters();
   } catch (error) {

@@ -104,7 +104,7 @@ function* nodeEdits(old, wanted) {
 }
 
 function copyAttributes(old, wanted) {
-  for (const name of old.getAttributeNames()) if (!wanted.hasAttribute(name)) old.removeAttribute(name);
+  for (const name of old.getAttributeNames()) if (name !== "open" && !wanted.hasAttribute(name)) old.removeAttribute(name);
   for (const { name, value } of wanted.attributes) {
     if (name === "style") old.style.cssText = value; // the content policy forbids setting the attribute
     else old.setAttribute(name, value);
@@ -167,20 +167,42 @@ export function icon(name) {
 let toasts = [];
 let toastCount = 0;
 
+const showToasts = (notes) => patch(document.getElementById("toasts"), (toasts = notes));
+
+function toast(content, kind, seconds) {
+  const close = () => showToasts(toasts.filter((other) => other !== note));
+  const note = el("div", { class: `toast ${kind}`, "data-key": ++toastCount }, content);
+  note.append(el("button", { class: "quiet", "aria-label": "Close", onclick: close }, icon("close")));
+  if (seconds) setTimeout(close, seconds * 1000);
+  return note;
+}
+
+const isOutcome = (note) => note.classList.contains("outcome");
+
 /** Say something to those who listen to the page, and to those who look at it. */
 export function announce(...content) {
-  const show = (notes) => patch(document.getElementById("toasts"), (toasts = notes));
-  const close = () => show(toasts.filter((other) => other !== note));
-  const note = el("div", { class: "toast", "data-key": ++toastCount }, el("p", {}, ...content));
-  note.append(el("button", { class: "quiet", "aria-label": "Close", onclick: close }, icon("close")));
-  show([...toasts, note].slice(-4));
-  setTimeout(close, 12_000);
+  const dropped = toasts.filter((note) => !isOutcome(note)).slice(0, -3);
+  showToasts([...toasts.filter((note) => !dropped.includes(note)), toast(el("p", {}, ...content), "event", 12)]);
 }
+
+/** Replace the report of the last change, which no news displace.  One that `stays` has to be closed. */
+export function showOutcome(content, { stays = false } = {}) {
+  showToasts([...toasts.filter((note) => !isOutcome(note)), ...(content ? [toast(content, "outcome", stays ? 0 : 12)] : [])]);
+}
+
+/** Stands in place of any fact that the page could not learn, which is never shown as 0 or "none". */
+export const unknown = (why = "", what = "") => el("i", { class: "unknown", title: why || null }, `${what} unknown`.trim());
+
+/** Stands beside any list that is incomplete, and says what it lacks.  `ctl COMMAND` has all of it. */
+export const omitted = (text, command = "") => el("p", { class: "omitted" }, text, command && ["; see ", el("code", {}, `trioetcd ctl ${command}`)]);
+
+/** Findings and errors are written for a terminal, with names between backticks. */
+export const prose = (text) => text.split(/`([^`]+)`/).map((part, at) => (at % 2 ? el("code", {}, part) : part));
 
 /** What stands where something is to come, could not come, or is not. */
 export function notice(kind, title, detail = "", ...actions) {
   const role = kind === "error" ? "alert" : "status";
-  return el("div", { class: `notice ${kind}`, role }, el("p", { class: "title" }, title), detail && el("p", {}, detail), ...actions);
+  return el("div", { class: `notice ${kind}`, role }, el("p", { class: "title" }, title), detail && el("p", {}, kind === "error" ? prose(detail) : detail), ...actions);
 }
 
 // Tens of thousands of rows freeze a tab.  Cards and lists within rows get the smaller limit.
@@ -190,8 +212,14 @@ export const MAX_NESTED = 100;
 /** What `draw` makes of the first items, and a note on the others, which `command` lists. */
 export function bounded(items, most, command, draw) {
   const rest = items.length - most;
-  const note = rest > 0 && el("p", { class: "omitted muted" }, `and ${rest.toLocaleString("en")} more; see `, el("code", {}, `trioetcd ctl ${command}`));
-  return [draw(items.slice(0, most)), note];
+  return [draw(items.slice(0, most)), rest > 0 && omitted(`and ${rest.toLocaleString("en")} more`, command)];
+}
+
+/** A table whose cells wrap on a narrow screen.  `keys` identify the rows from one refresh to the next. */
+export function table(columns, rows, keys) {
+  const head = el("tr", {}, columns.map((name) => el("th", { scope: "col" }, name)));
+  const body = rows.map((cells, at) => el("tr", { "data-key": keys[at] }, cells.map((cell, column) => el("td", { "data-label": columns[column] }, cell))));
+  return el("div", { class: "scroll" }, el("table", { class: "stacked" }, el("thead", {}, head), el("tbody", {}, body)));
 }
 
 /** A text that can be taken along. */

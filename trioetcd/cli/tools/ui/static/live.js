@@ -2,15 +2,15 @@
 // six connections to a server, for all pages together.  A page that cannot be seen gives its stream
 // up, but for one; seen again, it resumes where it was, so that nothing is missed.
 
-import { isAbort, stream } from "./api.js";
+import { reasonOf, stream } from "./api.js";
 
 const AGAIN_MS = 1000;
 const hubs = new Map();
 
 /**
  * Call `hear` with each line about a key or prefix, from a revision on (0: from now on).
- * `{revision}`: it has begun; `{revision, events}`; `{gap}`: what was before is compacted;
- * `{failure}`: it is not allowed.
+ * `{revision}`: it has begun; `{revision, events}`: all events of one revision; `{gap}`: what was
+ * before is compacted; `{failure}`: it is not allowed; `{outage}`: why no changes arrive, or "" when they do again.
  */
 export function follow(cluster, kind, name, revision, hear, signal) {
   if (!hubs.has(cluster)) hubs.set(cluster, new Hub(cluster));
@@ -51,27 +51,32 @@ class Hub {
 
   async run(signal) {
     while (!signal.aborted) {
+      const all = [...this.wanted];
+      const watch = all.map((one) => `${one.kind}:${one.next}:${one.name}`);
+      const tellOutage = (outage) => all.forEach((one) => one.hear({ outage }));
+      for (const one of all) one.parts = [];
       try {
-        const all = [...this.wanted];
-        const watch = all.map((one) => `${one.kind}:${one.next}:${one.name}`);
-        for await (const told of stream(this.cluster, "watch", { watch }, signal)) hand(told, all[told.watch]);
-      } catch (error) {
-        if (isAbort(error)) return;
-        if (error.told) {
-          for (const one of this.wanted) one.hear({ failure: error.message });
+        for await (const told of stream(this.cluster, "watch", { watch }, signal)) {
+          if (signal.aborted) return; // the next stream has these lines too
+          if ("watch" in told) hand(told, all[told.watch]);
+          else tellOutage(told.is_serving ? "" : "The cluster does not answer.");
         }
+      } catch (error) {
+        if (signal.aborted) return;
+        tellOutage(reasonOf(error));
       }
       await new Promise((resolve) => setTimeout(resolve, AGAIN_MS));
     }
   }
-
 }
 
+/** A revision may come in several lines.  It is passed on whole, since a stream resumes only at its start. */
 function hand(told, one) {
-  // The events of a revision may come in several lines.
+  if (told.events) one.parts.push(told.events);
+  if (told.more) return;
   if (told.gap) one.next = told.gap;
-  if (told.revision) one.next = told.revision + (told.more ? 0 : 1);
-  one.hear(told);
+  if (told.revision) one.next = told.revision + 1;
+  one.hear(told.events ? { ...told, events: one.parts.splice(0).flat() } : told);
 }
 
 /** Of all pages that cannot be seen, one at a time works on. */

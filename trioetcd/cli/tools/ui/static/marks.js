@@ -67,6 +67,7 @@ async function followMark(cluster, mark, signal) {
 }
 
 function hear(cluster, mark, told) {
+  if (!told.revision) return;
   const place = placeOf(cluster, mark);
   const { events = [] } = told;
   const isFirst = !news.has(place);

@@ -58,7 +58,7 @@ addEventListener("beforeunload", (event) => hasEdits() && event.preventDefault()
 // Links work as everywhere, but that the page stays.
 addEventListener("click", (event) => {
   const link = event.target.closest?.("a[href]");
-  if (!link || link.origin !== location.origin || link.hasAttribute("download") || link.target) return;
+  if (!link || event.defaultPrevented || link.origin !== location.origin || link.hasAttribute("download") || link.target) return;
   if (event.button || event.metaKey || event.ctrlKey || event.shiftKey || event.altKey) return;
   event.preventDefault();
   go(link.pathname + link.search);

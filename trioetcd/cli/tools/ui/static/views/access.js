@@ -1,35 +1,40 @@
 // Users, roles, and what they may do.  Changes are made on the command line.
 
-import { isAbort, read } from "../api.js";
-import { MAX_NESTED, MAX_ROWS, bounded, el, fill, notice } from "../dom.js";
+import { read } from "../api.js";
+import { MAX_NESTED, MAX_ROWS, bounded, el, fill, notice, unknown } from "../dom.js";
 import { address } from "../places.js";
+import { keepShown } from "./refreshing.js";
 import { visible } from "../text.js";
 
 const WORDS = { read: "read", write: "write", readwrite: "read and write" };
 
-export async function access({ cluster, main, signal }) {
+export function access({ cluster, main, signal }) {
   const body = el("div", { class: "stack" }, notice("loading", "Reading users and roles…"));
   fill(main, el("h1", {}, "Users and roles"), body);
-  try {
-    const told = await read(cluster, "access", {}, signal);
-    const state = told.enabled === null ? null : told.enabled
-      ? el("p", { class: "fine" }, el("span", { class: "dot good" }), "Users must log in.")
-      : el("p", { class: "fine" }, el("span", { class: "dot warning" }), "Authentication is disabled: any client that can connect has full access.");
-    fill(body, state, el("div", { class: "columns" }, users(told.users), roles(told.roles, cluster)), el("p", { class: "muted" }, "To change them: ", el("code", {}, "trioetcd ctl user"), " and ", el("code", {}, "trioetcd ctl role")));
-  } catch (error) {
-    if (!isAbort(error)) fill(body, notice("error", "Users and roles cannot be read", error.message));
-  }
+  let last = {};
+  const load = async () => {
+    const told = await read(cluster, "access", { known: last.edition }, signal);
+    return told.is_known ? last : (last = told);
+  };
+  const hint = () => el("p", { class: "muted" }, "To change them: ", el("code", {}, "trioetcd ctl user"), " and ", el("code", {}, "trioetcd ctl role"));
+  keepShown(signal, body, "Users and roles", load, (told) => [state(told.enabled), el("div", { class: "columns" }, users(told.users), roles(told.roles, cluster)), hint()]);
+}
+
+function state(isEnabled) {
+  if (isEnabled === null) return el("p", { class: "fine" }, "Whether users must log in is ", unknown("etcd 3.4 does not report it"));
+  const text = isEnabled ? "Users must log in." : "Authentication is disabled: any client that can connect has full access.";
+  return el("p", { class: "fine" }, el("span", { class: isEnabled ? "dot good" : "dot warning" }), text);
 }
 
 function users(all) {
   const tags = (names) => names.map((role) => [el("span", { class: "tag" }, visible(role)), " "]);
-  const row = ({ name, roles: has }) => el("li", {}, el("strong", {}, el("bdi", {}, visible(name))), " ", has.length ? bounded(has, MAX_NESTED, "user get", tags) : el("span", { class: "muted" }, "no role"));
+  const row = ({ name, roles: has }) => el("li", { "data-key": name }, el("strong", {}, el("bdi", {}, visible(name))), " ", has.length ? bounded(has, MAX_NESTED, "user get", tags) : el("span", { class: "muted" }, "no role"));
   return el("section", { class: "card" }, el("h2", {}, "Users"), all.length ? bounded(all, MAX_ROWS, "user list", (some) => el("ul", { class: "plain" }, some.map(row))) : el("p", { class: "muted" }, "There are none."));
 }
 
 function roles(all, cluster) {
   const list = (name) => (some) => el("ul", { class: "plain" }, some.map((one) => permission(one, cluster)), name === "root" && el("li", { class: "muted" }, "everything"));
-  const row = ({ name, permissions }) => el("li", {}, el("strong", {}, el("bdi", {}, visible(name))), bounded(permissions, MAX_NESTED, "role get", list(name)));
+  const row = ({ name, permissions }) => el("li", { "data-key": name }, el("strong", {}, el("bdi", {}, visible(name))), bounded(permissions, MAX_NESTED, "role get", list(name)));
   return el("section", { class: "card" }, el("h2", {}, "Roles"), all.length ? bounded(all, MAX_ROWS, "role list", (some) => el("ul", { class: "plain" }, some.map(row))) : el("p", { class: "muted" }, "There are none."));
 }
 

@@ -15,9 +15,11 @@ export function actors({ cluster, parameters, main, signal }) {
   fill(main, el("h1", {}, "Actors"), choice, body);
   const look = async () => {
     try {
-      const [{ members }, told] = await Promise.all([read(cluster, "overview", {}, signal), read(cluster, "actors", { member }, signal)]);
-      const links = members.filter((one) => one.actors).map((one) => el("a", { href: address(cluster, "actors", { member: one.endpoint }), "aria-current": one.endpoint === told.member && "page" }, one.name));
-      patch(choice, links);
+      const { members } = await read(cluster, "overview", {}, signal);
+      const chosen = member ?? members.find((one) => one.actors)?.endpoint;
+      const link = (one) => el("a", { href: address(cluster, "actors", { member: one.endpoint }), "aria-current": one.endpoint === chosen && "page" }, one.name);
+      patch(choice, members.filter((one) => one.actors || (chosen && one.endpoint === chosen)).map(link));
+      const told = await read(cluster, "actors", { member: chosen }, signal);
       patch(body, el("p", { class: "muted" }, "An actor owns a part of the member's state, and works through its inbox."), tree(told));
     } catch (error) {
       if (isAbort(error)) return;

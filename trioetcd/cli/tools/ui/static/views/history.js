@@ -1,7 +1,7 @@
 // The versions of a key, and what differs between two of them.
 
 import { isAbort, read, stream } from "../api.js";
-import { el, fill, notice } from "../dom.js";
+import { el, fill, notice, unknown } from "../dom.js";
 import { go } from "../places.js";
 import { brief, moment, number, since, size } from "../text.js";
 import { undoForm } from "./undo.js";
@@ -82,10 +82,9 @@ async function addChanges(rows, reasons, { cluster, key, signal }, versions) {
 }
 
 function fillChange(row, told) {
-  const unknown = (what, why) => el("i", { class: "muted", title: why }, `${what} unknown`);
   const time = told.time !== null && el("time", { title: `${since(told.time)} ago`, datetime: new Date(told.time * 1000).toISOString() }, moment(told.time));
-  row.querySelector(".when").replaceChildren(time || unknown("time", told.time_unknown));
-  row.querySelector(".who").replaceChildren(told.user === null ? unknown("user", told.user_unknown) : el("bdi", { title: brief(told.user) }, brief(told.user)));
+  row.querySelector(".when").replaceChildren(time || unknown(told.time_unknown, "time"));
+  row.querySelector(".who").replaceChildren(told.user === null ? unknown(told.user_unknown, "user") : el("bdi", { title: brief(told.user) }, brief(told.user)));
   if (told.ended_lease) row.lastChild.append(` because lease ${told.ended_lease} ended`);
 }
 

@@ -1,11 +1,11 @@
 // Keys: a tree on the left, the chosen key on the right.
 
-import { Refused, isAbort, stream } from "../api.js";
-import { el, fill, icon, notice } from "../dom.js";
+import { isAbort, reasonOf, stream } from "../api.js";
+import { el, fill, icon, notice, omitted } from "../dom.js";
 import { markButton } from "../marks.js";
 import { address, go } from "../places.js";
 import { brief, number, plural, visible } from "../text.js";
-import { crumbLinks } from "./prefixes.js";
+import { crumbLinks, deniedNotice, onlyReadable } from "./prefixes.js";
 import { makeTree } from "./tree.js";
 import { newKey, showKey } from "./value.js";
 
@@ -13,7 +13,7 @@ export function keys({ cluster, parameters, main, signal, write }) {
   const list = el("div", { class: "list" });
   const crumbs = el("div", { class: "crumbs", role: "navigation", "aria-label": "Prefix" });
   const detail = el("section", { class: "detail", "aria-label": "Key" });
-  const search = searchField(cluster);
+  const search = searchField(cluster, () => tree?.isEmpty());
   const star = el("span", {});
   const make = write && el("a", { class: "button small new-key" }, "New key");
   fill(main, el("h1", { class: "for-readers" }, "Keys"), el("div", { class: "split" }, el("section", { class: "browser", "aria-label": "Keys" }, search.form, el("div", { class: "bar-line" }, crumbs, star, make), list), detail));
@@ -52,7 +52,7 @@ export function keys({ cluster, parameters, main, signal, write }) {
   return { update };
 }
 
-function searchField(cluster) {
+function searchField(cluster, isPrefixEmpty) {
   const field = el("input", { type: "search", "data-search": true, placeholder: "Search keys  /", "aria-label": "Search keys", spellcheck: "false", autocapitalize: "off", autocomplete: "off" });
   const how = el("select", { "aria-label": "How to search" }, el("option", { value: "prefix" }, "begins with"), el("option", { value: "find" }, "contains"));
   let prefix = "";
@@ -60,15 +60,18 @@ function searchField(cluster) {
   form.addEventListener("submit", (event) => {
     event.preventDefault();
     if (how.value === "prefix") go(address(cluster, "keys", { prefix: field.value }));
-    else if (field.value) go(address(cluster, "keys", { prefix, find: field.value }));
+    else if (field.value) go(address(cluster, "keys", { prefix: scope(), find: field.value }));
     else go(address(cluster, "keys", { prefix }));
   });
+  // A prefix that has no keys, or is the searched text itself, is left over from a search for a beginning.
+  const scope = () => (isPrefixEmpty() || field.value === prefix ? "" : prefix);
+  how.addEventListener("change", () => how.value === "find" && field.value && form.requestSubmit());
   return {
     form,
     set(newPrefix, find) {
       prefix = newPrefix;
       how.value = find ? "find" : how.value;
-      field.value = find || (how.value === "prefix" && !newPrefix.endsWith("/") ? newPrefix : "");
+      field.value = find || (how.value === "prefix" && (!newPrefix.endsWith("/") || field.value === newPrefix) ? newPrefix : "");
     },
   };
 }
@@ -85,6 +88,7 @@ async function searchKeys(list, cluster, prefix, find, signal) {
     bar.hidden = stop.hidden = true;
     words.textContent = text;
   };
+  const within = prefix && ` under “${brief(prefix)}”`;
   let scanned = 0;
   try {
     for await (const told of stream(cluster, "search", { prefix, text: find }, AbortSignal.any([signal, stopped.signal]))) {
@@ -93,11 +97,13 @@ async function searchKeys(list, cluster, prefix, find, signal) {
       bar.value = told.scanned;
       found.append(...told.found.map((key) => el("li", {}, el("a", { href: address(cluster, "keys", { prefix, find, key }) }, icon("key"), el("bdi", {}, brief(key))))));
       words.textContent = `${plural(found.children.length, "key")} found in ${number(scanned)} of ${number(told.total)}`;
-      if (told.complete) end(found.children.length ? `${plural(found.children.length, "key")} found${scanned < told.total ? "; there may be more" : ""}` : `None of ${plural(scanned, "key")} contains “${visible(find)}”.`);
+      if (told.is_cut) found.before(omitted("The search has stopped at this number of keys. Choose a prefix or a longer text to see the others."));
+      if (told.complete) end(found.children.length ? `${plural(found.children.length, "key")} found${within}` : `None of ${plural(scanned, "key")}${within} contains “${visible(find)}”.`);
     }
   } catch (error) {
+    const to = (readable) => address(cluster, "keys", { prefix: readable, find });
     if (stopped.signal.aborted) end(`Stopped after ${plural(scanned, "key")}: ${number(found.children.length)} found`);
-    else if (error instanceof Refused) fill(list, notice("error", "The search has failed", error.message));
-    else if (!isAbort(error)) throw error;
+    else if (onlyReadable(error)) go(to(onlyReadable(error)), { replace: true });
+    else if (!isAbort(error)) fill(list, deniedNotice(error, to) ?? notice("error", "The search has failed", reasonOf(error)));
   }
 }

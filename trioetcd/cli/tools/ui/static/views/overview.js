@@ -2,13 +2,14 @@
 
 import { Refused, isAbort, read } from "../api.js";
 import { chart } from "./charts.js";
-import { copyable, el, fill, notice, patch } from "../dom.js";
+import { copyable, el, fill, notice, omitted, patch, prose, unknown } from "../dom.js";
 import { address } from "../places.js";
 import { brief as briefName, milliseconds, number, size, visible } from "../text.js";
 
 const LOOK_MS = 2500; // the server looks every 5 s
 const HEALTH_MS = 5000;
 
+const LINKS = 5; // of a finding, before the others are folded
 const FRESH_MS = 1000;
 const overviews = {}; // the last of each cluster, for a view that opens right after
 
@@ -32,11 +33,15 @@ export const health = {
     this.withActors[hasActors ? "add" : "delete"](cluster);
     this.refresh([cluster]);
   },
+  forget(cluster) {
+    delete this.known[cluster];
+    this.refresh([cluster]);
+  },
   refresh(clusters) {
     for (const cluster of clusters) {
       for (const dot of document.querySelectorAll(`[data-health="${CSS.escape(cluster)}"]`)) {
         dot.className = `dot ${this.known[cluster] ?? ""}`;
-        dot.title = this.known[cluster] ?? "not known yet";
+        dot.title = this.known[cluster] ?? "unknown";
       }
       const link = document.querySelector(`[data-view="actors"][data-cluster="${CSS.escape(cluster)}"]`);
       if (link) link.hidden = !this.withActors.has(cluster); // Go's etcd has none
@@ -49,18 +54,18 @@ export function followHealth(clusters, signal) {
   const isKnown = clusters.every((cluster) => health.known[cluster]);
   const look = async () => {
     for (const cluster of clusters) {
-      await read(cluster, "health", {}, signal).then((told) => health.set(cluster, told), () => {});
+      await read(cluster, "health", {}, signal).then((told) => health.set(cluster, told), () => health.forget(cluster));
     }
   };
   follow(signal, HEALTH_MS, look, isKnown);
 }
 
-/** Read over and over while the view is open and can be seen; at once, unless `isKnown`. */
+/** Read over and over while the view is open and can be seen; at once, unless `isKnown`.  `look` may return a longer pause. */
 export async function follow(signal, milliseconds_, look, isKnown = false) {
   for (let isFirst = true; !signal.aborted; isFirst = false) {
-    if (!document.hidden && !(isFirst && isKnown)) await look();
+    const pause = !document.hidden && !(isFirst && isKnown) && (await look());
     await new Promise((resolve) => {
-      const timer = setTimeout(resolve, milliseconds_);
+      const timer = setTimeout(resolve, Math.max(milliseconds_, pause || 0));
       const now = () => (clearTimeout(timer), resolve());
       document.addEventListener("visibilitychange", now, { once: true, signal });
       signal.addEventListener("abort", now, { once: true });
@@ -71,14 +76,14 @@ export async function follow(signal, milliseconds_, look, isKnown = false) {
 export function overview({ cluster, main, signal }) {
   const body = el("div", { class: "overview" }, notice("loading", "Asking the members…"));
   fill(main, el("h1", {}, "Overview"), body);
-  followCluster(cluster, signal, body, (told) => [trouble(told, cluster), summary(told), members(told), remarks(told, cluster), charts(told), ...clients(told)]);
+  followCluster(cluster, signal, body, (told) => [trouble(told, cluster), summary(told), outdated(told), members(told), remarks(told, cluster), charts(told), ...clients(told)]);
 }
 
 /** Several clusters side by side. */
 export function allClusters({ main, signal, clusters }) {
   const cards = clusters.map((cluster) => {
     const body = el("div", {}, notice("loading", "Asking the members…"));
-    followCluster(cluster, signal, body, (told) => [trouble(told, cluster, 2), summary(told), brief(told), remarks(told, cluster, 2), charts(told)]);
+    followCluster(cluster, signal, body, (told) => [trouble(told, cluster, 2), summary(told), outdated(told), brief(told), remarks(told, cluster, 2), charts(told)]);
     const title = el("a", { href: address(cluster, "overview") }, el("span", { class: "dot", "data-health": cluster }), cluster);
     return el("section", { class: "card cluster", "aria-label": cluster }, el("h2", {}, title), body);
   });
@@ -103,24 +108,34 @@ function followCluster(cluster, signal, body, draw) {
 }
 
 function summary(told) {
-  const answering = told.members.filter((one) => !["silent", "not started"].includes(one.role)).length;
-  const leader = told.members.find((one) => one.role === "leader");
+  const isCurrent = told.answering !== null && !told.is_outdated;
   const last = told.samples.at(-1) ?? {};
   const facts = [
-    ["Members", `${answering} of ${told.members.length}`, "answer"],
-    ["Leader", leader?.name ?? "none", leader ? `term ${number(leader.term)}` : "nothing can be written"],
-    ["Revision", number(told.revision ?? 0), ""],
-    ["Requests", last.puts === null || last.puts === undefined ? "–" : number(last.puts + last.reads), "a second"],
-    ["Backup", told.backup?.state ?? "none", backupDetail(told.backup)],
+    ["Members", ...(isCurrent ? [`${told.answering} of ${told.members.length}`, told.is_listed ? "answer" : "endpoints answer"] : [unknown()])],
+    ["Leader", ...(isCurrent ? leaderFact(told) : [unknown()])],
+    ["Revision", known(told.revision, number)],
+    ["Requests", ...(isCurrent && Number.isFinite(last.puts) ? [number(last.puts + last.reads), "a second"] : [unknown()])],
+    ["Backup", ...backupFact(told.backup)],
   ];
   return el("dl", { class: "facts" }, facts.map(([name, value, more]) => el("div", {}, el("dt", {}, name), el("dd", {}, value, " ", el("small", {}, more)))));
 }
 
-function backupDetail(backup) {
-  if (!backup) return "no member has --backup-to";
-  if (backup.state === "current") return backup.revision ? `to revision ${number(backup.revision)}` : "";
-  return backup.lag_seconds === undefined ? "" : `for ${number(Math.round(backup.lag_seconds))} s`;
+const known = (value, format) => (value === null || value === undefined ? unknown() : format(value));
+
+function leaderFact(told) {
+  const leader = told.members.find((one) => one.role === "leader");
+  if (leader) return [leader.name, `term ${number(leader.term)}`];
+  return told.has_leader === false ? ["none", "at the members that answer"] : [unknown()];
 }
+
+function backupFact(backup) {
+  if (backup === null) return ["none", "no member has --backup-to"];
+  if (!backup || backup.state === "unknown") return [unknown()];
+  if (backup.state === "current") return [backup.state, backup.revision ? `to revision ${number(backup.revision)}` : ""];
+  return [backup.state, backup.lag_seconds === undefined ? "" : `for ${number(backup.lag_seconds)} s`];
+}
+
+const outdated = (told) => told.is_outdated && el("p", { class: "outdated", role: "status" }, "Members are slow to answer, and may have stopped. What follows is from before that.");
 
 /** The findings that need action, the worst first.  They stand above all else. */
 function trouble(told, cluster, most) {
@@ -142,25 +157,28 @@ function remarks(told, cluster, most) {
 
 function findings(all, label, cluster, most = 99) {
   const rest = all.length - most;
-  return el("ul", { class: "findings", "aria-label": label }, all.slice(0, most).map((one) => finding(one, cluster)), rest > 0 && el("li", { class: "muted" }, `and ${rest} more`));
+  return el("ul", { class: "findings", "aria-label": label }, all.slice(0, most).map((one) => finding(one, cluster)), rest > 0 && el("li", {}, omitted(`and ${rest} more`)));
 }
 
 function finding(one, cluster) {
   const link = ({ name, detail, view, parameters }) => el("li", {}, el("a", { href: address(cluster, view, parameters) }, el("bdi", {}, briefName(name))), `: ${detail}`);
-  const more = one.more_links > 0 && el("li", {}, el("a", { href: address(cluster, one.links[0].view, { namespace: one.links.at(-1).parameters.namespace }) }, `and ${number(one.more_links)} more`));
+  const list = (links) => el("ul", { class: "concerned" }, links.map(link));
+  const others = one.links?.slice(LINKS) ?? [];
+  const unsent = one.more_links > 0 && omitted(`and ${number(one.more_links)} more`);
   return el(
     "li",
     { class: one.severity, "data-key": one.what },
-    el("p", { class: "what" }, el("span", { class: `tag ${one.severity}` }, one.severity), " ", el("strong", {}, one.what)),
-    one.evidence && el("p", { class: "muted" }, one.evidence),
-    one.links && el("ul", { class: "concerned" }, one.links.map(link), more),
+    el("p", { class: "what" }, el("span", { class: `tag ${one.severity}` }, one.severity), " ", el("strong", {}, prose(one.what))),
+    one.evidence && el("p", { class: "muted" }, prose(one.evidence)),
+    one.links && list(one.links.slice(0, LINKS)),
+    others.length > 0 && el("details", {}, el("summary", {}, `and ${number(others.length + one.more_links)} more`), list(others), unsent),
     one.steps.length > 0 && el("div", { class: "remedy" }, el("h3", {}, "What to do"), el("div", {}, one.steps.map(step))),
   );
 }
 
 /** A step is words and commands in turn. */
 const step = (pieces) =>
-  el("p", { class: "hint" }, pieces.map((text, at) => (at % 2 ? el("span", { class: "command" }, el("code", {}, text), copyable(text)) : text)));
+  el("p", { class: "hint" }, pieces.map((text, at) => (at % 2 ? el("span", { class: "command" }, el("code", {}, text), copyable(text)) : prose(text))));
 
 function members(told) {
   const columns = ["Member", "Database", "Raft index", "Behind", "Log sync", "Read", "Watchers", "Leases", "Version"];
@@ -197,7 +215,7 @@ function clients(told) {
 
 function memberRow(one) {
   const name = el("th", { scope: "row" }, el("span", { class: "name" }, one.name), el("span", { class: `tag ${one.role.replace(" ", "-")}` }, one.role));
-  if (one.role === "silent" || one.role === "not started") {
+  if (["silent", "unknown", "not started"].includes(one.role)) {
     return el("tr", { class: "absent", "data-member": one.name }, name, el("td", { colspan: 8 }, one.error ?? "This member was added, but has never started."));
   }
   const right = (text) => el("td", { class: "right" }, text);
@@ -210,14 +228,14 @@ function memberRow(one) {
     right(one.behind ? number(one.behind) : "–"),
     right(milliseconds(one.p99?.fsync ? one.p99.fsync * 1000 : null)),
     right(milliseconds(one.probe === undefined ? null : one.probe * 1000)),
-    right(number(one.watchers ?? 0)),
-    right(number(Math.max(one.leases ?? 0, 0))),
+    right(known(one.watchers, number)),
+    right(known(one.leases, number)),
     el("td", {}, one.version, one.release?.startsWith("trioetcd") && el("span", { class: "muted" }, ` ${one.release}`)),
   );
 }
 
 function room(one) {
-  if (!one.quota_bytes) return size(one.db_bytes ?? 0);
+  if (!one.quota_bytes) return one.db_bytes ? size(one.db_bytes) : unknown();
   const share = Math.min(1, one.db_bytes / one.quota_bytes);
   const bar = el("span", { class: share > 0.8 ? "bar tight" : "bar", "aria-hidden": "true" }, el("span", {}));
   bar.firstChild.style.width = `${Math.max(share * 100, 1)}%`;

@@ -24,6 +24,8 @@ export const onlyReadable = (error) => (error.told?.readable?.length === 1 ? err
 /** The prefixes to choose from in place of a forbidden one; null if there are none. */
 export function deniedNotice(error, to) {
   const readable = error.told?.readable ?? [];
-  const links = (some) => some.map((prefix) => el("a", { class: "button", href: to(prefix) }, el("bdi", {}, brief(prefix))));
-  return readable.length ? notice("empty", "You may read only some prefixes", "Choose one:", bounded(readable, MAX_ROWS, "role get", links)) : null;
+  return readable.length ? notice("empty", "You may read only some prefixes", "Choose one:", prefixLinks(readable, to)) : null;
 }
+
+export const prefixLinks = (prefixes, to) =>
+  bounded(prefixes, MAX_ROWS, "role get", (some) => some.map((prefix) => el("a", { class: "button", href: to(prefix) }, el("bdi", {}, brief(prefix)))));

@@ -1,15 +1,33 @@
 // Queues with their items, and the dead letters of one.  With --write these can be requeued or discarded.
 
 import { read } from "../api.js";
-import { MAX_ROWS, bounded, el, notice } from "../dom.js";
-import { errorText, jobView, quoted, table, time } from "./jobs.js";
+import { MAX_ROWS, bounded, el, notice, omitted, table, unknown } from "../dom.js";
+import { errorText, jobView, quoted, time } from "./jobs.js";
 import { address } from "../places.js";
-import { duration, number, size } from "../text.js";
+import { brief, duration, number, size } from "../text.js";
 
 export function queues(place) {
   const { cluster, parameters, signal } = place;
   const load = () => Promise.all([read(cluster, "queues", parameters, signal), parameters.name && read(cluster, "dead-letters", parameters, signal)]);
-  jobView(place, "queues", "Queues", load, ([listed, dead], button) => [bounded(listed.queues, MAX_ROWS, "queue list", (some) => counts(some, place)), dead && deadLetters(dead, place, button)]);
+  jobView(place, "queues", "Queues", load, ([listed, dead], button) => [
+    listed.is_in_use === false ? unused(listed.queues[0], place) : bounded(listed.queues, MAX_ROWS, "queue list", (some) => counts(some, place)),
+    listed.delayed?.length > 0 && delayedItems(listed, place),
+    dead && deadLetters(dead, place, button),
+  ]);
+}
+
+function unused({ name, other_keys: others }, { cluster, parameters: { namespace } }) {
+  const detail = "It has no items, workers or dead letters, so its name or namespace may be wrong.";
+  const all = el("a", { class: "button", href: address(cluster, "queues", { namespace }) }, "Show all queues");
+  return notice("empty", `No queue named “${brief(name)}” is in use here`, others ? `${detail} Other keys below its prefix: ${number(others)}.` : detail, all);
+}
+
+function delayedItems({ delayed, has_more_delayed: hasMore }, { cluster, parameters: { namespace = "" } }) {
+  const error = (one) => (one.error ? errorText(one.error) : one.attempts ? [unknown(), el("span", { class: "muted" }, "; see the worker's log")] : "–");
+  const item = (one) => el("a", { href: address(cluster, "keys", { key: namespace + one.key }) }, "Show the value");
+  const rows = delayed.map((one) => [time(one.due || null), number(one.attempts), error(one), item(one)]);
+  const columns = ["Next attempt", "Failed attempts", "Error", "Item"];
+  return el("section", { class: "card stack", "data-key": "delayed" }, el("h2", {}, "Delayed items"), table(columns, rows, delayed.map((one) => one.key)), hasMore && omitted(`Only the first ${rows.length} are shown.`));
 }
 
 function counts(all, { cluster, parameters: { namespace } }) {
@@ -18,7 +36,7 @@ function counts(all, { cluster, parameters: { namespace } }) {
   const rows = all.map((one) => {
     const href = address(cluster, "queues", { namespace, name: one.name });
     const dead = one.dead ? el("a", { class: "tag critical", href }, number(one.dead)) : "0";
-    const age = one.oldest_age !== null ? duration(one.oldest_age) : one.waiting ? "unknown" : "–";
+    const age = one.oldest_age !== null ? duration(one.oldest_age) : one.waiting ? unknown("These items have no time.") : "–";
     return [el("a", { href }, quoted(one.name)), ...[one.waiting, one.running, one.delayed].map(number), dead, age, ...(hasOthers ? [number(one.other_keys)] : [])];
   });
   return table(["Queue", "Waiting", "Running", "Delayed", "Dead", "Oldest waiting", ...(hasOthers ? ["Other keys"] : [])], rows, all.map((one) => one.name));
@@ -28,14 +46,15 @@ function deadLetters({ letters, more }, { cluster, parameters, write }, button) 
   const rows = letters.map((one) => {
     const request = { name: parameters.name, id: one.id };
     const value = [quoted(one.value), one.is_cut && el("span", { class: "muted" }, `… (${size(one.size)})`)];
-    const changes = [button("Requeue", "requeue", request), " ", button("Discard", "discard", request, "Delete this dead letter?")];
-    return [el("span", { class: "mono" }, one.id), time(one.time, "unknown"), number(one.attempts), errorText(one.error), value, ...(write ? [changes] : [])];
+    const changes = [button("Requeue", "requeue", request, `The letter ${one.id} was requeued.`), " ", button("Discard", "discard", request, `The letter ${one.id} was discarded.`, "Delete this dead letter?")];
+    return [el("span", { class: "mono" }, one.id), time(one.time, unknown()), number(one.attempts), errorText(one.error), value, ...(write ? [changes] : [])];
   });
+  const page = (text, after) => el("a", { class: "button small", href: address(cluster, "queues", { ...parameters, after }) }, text);
   return el(
     "section",
-    { class: "card stack" },
+    { class: "card stack", "data-key": "dead" },
     el("h2", {}, "Dead letters"),
-    rows.length ? table(["ID", "Time", "Attempts", "Error", "Value", ...(write ? ["Change"] : [])], rows, letters.map((one) => one.id)) : el("p", { class: "muted" }, "There are none."),
-    more && el("a", { href: address(cluster, "queues", { ...parameters, after: letters.at(-1).id }) }, "Later letters"),
+    rows.length ? table(["ID", "Time", "Attempts", "Error", "Value", ...(write ? ["Change"] : [])], rows, letters.map((one) => one.id)) : el("p", { class: "muted" }, parameters.after ? "There are no later letters." : "There are none."),
+    (more || parameters.after) && omitted([parameters.after && page("First letters", ""), " ", more && page("Later letters", letters.at(-1).id)]),
   );
 }

@@ -1,55 +1,33 @@
 // Quotas per prefix: limits and use.  With --write they can be set and removed.
 
-import { change, isAbort, read } from "../api.js";
-import { MAX_ROWS, bounded, el, fill, notice, patch } from "../dom.js";
-import { follow } from "./overview.js";
+import { act, actionButton } from "../actions.js";
+import { read } from "../api.js";
+import { MAX_ROWS, bounded, el, fill, notice, table } from "../dom.js";
 import { address } from "../places.js";
-import { number, size, visible } from "../text.js";
-
-const REFRESH_MS = 3000;
+import { keepShown } from "./refreshing.js";
+import { brief, number, size, visible } from "../text.js";
 
 export function quotas({ cluster, main, signal, write }) {
   const body = el("div", { class: "stack" }, notice("loading", "Reading the quotas…"));
-  const failure = el("div", { role: "alert" });
-
-  async function refresh() {
-    try {
-      const { supported, quotas: all = [] } = await read(cluster, "quotas", {}, signal);
-      patch(body, bounded(all, MAX_ROWS, "quota list", (some) => table(supported, some, cluster, write && submit)));
-    } catch (error) {
-      if (!isAbort(error)) patch(body, notice("error", "The quotas cannot be read", error.message));
-    }
-  }
-
-  async function submit(what, request) {
-    fill(failure);
-    try {
-      await change(cluster, what, request);
-    } catch (error) {
-      fill(failure, notice("error", "The quota cannot be changed", error.message));
-    }
-    await refresh();
-  }
-
-  fill(main, el("h1", {}, "Quotas"), el("div", { class: "stack" }, body, write && form(submit), failure));
-  follow(signal, REFRESH_MS, refresh);
+  const editor = write && form(cluster);
+  fill(main, el("h1", {}, "Quotas"), el("div", { class: "stack" }, body, editor));
+  keepShown(signal, body, "The quotas", () => read(cluster, "quotas", {}, signal), ({ supported, quotas: all }) => {
+    if (editor) editor.hidden = !supported;
+    if (!supported) return notice("empty", "This cluster has no quotas", "They need trioetcd on every member.");
+    if (!all.length) return notice("empty", "No prefix has a quota", "To set one:", el("code", {}, "trioetcd ctl quota set PREFIX --bytes 100MiB --keys 10000"));
+    return bounded(all, MAX_ROWS, "quota list", (some) => list(some, cluster, write));
+  });
 }
 
-function table(supported, all, cluster, submit) {
-  if (!supported) return notice("empty", "This cluster has no quotas", "They need trioetcd on every member.");
-  if (!all.length) return notice("empty", "No prefix has a quota", "To set one:", el("code", {}, "trioetcd ctl quota set PREFIX --bytes 100MiB --keys 10000"));
-  const columns = ["Prefix", "Bytes", "Keys", ...(submit ? ["Change"] : [])];
-  const rows = all.map((one) =>
-    el(
-      "tr",
-      { "data-key": one.prefix },
-      el("td", { "data-label": "Prefix" }, el("a", { class: "quoted", href: address(cluster, "keys", { prefix: one.prefix }) }, el("bdi", {}, one.prefix ? visible(one.prefix) : "all keys"))),
-      el("td", { "data-label": "Bytes" }, use(one.used_bytes, one.max_bytes, size)),
-      el("td", { "data-label": "Keys" }, use(one.used_keys, one.max_keys, number)),
-      submit && el("td", {}, el("button", { class: "small", "data-focus": `remove ${one.prefix}`, onclick: () => submit("remove-quota", { prefix: one.prefix }) }, "Remove")),
-    ),
-  );
-  return el("div", { class: "scroll" }, el("table", { class: "stacked" }, el("thead", {}, el("tr", {}, columns.map((name) => el("th", { scope: "col" }, name)))), el("tbody", {}, rows)));
+function list(all, cluster, write) {
+  const remove = (prefix) => act(cluster, "remove-quota", { prefix }, { done: () => `The quota of “${brief(prefix)}” was removed.` });
+  const rows = all.map(({ prefix, ...one }) => [
+    el("a", { class: "quoted", href: address(cluster, "keys", { prefix }) }, el("bdi", {}, prefix ? visible(prefix) : "all keys")),
+    use(one.used_bytes, one.max_bytes, size),
+    use(one.used_keys, one.max_keys, number),
+    ...(write ? [actionButton({ class: "small", "data-focus": `remove ${prefix}`, onclick: () => remove(prefix) }, "Remove")] : []),
+  ]);
+  return table(["Prefix", "Bytes", "Keys", ...(write ? ["Change"] : [])], rows, all.map((one) => one.prefix));
 }
 
 function use(used, limit, format) {
@@ -59,13 +37,16 @@ function use(used, limit, format) {
   return el("span", { class: "room" }, bar, el("span", {}, `${format(used)} of ${format(limit)}`));
 }
 
-function form(submit) {
+function form(cluster) {
   const field = (label, placeholder) => el("input", { type: "text", "aria-label": label, placeholder });
   const [prefix, bytes, keys] = [field("Prefix", "Prefix"), field("Size limit", "Bytes, such as 100MiB"), field("Key limit", "Keys")];
   prefix.required = true; // a forgotten prefix would limit all keys
+  const said = el("div", { class: "said" });
   const onsubmit = (event) => {
     event.preventDefault();
-    submit("set-quota", { prefix: prefix.value, bytes: bytes.value, keys: keys.value });
+    const request = { prefix: prefix.value, bytes: bytes.value, keys: keys.value };
+    act(cluster, "set-quota", request, { said, done: () => `The quota of “${brief(request.prefix)}” was set.` });
   };
-  return el("form", { class: "card bar-line set-quota", onsubmit }, el("h2", {}, "Set a quota"), prefix, bytes, keys, el("button", { type: "submit" }, "Set"));
+  const hint = el("p", { class: "muted" }, "An empty field keeps the prefix's present limit. Enter “none” to lift one limit.");
+  return el("form", { class: "card bar-line set-quota", onsubmit }, el("h2", {}, "Set a quota"), prefix, bytes, keys, actionButton({ type: "submit" }, "Set"), hint, said);
 }

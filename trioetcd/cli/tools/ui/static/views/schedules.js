@@ -1,10 +1,10 @@
 // Schedules with their last runs.  With --write they can be paused, resumed and run.
 
 import { read } from "../api.js";
-import { MAX_NESTED, bounded, el, notice } from "../dom.js";
-import { errorText, jobView, quoted, table, time } from "./jobs.js";
+import { MAX_NESTED, bounded, el, notice, table } from "../dom.js";
+import { errorText, jobView, quoted, time } from "./jobs.js";
 import { address } from "../places.js";
-import { duration, milliseconds } from "../text.js";
+import { brief, duration, milliseconds } from "../text.js";
 
 const LISTED_RUNS = 3; // of each schedule, unless it is selected
 const TAGS = { succeeded: "created", failed: "critical", interrupted: "warning", running: "advice" };
@@ -20,7 +20,8 @@ export function schedules(place) {
 function card(one, { cluster, parameters, write }, button) {
   const { name } = one;
   const runs = parameters.name ? one.runs : one.runs.slice(0, LISTED_RUNS);
-  const changes = [one.is_paused ? button("Resume", "resume", { name }) : button("Pause", "pause", { name }), button("Run now", "run-now", { name })];
+  const steer = (label, what, outcome) => button(label, what, { name }, `The schedule “${brief(name)}” ${outcome}.`);
+  const changes = [one.is_paused ? steer("Resume", "resume", "was resumed") : steer("Pause", "pause", "was paused"), steer("Run now", "run-now", "will run as soon as a worker is free")];
   const title = el("h2", {}, el("a", { href: address(cluster, "schedules", { ...parameters, name }) }, quoted(name)));
   return el(
     "section",

@@ -1,7 +1,7 @@
 // What fills the database: a bar for each prefix, which leads to the prefixes inside it.
 
 import { isAbort, stream } from "../api.js";
-import { el, fill, notice } from "../dom.js";
+import { el, fill, notice, unknown } from "../dom.js";
 import { address, go } from "../places.js";
 import { crumbLinks, deniedNotice, onlyReadable } from "./prefixes.js";
 import { brief, number, plural, size } from "../text.js";
@@ -58,10 +58,10 @@ function facts({ total, database, compaction, why_no_history: why }, prefix) {
   const listed = [
     ["Keys", number(total.keys)],
     ["Live", size(total.live_bytes)],
-    ["History", why ? "unknown" : size(total.history_bytes)],
-    ["Whole database", database ? size(database.size) : "unknown"],
-    [prefix ? "A compaction frees here" : "A compaction frees", why ? "unknown" : `about ${size(compaction)}`],
-    ["A defragmentation frees now", database ? size(database.free) : "unknown"],
+    ["History", why ? unknown() : size(total.history_bytes)],
+    ["Whole database", database ? size(database.size) : unknown()],
+    [prefix ? "A compaction frees here" : "A compaction frees", why ? unknown() : `about ${size(compaction)}`],
+    ["A defragmentation frees now", database ? size(database.free) : unknown()],
   ];
   return [
     el("dl", { class: "facts" }, listed.map(([name, value]) => el("div", {}, el("dt", {}, name), el("dd", {}, value)))),

@@ -1,11 +1,13 @@
 // A tree of keys, of which only as much is read as is seen.  Folders open in place by their arrow, and
 // as the top of the tree by their name.
+// What is open is read again regularly, which costs less than a watch of a busy prefix.
 // Source: WAI-ARIA Authoring Practices, tree view.
 
-import { Refused, isAbort, read } from "../api.js";
-import { el, fill, icon, notice } from "../dom.js";
+import { isAbort, read, reasonOf } from "../api.js";
+import { el, icon, notice, omitted, patch } from "../dom.js";
 import { address, go, here } from "../places.js";
 import { deniedNotice, onlyReadable } from "./prefixes.js";
+import { regularly } from "./refreshing.js";
 import { brief, number, visible } from "../text.js";
 
 const MAX_ENTRIES = 2000; // of one folder; after so many, the next ones take their place
@@ -13,72 +15,107 @@ const MAX_ENTRIES = 2000; // of one folder; after so many, the next ones take th
 export function makeTree({ cluster, prefix, signal }) {
   const root = el("ul", { class: "tree", role: "tree", "aria-label": `Keys under ${visible(prefix) || "the top"}` });
   const unseen = new IntersectionObserver((rows) => {
-    for (const row of rows) if (row.isIntersecting) row.target.more();
+    for (const { isIntersecting, target } of rows) if (isIntersecting && target.isConnected) load(target.parentElement.level, { isMore: true });
   });
   signal.addEventListener("abort", () => unseen.disconnect());
   let selected;
 
-  async function load(parent, path, depth, from = "", revision = 0) {
-    const waiting = el("li", { class: "waiting", role: "none" }, "Reading keys…");
-    parent.append(waiting);
-    let told;
+  /** Show the entries of a folder in `list`.  `from` and `rest` are the first key of the shown and of the next entries. */
+  function open(list, path, depth) {
+    const end = el("li", { class: "waiting", role: "none" }, "Reading keys…");
+    list.level = { list, path, depth, end, from: "", rest: "", revision: 0, entries: null, rows: new Map(), turn: 0, isReading: false };
+    list.append(end);
+    load(list.level);
+  }
+
+  /** Read the next page of a level, or else all that it shows once more.  Returns whether that has succeeded. */
+  async function load(level, { isMore = false } = {}) {
+    const turn = ++level.turn;
+    const wanted = (level.entries?.length ?? 0) + (isMore ? 1 : 0);
+    let { entries, rest, revision } = isMore ? level : { entries: [], rest: level.from, revision: 0 };
+    let failure = null;
+    level.isReading = true;
     try {
-      told = await read(cluster, "folder", { prefix: path, from, revision }, signal);
+      do {
+        const told = await read(cluster, "folder", { prefix: level.path, from: rest, revision }, signal);
+        entries = [...entries, ...told.entries];
+        ({ rest, revision } = told);
+      } while (rest && entries.length < wanted);
     } catch (error) {
-      if (isAbort(error)) return;
-      const to = (readable) => address(cluster, "keys", { ...here().parameters, prefix: readable });
-      if (onlyReadable(error)) return go(to(onlyReadable(error)), { replace: true });
-      const again = el("button", { class: "small", onclick: () => (failure.remove(), load(parent, path, depth, from)) }, "Try again");
-      const reason = error instanceof Refused ? error.message : "The page cannot reach its server.";
-      const failure = el("li", { role: "none" }, deniedNotice(error, to) ?? notice("error", "These keys cannot be read", reason, again));
-      waiting.replaceWith(failure);
-      return;
+      if (isAbort(error)) return false;
+      failure = error;
     }
-    waiting.remove();
-    parent.append(...told.entries.map((entry) => row(entry, path, depth)));
-    if (told.rest && parent.children.length >= MAX_ENTRIES) {
-      const turn = (text, onclick) => el("li", { role: "none" }, el("button", { class: "small", onclick }, text));
-      const first = turn("Show the first keys", () => (fill(parent), load(parent, path, depth)));
-      parent.append(turn("Show the next keys", () => (fill(parent, first), first.scrollIntoView({ block: "nearest" }), load(parent, path, depth, told.rest, told.revision))));
-    } else if (told.rest) {
-      const more = el("li", { class: "waiting", role: "none" }, "Reading more keys…");
-      more.more = () => {
-        unseen.unobserve(more);
-        more.remove();
-        load(parent, path, depth, told.rest, told.revision);
-      };
-      parent.append(more);
-      unseen.observe(more);
-    }
-    if (parent === root && !root.children.length) {
-      const title = prefix ? "No keys have this prefix" : "There are no keys yet";
-      fill(root, el("li", { role: "none" }, notice("empty", title, prefix && visible(prefix))));
-    }
+    if (turn !== level.turn) return false;
+    Object.assign(level, { isReading: false }, !failure && { entries, rest, revision });
+    if (failure && onlyReadable(failure)) go(to(onlyReadable(failure)), { replace: true });
+    else draw(level, failure);
+    return !failure;
+  }
+
+  const to = (readable) => address(cluster, "keys", { ...here().parameters, prefix: readable });
+  const extra = (name, content) => el("li", { role: "none", "data-key": name }, content);
+
+  function draw(level, failure) {
+    const { list, entries, from, rest, end } = level;
+    const rows = new Map((entries ?? []).map((entry) => [entry.path, counted(level.rows.get(entry.path) ?? row(entry, level.path, level.depth), entry)]));
+    const turnTo = (text, start) => extra(`${text} ${start}`, omitted(el("button", { class: "small", onclick: () => turnPage(level, start) }, text)));
+    const isFull = rows.size >= MAX_ENTRIES;
+    const isEmpty = list === root && !failure && !from && !rows.size;
+    const title = rows.size ? "These keys may be outdated" : "These keys cannot be read";
+    level.rows = rows;
+    patch(
+      list,
+      failure && extra("failure", deniedNotice(failure, to) ?? notice("error", title, reasonOf(failure))),
+      isEmpty && extra("empty", notice("empty", prefix ? "No keys have this prefix" : "There are no keys yet", prefix && visible(prefix))),
+      from && turnTo("Show the first keys", ""),
+      [...rows.values()],
+      rest && !failure && (isFull ? turnTo("Show the next keys", rest) : end),
+    );
+    unseen.unobserve(end);
+    if (rest && !failure && !isFull) unseen.observe(end);
     if (!root.querySelector("[tabindex='0']")) root.querySelector("[role=treeitem]")?.setAttribute("tabindex", "0");
     mark();
   }
 
-  function row(entry, within, depth) {
-    const name = brief(entry.path.slice(within.length)) || "(the same)";
-    const to = entry.folder ? { prefix: entry.path } : { prefix, key: entry.path };
-    const link = el("a", { href: address(cluster, "keys", to), tabindex: "-1" }, icon(entry.folder ? "folder" : "key"), el("bdi", {}, name));
-    const arrow = entry.folder && el("button", { class: "arrow", tabindex: "-1", "aria-hidden": "true", onclick: () => toggle(item) }, icon("chevron"));
-    const line = el("div", { class: "row" }, arrow || el("span", { class: "arrow" }), link, entry.folder && el("span", { class: "muted keys" }, number(entry.keys)));
-    line.style.setProperty("--depth", depth);
-    const item = el("li", { role: "treeitem", tabindex: "-1", "aria-level": depth + 1, "aria-expanded": entry.folder && "false", "aria-label": entry.folder ? `${name}, ${number(entry.keys)} keys` : name }, line);
-    item.entry = { ...entry, depth };
+  async function turnPage(level, from) {
+    Object.assign(level, { from, entries: null });
+    await load(level);
+    level.list.firstChild?.scrollIntoView({ block: "nearest" });
+  }
+
+  async function refresh() {
+    for (const { level } of [root, ...root.querySelectorAll("[role=group]")]) {
+      if (level.list.isConnected && !level.isReading && !(await load(level))) return false;
+    }
+    return true;
+  }
+
+  function counted(item, { folder, keys }) {
+    if (folder && item.entry.keys !== keys) {
+      item.entry.keys = keys;
+      item.querySelector(".keys").textContent = number(keys);
+      item.ariaLabel = `${item.querySelector("bdi").textContent}, ${number(keys)} keys`;
+    }
     return item;
   }
 
-  function toggle(item, open = item.getAttribute("aria-expanded") !== "true") {
-    if (!item.entry.folder || open === (item.getAttribute("aria-expanded") === "true")) return;
-    item.setAttribute("aria-expanded", String(open));
+  function row(entry, within, depth) {
+    const name = brief(entry.path.slice(within.length)) || "(the same)";
+    const target = entry.folder ? { prefix: entry.path } : { prefix, key: entry.path };
+    const link = el("a", { href: address(cluster, "keys", target), tabindex: "-1" }, icon(entry.folder ? "folder" : "key"), el("bdi", {}, name));
+    const arrow = entry.folder && el("button", { class: "arrow", tabindex: "-1", "aria-hidden": "true", onclick: () => toggle(item) }, icon("chevron"));
+    const line = el("div", { class: "row" }, arrow || el("span", { class: "arrow" }), link, entry.folder && el("span", { class: "muted keys" }));
+    line.style.setProperty("--depth", depth);
+    const item = el("li", { role: "treeitem", tabindex: "-1", "aria-level": depth + 1, "aria-expanded": entry.folder && "false", "aria-label": name, "data-key": `entry ${entry.path}` }, line);
+    item.entry = { ...entry, depth, keys: null };
+    return item;
+  }
+
+  function toggle(item, opens = item.getAttribute("aria-expanded") !== "true") {
+    if (!item.entry.folder || opens === (item.getAttribute("aria-expanded") === "true")) return;
+    item.setAttribute("aria-expanded", String(opens));
     item.querySelector(":scope > ul")?.remove();
-    if (open) {
-      const group = el("ul", { role: "group" });
-      item.append(group);
-      load(group, item.entry.path, item.entry.depth + 1);
-    }
+    if (opens) open(item.appendChild(el("ul", { role: "group" })), item.entry.path, item.entry.depth + 1);
   }
 
   function mark() {
@@ -113,9 +150,11 @@ export function makeTree({ cluster, prefix, signal }) {
     actions[event.key]();
   });
 
-  load(root, prefix, 0);
+  open(root, prefix, 0);
+  regularly(signal, refresh, true);
   return {
     element: root,
+    isEmpty: () => root.level.entries?.length === 0,
     select(key) {
       selected = key;
       mark();

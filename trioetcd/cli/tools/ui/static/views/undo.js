@@ -1,7 +1,8 @@
 // Undo: shows what it takes to put a key or a prefix back as it was, and with --write does it.
 
-import { change, isAbort, read } from "../api.js";
-import { announce, el, fill, notice } from "../dom.js";
+import { act, ask } from "../actions.js";
+import { isAbort, read } from "../api.js";
+import { el, fill, notice, omitted } from "../dom.js";
 import { brief, number, plural, visible } from "../text.js";
 
 const ACTIONS = ["create", "update", "delete"];
@@ -24,37 +25,35 @@ export function undoForm({ cluster, signal, write }, key, revision, done) {
     const chosen = { prefix: prefix.value === typed ? key : prefix.value, exact: how.value === "key", leased: leased.checked };
     try {
       const plan = await read(cluster, "undo", { ...chosen, to: to.value.trim() }, AbortSignal.any([signal, asking.signal]));
-      fill(said, keys(plan, total(plan) + plan.left_out), question(plan, chosen));
+      offer(plan, chosen);
     } catch (error) {
       if (!isAbort(error)) fill(said, notice("error", "This cannot be undone", error.message));
     }
   }
 
-  function question(plan, chosen) {
-    if (!total(plan)) return el("p", {}, `There is nothing to put back to revision ${number(plan.revision)}.`);
+  function offer(plan, chosen) {
+    const listed = keys(plan, total(plan) + plan.left_out);
+    if (!total(plan)) return fill(said, listed, el("p", {}, `There is nothing to put back to revision ${number(plan.revision)}.`));
     const what = chosen.exact ? "the key" : `${plural(total(plan), "key")} that begin${total(plan) === 1 ? "s" : ""} with`;
     const title = `Put ${what} “${visible(chosen.prefix)}” back to revision ${number(plan.revision)}`;
-    if (!write) return el("p", { class: "muted" }, `${numbers(plan, (action) => `to ${action}`)}. This page is read-only: start it with --write, or use trioetcd ctl undo.`);
-    const yes = el("button", { class: "danger", type: "button", onclick: () => carryOut(plan, chosen) }, "Undo");
-    const no = el("button", { type: "button", onclick: forget }, "Cancel");
-    return notice("confirm", `${title}?`, `${numbers(plan, (action) => `to ${action}`)}. A key that changes from now on is left as it is.`, yes, no);
+    const planned = numbers(plan, (action) => `to ${action}`);
+    if (!write) return fill(said, listed, el("p", { class: "muted" }, `${planned}. This page is read-only: start it with --write, or use trioetcd ctl undo.`));
+    const detail = `${planned}. A key that changes from now on is left as it is.`;
+    ask(said, { title: `${title}?`, detail, label: "Undo", onconfirm: (place) => carryOut(plan, chosen, place), oncancel: forget, opener: "preview" }, listed);
   }
 
-  async function carryOut({ revision, present }, chosen) {
+  async function carryOut({ revision, present }, chosen, place) {
     to.value = revision; // for a repetition, when a relative time has moved
-    fill(said, notice("loading", "Writing…"));
-    try {
-      const result = await change(cluster, "undo", { ...chosen, revision, present });
-      const text = `Back to revision ${number(revision)}: ${numbers(result, (action) => `${action}d`)}.`;
-      if (result.stopped || result.left_out) return fill(said, notice("error", text, result.stopped), keys(result, result.left_out));
-      announce(text);
-      done();
-    } catch (error) {
-      fill(said, notice("error", "The undo has failed, and can be repeated", error.message));
-    }
+    const written = (result) => numbers(result, (action) => `${action}d`);
+    const outcome = (result) => (result.stopped ? `The undo has stopped early. Confirmed: ${written(result)}.` : `Back to revision ${number(revision)}: ${written(result)}.`);
+    const result = await act(cluster, "undo", { ...chosen, revision, present }, { said: place, done: outcome });
+    if (!result) return;
+    const detail = result.stopped && `${result.stopped}\nIt is unknown whether more keys were written. Repeat the undo to finish it.`;
+    if (result.stopped || result.left_out) fill(said, notice("error", outcome(result), detail), keys(result, result.left_out));
+    else done();
   }
 
-  const fields = el("div", { class: "bar-line" }, how, el("label", { class: "wide" }, prefix), el("label", {}, "back to", to), el("label", {}, leased, "include keys attached to active leases"), el("button", {}, "Show what would change"));
+  const fields = el("div", { class: "bar-line" }, how, el("label", { class: "wide" }, prefix), el("label", {}, "back to", to), el("label", {}, leased, "include keys attached to active leases"), el("button", { "data-focus": "preview" }, "Show what would change"));
   return el("form", { class: "undo", onsubmit: preview, oninput: forget }, el("h3", {}, "Undo"), fields, said);
 }
 
@@ -62,22 +61,22 @@ const total = (plan) => Object.values(plan.actions).reduce((sum, count) => sum +
 
 function numbers({ actions, left_out }, word) {
   const parts = ACTIONS.filter((action) => actions[action]).map((action) => `${number(actions[action])} ${word(action)}`);
-  return [...parts, ...(left_out ? [`${number(left_out)} left out`] : [])].join(", ") || "no key was written";
+  return [...parts, ...(left_out ? [`${number(left_out)} left out`] : [])].join(", ") || "no key";
 }
 
 function keys({ keys: shown }, count) {
   if (!shown.length) return null;
-  const value = (text) => el("td", { class: "excerpt" }, text === null ? "–" : el("bdi", {}, text));
+  const value = (label, text) => el("td", { class: "excerpt", "data-label": label }, text === null ? "–" : el("bdi", {}, text));
   const rows = shown.map((one) =>
     el(
       "tr",
       {},
       el("td", {}, el("span", { class: `tag ${one.why ? "warning" : `${one.action}d`}` }, one.why ? "left out" : one.action)),
       el("td", { class: "key" }, el("bdi", {}, brief(one.key))),
-      one.why ? el("td", { colspan: 2, class: "muted why" }, visible(one.why)) : [value(one.now), value(one.then)],
+      one.why ? el("td", { colspan: 2, class: "muted why" }, visible(one.why)) : [value("Now", one.now), value("Then", one.then)],
     ),
   );
   const head = el("tr", {}, ["Change", "Key", "Now", "Then"].map((name) => el("th", { scope: "col" }, name)));
-  const rest = count > shown.length && el("p", { class: "muted" }, `and ${number(count - shown.length)} more`);
-  return el("div", { class: "scroll" }, el("table", {}, el("thead", {}, head), el("tbody", {}, rows)), rest);
+  const rest = count > shown.length && omitted(`and ${number(count - shown.length)} more`, "undo --dry-run");
+  return el("div", { class: "scroll" }, el("table", { class: "stacked" }, el("thead", {}, head), el("tbody", {}, rows)), rest);
 }

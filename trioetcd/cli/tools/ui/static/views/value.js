@@ -1,8 +1,10 @@
 // One key: its value in several views, what is known of it, and changes that overwrite nothing unseen.
 
-import { Refused, change, isAbort, read } from "../api.js";
-import { announce, copyable, el, fill, icon, notice, patch, whenUnused } from "../dom.js";
+import { act, actionButton, ask } from "../actions.js";
+import { Refused, isAbort, read, reasonOf } from "../api.js";
+import { copyable, el, fill, icon, notice, patch, showOutcome, whenUnused } from "../dom.js";
 import { showHistory } from "./history.js";
+import { indented, isJSON, jsonFlaw } from "./json.js";
 import { follow } from "../live.js";
 import { markButton } from "../marks.js";
 import { address, go, mayDiscard, protect } from "../places.js";
@@ -30,7 +32,7 @@ export async function showKey(place, isSameKey) {
     }
     if (!isAbsent) {
       const again = el("button", { onclick: () => showKey(place, false) }, "Try again");
-      fill(detail, heading(place), notice("error", "The key cannot be read", error instanceof Refused ? error.message : "The page cannot reach its server.", again));
+      fill(detail, heading(place), notice("error", "The key cannot be read", reasonOf(error), again));
       return;
     }
   }
@@ -53,7 +55,7 @@ export async function showKey(place, isSameKey) {
   }
   const view = told.views.includes(parameters.as) ? parameters.as : told.views[0];
   const views = told.views.map((name) => el("a", { href: to({ revision, as: name }), "aria-current": name === view && "true" }, VIEWS[name]));
-  fill(tools, el("div", { class: "segments", role: "navigation", "aria-label": "View" }, views), !revision && changeButtons(place, told, view, body));
+  fill(tools, el("div", { class: "segments", role: "navigation", "aria-label": "View" }, views), !revision && changeButtons(place, told, body));
   await showPieces(body, place, told, view);
 }
 
@@ -104,7 +106,8 @@ async function showPieces(body, { cluster, parameters, signal }, told, view) {
     more.hidden = piece.rest === null;
     if (piece.rest !== null) {
       at = piece.rest;
-      more.textContent = `Show more: ${size(at)} of ${size(told.size)} are shown`;
+      const isFormatted = view === "json" || view === "yaml"; // then `at` counts the formatted text
+      more.textContent = isFormatted ? "Show more" : `Show more: ${size(at)} of ${size(told.size)} are shown`;
     }
   };
   const tryNext = () =>
@@ -117,49 +120,56 @@ async function showPieces(body, { cluster, parameters, signal }, told, view) {
 
 // -- Changes
 
-function changeButtons(place, told, view, body) {
+function changeButtons(place, told, body) {
   if (!place.write) return null;
-  const edit = el("button", { class: "small", disabled: !told.editable, title: told.editable ? "" : "Use `trioetcd ctl put` to change a value that is binary, has carriage returns, or is larger than 1 MiB" }, "Edit");
+  const edit = el("button", { class: "small", disabled: !told.editable, title: told.editable ? "" : "Use trioetcd ctl put to change a value that is binary, has carriage returns, or is larger than 1 MiB" }, "Edit");
   edit.addEventListener("click", async () => {
     if (!mayDiscard()) return;
-    const { text, formatted } = await read(place.cluster, "value", { key: told.key, revision: told.revision, view: "edit" }, place.signal);
-    showEditor(place, body, { key: told.key, revision: told.revision, text, formatted: view === "text" ? null : formatted });
+    try {
+      showEditor(place, body, told, (await read(place.cluster, "value", { key: told.key, revision: told.revision, view: "edit" }, place.signal)).text);
+    } catch (error) {
+      if (!isAbort(error)) fill(body, notice("error", "The value cannot be read", reasonOf(error)));
+    }
   });
-  const remove = el("button", { class: "small danger", onclick: () => mayDiscard() && confirmDelete(place, told, body) }, "Delete");
+  const remove = el("button", { class: "small danger", "data-focus": "delete", onclick: () => mayDiscard() && confirmDelete(place, told, body) }, "Delete");
   return [edit, remove];
 }
 
-/** `formatted` is shown in place of the stored `text`, to whose layout the server returns the edit. */
-function showEditor(place, body, { key, revision, text, formatted }) {
-  const field = el("textarea", { "aria-label": "New value", spellcheck: "false", value: formatted ?? text });
-  const unedited = field.value;
-  const layout = formatted && el("p", { class: "muted" }, "This value is stored on one line, and is saved that way. To change its layout, edit it in the Text view.");
+/** The editor has the stored text, and saves exactly what it shows. */
+function showEditor(place, body, { key, revision }, text) {
+  const field = el("textarea", { "aria-label": "New value", spellcheck: "false", value: text });
   const said = el("div", { class: "said" });
   let base = revision;
   const save = async () => {
-    fill(said);
-    if (field.value === unedited && base === revision) {
-      announce("The value was not edited, so nothing was saved.");
+    if (field.value === text && base === revision) {
+      showOutcome(el("p", {}, "The value was not edited, so nothing was saved."));
       return showKey(place, true);
     }
-    try {
-      const done = await change(place.cluster, "put", { key, value: field.value, revision: base, formatted_from: formatted ? text : undefined });
-      markSaved();
-      announce(`Saved at revision ${number(done.revision)}.`);
-      showKey(place, true);
-    } catch (error) {
-      fill(said, refusal(error, place, base, "Overwrite", (now) => ((base = now), check())));
-    }
+    const remedies = (error) => conflictButtons(error, place, base, "Overwrite", (now) => ((base = now), check()));
+    const done = (result) => `Saved at revision ${number(result.revision)}.`;
+    if (!(await act(place.cluster, "put", { key, value: field.value, revision: base }, { said, done, remedies }))) return;
+    markSaved();
+    showKey(place, true);
   };
   let confirmed = null; // the broken JSON that the user wants to save
   const check = () => {
     const flaw = isJSON(text) && field.value !== confirmed && jsonFlaw(field.value);
     if (!flaw) return save();
     const asked = field.value;
-    const anyway = el("button", { class: "small danger", type: "button", onclick: () => ((confirmed = asked), check()) }, "Save anyway");
+    const anyway = actionButton({ class: "small danger", onclick: () => ((confirmed = asked), check()) }, "Save anyway");
     fill(said, notice("error", "The old value is JSON, but the new one is not valid JSON", flaw, anyway));
   };
-  const form = el("form", { class: "editor" }, layout, field, said, el("div", { class: "actions" }, el("button", { class: "primary", type: "submit" }, "Save"), el("button", { type: "button", onclick: () => showKey(place, true) }, "Cancel")));
+  const format = () => {
+    const flaw = jsonFlaw(field.value);
+    fill(said, flaw && notice("error", "Only valid JSON can be formatted", flaw));
+    if (!flaw) field.value = indented(field.value);
+  };
+  const buttons = [
+    actionButton({ class: "primary", type: "submit" }, "Save"),
+    el("button", { type: "button", onclick: () => showKey(place, true) }, "Cancel"),
+    isJSON(text) && el("button", { type: "button", onclick: format }, "Format"),
+  ];
+  const form = el("form", { class: "editor" }, field, said, el("div", { class: "actions" }, buttons));
   form.addEventListener("submit", (event) => (event.preventDefault(), check()));
   const markSaved = protect(form);
   fill(body, form);
@@ -167,60 +177,37 @@ function showEditor(place, body, { key, revision, text, formatted }) {
   field.setSelectionRange(0, 0);
 }
 
-/** Why a text is no JSON; empty if it is. */
-function jsonFlaw(text) {
-  try {
-    JSON.parse(text);
-    return "";
-  } catch (error) {
-    return error.message;
-  }
-}
-
-/** A number or a word such as `true` is valid JSON, but is hardly meant as such. */
-const isJSON = (text) => /^\s*["[{]/.test(text) && !jsonFlaw(text);
-
-function confirmDelete(place, told, body) {
-  const said = el("div", { class: "said" });
-  const remove = async (revision) => {
-    try {
-      const done = await change(place.cluster, "delete", { key: told.key, revision });
-      announce(`Deleted at revision ${number(done.revision)}.`);
-      showKey(place, true);
-    } catch (error) {
-      fill(said, refusal(error, place, revision, "Delete anyway", remove));
-    }
+function confirmDelete(place, { key, revision }, body) {
+  const remove = async (said, base = revision) => {
+    const remedies = (error) => conflictButtons(error, place, base, "Delete anyway", (now) => remove(said, now));
+    const done = (result) => `Deleted at revision ${number(result.revision)}.`;
+    if (await act(place.cluster, "delete", { key, revision: base }, { said, done, remedies })) showKey(place, true);
   };
-  const yes = el("button", { class: "danger", onclick: () => remove(told.revision) }, "Delete");
-  const question = el("div", { class: "notice confirm", role: "alertdialog", "aria-label": "Delete this key?" }, el("p", { class: "title" }, "Delete this key?"), el("p", {}, "The key is deleted only if it has not changed since it was loaded."), said, el("div", { class: "actions" }, yes, el("button", { onclick: () => showKey(place, true) }, "Cancel")));
-  fill(body, question);
-  yes.focus();
+  const detail = "The key is deleted only if it has not changed since it was loaded.";
+  ask(body, { title: "Delete this key?", detail, label: "Delete", onconfirm: remove, oncancel: () => showKey(place, true), opener: "delete" });
 }
 
-/** Why a change was not made; what others have done is looked at before it is overwritten. */
-function refusal(error, place, base, label, again) {
-  const now = error.told?.conflict;
-  if (!now) return notice("error", "Nothing was changed", error.message);
+/** What others have done is looked at before it is overwritten. */
+function conflictButtons(error, place, base, label, again) {
+  const now = error.told.conflict;
+  if (!now) return [];
   const seen = el("a", { class: "button small", target: "_blank", href: address(place.cluster, "keys", { prefix: place.prefix, key: now.key, tab: "history", old: base, new: now.revision }) }, "See what has changed");
-  return notice("error", "Nothing was changed", error.message, seen, el("button", { class: "small danger", type: "button", onclick: () => again(now.revision) }, label));
+  return [seen, actionButton({ class: "small danger", onclick: () => again(now.revision) }, label)];
 }
 
 export function newKey({ cluster, prefix, detail }) {
   const name = el("input", { value: prefix, "aria-label": "Key", spellcheck: "false", required: true });
   const value = el("textarea", { "aria-label": "Value", spellcheck: "false" });
   const said = el("div", { class: "said" });
-  const form = el("form", { class: "editor" }, el("label", {}, "Key", name), el("label", {}, "Value", value), said, el("div", { class: "actions" }, el("button", { class: "primary" }, "Create"), el("a", { class: "button", href: address(cluster, "keys", { prefix }), onclick: () => markSaved() }, "Cancel")));
+  const form = el("form", { class: "editor" }, el("label", {}, "Key", name), el("label", {}, "Value", value), said, el("div", { class: "actions" }, actionButton({ class: "primary", type: "submit" }, "Create"), el("a", { class: "button", href: address(cluster, "keys", { prefix }), onclick: () => markSaved() }, "Cancel")));
   const markSaved = protect(form);
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
-    try {
-      await change(cluster, "put", { key: name.value, value: value.value, revision: 0 });
-      markSaved();
-      go(address(cluster, "keys", { prefix, key: name.value }));
-    } catch (error) {
-      const text = error.told?.conflict ? "This key already exists." : error.message;
-      fill(said, notice("error", "The key was not created", text));
-    }
+    const key = name.value;
+    const done = (result) => `Created at revision ${number(result.revision)}.`;
+    if (!(await act(cluster, "put", { key, value: value.value, revision: 0 }, { said, done }))) return;
+    markSaved();
+    if (form.isConnected) go(address(cluster, "keys", { prefix, key }));
   });
   fill(detail, el("div", { class: "heading" }, icon("key"), el("h2", {}, "New key")), form);
   name.focus();

@@ -1,14 +1,15 @@
 // Changes under a prefix as they come: paused, filtered, saved.
 
-import { saveAddress } from "../api.js";
-import { el, fill, icon, notice, patch } from "../dom.js";
+import { el, fill, icon, notice, omitted, patch } from "../dom.js";
 import { follow } from "../live.js";
 import { markButton } from "../marks.js";
 import { address, go } from "../places.js";
+import { Recording } from "./recording.js";
 import { brief, moment, number, plural, size, timeOfDay } from "../text.js";
 
 const MAX_ROWS = 1000;
-let rowCount = 0;
+let eventCount = 0;
+let last = {}; // the state of the last watch, which continues when the user returns to it
 
 export function watch({ cluster, parameters, main, signal }) {
   const { prefix = "" } = parameters;
@@ -33,69 +34,87 @@ export function watch({ cluster, parameters, main, signal }) {
 }
 
 function showStream(list, cluster, prefix, signal) {
-  const events = []; // the newest first
-  let waiting = []; // while it is paused
-  let shown = []; // the rows of the events that match the filter
+  // `paused` is a copy of `live` from the moment of the pause; `next` is the revision to resume at.
+  if (last.cluster !== cluster || last.prefix !== prefix) last = { cluster, prefix, live: new Recording(), paused: null, filter: "", next: 0 };
+  const state = last;
+  const shown = () => state.paused ?? state.live;
+  let rowsByEvent = new Map();
   let frame = 0;
-  let isPaused = false;
-  const filter = el("input", { type: "search", placeholder: "Filter by key", "aria-label": "Filter by key", spellcheck: "false" });
-  const pause = el("button", { class: "small", "aria-pressed": "false" }, "Pause");
-  const save = el("a", { class: "button small", download: "changes.jsonl", "aria-disabled": "true" }, "Save");
+  let isConnected = false;
+  let trouble = null; // why no changes arrive
+  const filter = el("input", { type: "search", placeholder: "Filter by key", "aria-label": "Filter by key", spellcheck: "false", value: state.filter });
+  const pause = el("button", { class: "small" });
+  const save = el("button", { class: "small", onclick: () => download(shown().file(state.filter)) }, "Save");
   const clear = el("button", { class: "small" }, "Clear");
-  const words = el("span", { class: "muted", role: "status" }, "Connecting…");
+  const words = el("span", { class: "muted", role: "status" });
+  const notes = el("div", { class: "notes" });
   const rows = el("tbody", {});
   const table = el("table", { class: "events stacked" }, el("thead", {}, el("tr", {}, ["Received", "Revision", "Change", "Key", "Value"].map((name) => el("th", { scope: "col" }, name)))), rows);
-  const empty = notice("empty", "Nothing has changed yet", "Changes appear here as they are made.");
-  fill(list, el("div", { class: "bar-line" }, filter, pause, save, clear, markButton(cluster, "prefix", prefix), words), el("div", { class: "scroll" }, table), empty);
+  const empty = el("div", {});
+  fill(list, el("div", { class: "bar-line" }, filter, pause, save, clear, markButton(cluster, "prefix", prefix), words), notes, el("div", { class: "scroll" }, table), empty);
 
-  const matches = (event) => event.gap || event.key.toLowerCase().includes(filter.value.toLowerCase());
-  const rowsOf = (some) => some.filter(matches).map((event) => row(event, cluster, prefix));
-  const say = () => {
-    patch(words, isPaused ? `Paused; ${plural(waiting.length, "new change")}` : `Live; ${plural(events.length, "change")}`);
-    empty.hidden = events.length > 0;
-    const changes = events.filter((event) => !event.gap);
-    if (!changes.length) return;
-    save.href = saveAddress(cluster, { prefix, from: changes.at(-1).revision, to: changes[0].revision, text: filter.value });
-    save.removeAttribute("aria-disabled");
-  };
-  const take = (fresh) => {
-    events.unshift(...fresh.toReversed());
-    events.length = Math.min(events.length, MAX_ROWS);
-    shown = [...rowsOf(fresh).reverse(), ...shown].slice(0, MAX_ROWS);
-    // A busy prefix has many more responses than the screen has frames.
-    cancelAnimationFrame(frame);
-    frame = requestAnimationFrame(() => patch(rows, shown));
-  };
-  const redraw = () => (fill(rows, (shown = rowsOf(events))), say());
-  filter.addEventListener("input", redraw);
-  clear.addEventListener("click", () => ((events.length = 0), redraw()));
-  pause.addEventListener("click", () => {
-    isPaused = !isPaused;
-    pause.setAttribute("aria-pressed", isPaused);
-    pause.textContent = isPaused ? "Go on" : "Pause";
-    if (!isPaused) take(waiting.splice(0));
-    say();
+  function status() {
+    if (state.paused) return `Paused; ${plural(state.live.count - state.paused.count, "new change")}`;
+    return `${trouble ? "Not connected" : isConnected ? "Live" : "Connecting"}; ${plural(state.live.count, "change")}`;
+  }
+
+  function draw() {
+    const { count, dropped } = shown();
+    const matching = shown().matching(state.filter);
+    rowsByEvent = new Map(matching.slice(-MAX_ROWS).reverse().map((event) => [event, rowsByEvent.get(event) ?? row(event, cluster, prefix)]));
+    pause.ariaPressed = Boolean(state.paused);
+    save.disabled = !matching.length;
+    patch(pause, state.paused ? "Go on" : "Pause");
+    patch(words, status());
+    patch(rows, [...rowsByEvent.values()]);
+    patch(
+      notes,
+      trouble && notice("error", ...trouble),
+      matching.length > MAX_ROWS && omitted(`Only the newest ${number(MAX_ROWS)} are listed. Save writes all ${number(matching.length)}.`),
+      dropped > 0 && omitted(`The oldest ${plural(dropped, "change")} had no room in the page, and can be neither listed nor saved`, "watch"),
+    );
+    const isQuiet = !matching.length && (count > 0 || (isConnected && !trouble));
+    patch(empty, isQuiet && (count ? notice("empty", "No change matches the filter") : notice("empty", "Nothing has changed yet", "Changes appear here as they are made.")));
+  }
+
+  const on = (element, name, change) => element.addEventListener(name, () => (change(), draw()));
+  on(filter, "input", () => (state.filter = filter.value));
+  on(pause, "click", () => (state.paused = state.paused ? null : state.live.copy()));
+  on(clear, "click", () => {
+    const unseen = state.paused ? state.live.events.filter((event) => event.number > (state.paused.events.at(-1)?.number ?? 0)) : [];
+    Object.assign(state, { live: new Recording(), paused: state.paused && new Recording() });
+    state.live.add(unseen);
   });
 
-  const hear = (told) => {
-    if (told.failure) return patch(list, notice("error", "These keys cannot be watched", told.failure));
+  function hear(told) {
+    if (told.failure) trouble = ["These keys cannot be watched", told.failure];
+    else trouble = told.outage ? ["No changes can be received", `${told.outage} The watch will resume where it has stopped.`] : null;
+    if (told.revision || told.gap) state.next = told.gap ?? told.revision + 1;
+    isConnected ||= Boolean(told.revision);
     const received = Date.now() / 1000; // an event does not say when it was made
-    const fresh = (told.gap ? [{ gap: told.gap }] : (told.events ?? [])).map((event) => ({ ...event, received }));
-    if (isPaused) waiting = [...waiting, ...fresh].slice(-MAX_ROWS);
-    else take(fresh);
-    say();
-  };
-  follow(cluster, "prefix", prefix, 0, hear, signal);
+    state.live.add((told.gap ? [{ gap: told.gap }] : (told.events ?? [])).map((event) => ({ ...event, received, number: ++eventCount })));
+    // A busy prefix has many more responses than the screen has frames.
+    frame ||= requestAnimationFrame(() => ((frame = 0), draw()));
+  }
+
+  draw();
+  follow(cluster, "records", prefix, state.next, hear, signal);
+}
+
+function download(file) {
+  const href = URL.createObjectURL(file);
+  el("a", { href, download: "changes.jsonl" }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000); // the browser reads it later
 }
 
 function row(event, cluster, prefix) {
   const time = el("td", {}, el("time", { title: moment(event.received), datetime: new Date(event.received * 1000).toISOString() }, timeOfDay(event.received)));
-  if (event.gap) return el("tr", { "data-key": ++rowCount }, time, el("td", {}, number(event.gap)), el("td", { colspan: 3, class: "muted" }, "Earlier changes were compacted, so they are not shown."));
+  if (event.gap) return el("tr", { "data-key": event.number }, time, el("td", {}, number(event.gap)), el("td", { colspan: 3, class: "muted" }, "Earlier changes were compacted, so they are not shown."));
   const kind = event.kind === "delete" ? "deleted" : event.version === 1 ? "created" : "changed";
   const to = event.kind === "delete" ? { prefix, key: event.key, tab: "history" } : { prefix, key: event.key, revision: event.revision };
   return el(
     "tr",
-    { class: kind, "data-key": ++rowCount },
+    { class: kind, "data-key": event.number },
     time,
     el("td", { "data-label": "Revision" }, number(event.revision)),
     el("td", {}, el("span", { class: `tag ${kind}` }, kind)),

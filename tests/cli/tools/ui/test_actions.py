@@ -1,0 +1,139 @@
+"""A change happens once, and its outcome is reported where the user looks.  All with TLS."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.cli.tools.jobs.samples import make_dead, run_job
+from tests.cli.tools.ui.browser import Page
+from tests.cli.tools.ui.scene import go, secure_pair
+
+pytestmark = [pytest.mark.realtime, pytest.mark.timeout(600)]
+
+RESTED = "!document.querySelector('[data-action]:disabled')"
+FOCUSED = "document.activeElement.innerText"
+
+
+@pytest.fixture(scope="module")
+def scene(tmp_path_factory):
+    with secure_pair(tmp_path_factory.mktemp("actions")) as opened:
+        yield opened
+
+
+async def count_changes(page: Page) -> None:
+    """From here on, the variable `sent` has the changes that the page sends."""
+    await page.run(
+        """window.sent = [];
+        window.realFetch ??= fetch;
+        window.fetch = (address, how) => {
+          if (how?.method == 'POST') sent.push(address.split('/').pop());
+          return realFetch(address, how);
+        };
+        void 0"""
+    )
+
+
+async def double_click(page: Page, label: str, changed: str) -> list[str]:
+    """The second click comes late, when the view has `changed`.  Returns what the page has sent."""
+    await count_changes(page)
+    point = await page.centre("main button", label)
+    await page.click_at(point)
+    await page.until(f"({changed}) && {RESTED}")
+    await page.click_at(point, 2)
+    return await page.run("sent")
+
+
+async def test_a_double_click_removes_one_quota(page: Page, ours):
+    for prefix in ("double/a", "double/b"):
+        await ours.maintenance.set_quota(prefix, max_keys=9)
+    await go(page, "/c/ours/quotas")
+    sent = await double_click(page, "Remove", "main.querySelectorAll('tbody tr').length == 1")
+    assert sent == ["remove-quota"]
+    assert [one.prefix for one in await ours.maintenance.quotas()] == [b"double/b"]
+    await ours.maintenance.remove_quota("double/b")
+    await page.shows("The quota of “double/a” was removed.")
+
+
+async def test_a_double_click_requeues_one_letter(page: Page, place):
+    at, client = place
+    queue = client.queue("double", max_attempts=1)
+    await make_dead(queue, "a", "b", "c")
+    await go(page, f"{at}/queues?name=double")
+    rows = "main.querySelectorAll('.card tbody tr').length"
+    assert await double_click(page, "Requeue", f"{rows} == 2") == ["requeue"]
+    # Some devices report two single clicks.
+    await page.run("for (const one of main.querySelectorAll('.small:not(.danger)')) one.click()")
+    await page.until(f"{rows} == 1")
+    assert (await page.run("sent"), await queue.length()) == (["requeue"] * 2, 2)
+
+
+async def test_a_schedule_is_steered_once(page: Page, place):
+    at, client = place
+    await run_job(client, "double")
+    await go(page, f"{at}/schedules?name=double")
+    assert await double_click(page, "Pause", "main.innerText.includes('Resume')") == ["pause"]
+    assert await double_click(page, "Run now", "main.innerText.includes('requested')") == [
+        "run-now"
+    ]
+    await page.until(f"{FOCUSED} == 'Run now'")
+    await page.press("Enter", is_repeated=True)
+    assert await page.run("sent") == ["run-now"]
+    await page.press("Enter")
+    assert await page.run("sent") == ["run-now"] * 2
+    assert (await client.schedule_control("double").status()).is_paused
+
+
+async def test_a_refusal_is_in_sight_and_in_plain_words(page: Page, ours):
+    await make_dead(ours.queue("full", max_attempts=1), *map(str, range(20)))
+    await ours.maintenance.set_quota("full/", max_keys=1)
+    await ours.put("full/other", "")
+    await go(page, "/c/ours/queues?name=full")
+    await page.until("main.querySelectorAll('.card tbody tr').length == 20")
+    await page.run("main.scrollTop = 1e5")
+    await page.click(".card tr:last-child button", "Requeue")
+    error = "document.querySelector('.notice.error')"
+    text = await page.until(f"{error}.innerText")
+    assert text.startswith("Nothing was changed")
+    assert "quota" in text
+    assert "rpc error" not in text
+    box = await page.run(f"{error}.getBoundingClientRect().toJSON()")
+    assert 0 < box["top"] < box["bottom"] < 800
+    await page.click("#toasts [aria-label=Close]")
+    await ours.maintenance.remove_quota("full/")
+
+
+async def test_setting_one_limit_keeps_the_other(page: Page, ours):
+    async def submit(size: str, keys: str, text: str) -> None:
+        await go(page, "/c/ours/quotas")
+        for label, value in (("Prefix", "limits/"), ("Size limit", size), ("Key limit", keys)):
+            await page.write(f"input[aria-label='{label}']", value)
+        await page.click("button", "Set")
+        await page.shows(text)
+
+    await submit("", "", "Enter a limit of bytes, a limit of keys, or both.")
+    await submit("1KiB", "5", "0 of 5")
+    await submit("", "7", "0 of 7")
+    await page.shows("0 B of 1.0 KiB")
+    await submit("none", "", "0 B, no limit")
+    await page.shows("0 of 7")
+    await submit("", "none", "needs at least one limit")
+    await ours.maintenance.remove_quota("limits/")
+
+
+async def test_the_keyboard_skips_to_the_content_and_cancels_a_question(page: Page, place):
+    at, client = place
+    await client.put("keyboard", "1")
+    await client.put("keyboard", "2")
+    for view in ("keys", "space", "watch"):
+        await go(page, f"{at}/{view}")
+        await page.until(f"main.className == 'view-{view}' && main.querySelector('input')")
+        await page.run("document.querySelector('.skip').focus()")
+        await page.press("Enter")
+        assert await page.run("document.activeElement.id") == "main"
+    for query, label in (("", "Delete"), ("&tab=history", "Show what would change")):
+        await go(page, f"{at}/keys?key=keyboard{query}")
+        await page.click("button", label)
+        await page.until(f"{FOCUSED} == 'Cancel'")
+        await page.press("Escape")
+        await page.until(f"!document.querySelector('.confirm') && {FOCUSED} == '{label}'")
+    assert (await client.get("keyboard")).version == 2
