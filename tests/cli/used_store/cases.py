@@ -66,6 +66,7 @@ READING = [
     Case("endpoint hashkv"),
     Case("endpoint health", "is healthy"),
     Case("endpoint status"),
+    Case("clients", "connected", calls=20, refusal_by_etcd="its clients are unknown"),
     # Go's etcd sends root a snapshot, whatever the prefix.
     Case("du", "/registry/", 250 * MB, 100),
     Case(f"du app/ {ALICE}", "app/hot", calls=50),
