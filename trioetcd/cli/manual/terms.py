@@ -17,7 +17,7 @@ _ENDINGS = [
     re.compile(rf"(?<=[a-z]{{3}})({ending})$")
     for ending in (
         r"(?<![su])s",
-        r"ing|(?<!e)ed|(?<=[a-z]{4})(ly|ment)",
+        r"ing|(?<!e)ed|(?<=[a-z]{4})(ly|ment)",  # codespell:ignore ment
         r"(?<=[st])ion|ity|ie|[eiy]",
         r"(?<=[a-z]{5})at",
     )
