@@ -2,22 +2,16 @@
 
 import json
 
+import yaml
+
+from tests.docs.machines import blocks
 from tests.machines.machine import Machine
-from tests.machines.processes import report
+from tests.machines.processes import ROOT, report
 
 SETTINGS = "/etc/app/patroni.yml"
-_SETTINGS = {
-    "scope": "shop",
+PAGE = ROOT / "docs" / "compatibility.md"
+_DATABASE = {  # the settings that the manual leaves to its reader
     "name": "app1",
-    "etcd3": {
-        "hosts": [f"10.0.0.{number}:2379" for number in (1, 2, 3)],
-        "protocol": "https",
-        "cacert": "/etc/app/ca.pem",
-        "cert": "/etc/app/patroni.pem",
-        "key": "/etc/app/patroni-key.pem",
-        "username": "patroni",
-        "password": "PASSWORD",
-    },
     "restapi": {"listen": "127.0.0.1:8008", "connect_address": "app1:8008"},
     "bootstrap": {"dcs": {"loop_wait": 2}},
     "postgresql": {
@@ -43,15 +37,16 @@ class Patroni:
 
     def install(self) -> None:
         report("Patroni starts")
-        self._admin.shell("""
-            trioetcd ctl role add patroni
-            trioetcd ctl role grant-permission patroni readwrite /service/shop/ --prefix
-            trioetcd ctl user add patroni:PASSWORD
-            trioetcd ctl user grant-role patroni patroni
-            trioetcd util certs client patroni --no-common-name --dir /root/prod/certs
-        """)
-        self._machine.write(SETTINGS, json.dumps(_SETTINGS))  # which is YAML, too
+        [user], [settings] = (
+            [one.commands for one in blocks(PAGE, kind) if one.section == "Patroni"]
+            for kind in ("sh", "yaml")
+        )
+        self._admin.shell(
+            f"{user}cd /root/prod; trioetcd util certs client patroni --no-common-name"
+        )
+        self._machine.write(SETTINGS, settings + yaml.safe_dump(_DATABASE))
         self._machine.shell("""
+            ln -s app /etc/patroni   # where the guides send an application's files
             python3 -m venv /opt/patroni
             /opt/patroni/bin/pip install --find-links /share/patroni 'patroni[etcd3,psycopg3]'
         """)
