@@ -46,6 +46,7 @@ SESSIONS = {
         "backup.md#Save a snapshot",
         "backup.md#Read one key of a snapshot",
         "backup.md#A snapshot every hour",
+        "security.md#Change the root password",
         "backup.md#Restore a snapshot",
         "install.md#Move a data directory",
     ),
@@ -71,7 +72,7 @@ SESSIONS = {
     "tls": (
         *ONE_CA[:2],
         "../../tests/docs/pages/plain_cluster.md",
-        "security.md#Move a running cluster to TLS",
+        "../reference/setup.md#Move a running cluster to TLS",
     ),
     "defaults": (
         *ONE_CA[:2],
@@ -79,7 +80,7 @@ SESSIONS = {
         "security.md#A lost root password",
         f"{DEFAULTS}#Log in",
         "troubleshooting.md#Connection refused from another machine",
-        "security.md#Move a running cluster to TLS",
+        "../reference/setup.md#Move a running cluster to TLS",
         f"{DEFAULTS}#Check the peer ports",
     ),
     "recovery": (
