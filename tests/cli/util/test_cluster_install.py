@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.architecture.source import ROOT
 from tests.cli.util.trees import tree
 from trioetcd.actors.backup.layout import History
 from trioetcd.actors.cluster.member import cluster_id, member_id
@@ -96,6 +97,16 @@ def test_the_units_name_the_program_the_member_and_the_backup(host, folder):
     for part in (f"{PROGRAM} ctl", "CERT=/etc/etcd/certs/a.pem", "ETCDCTL_USER=root\n"):
         assert part in units["trioetcd-backup.service"]
     assert not any("/opt/trioetcd/bin" in unit for unit in units.values())
+
+
+def test_the_hourly_unit_has_the_commands_of_the_shipped_one(folder):
+    """Its pruning relies on the names that it gives to the snapshots."""
+    written, shipped = (
+        (units / "trioetcd-backup.service").read_text().partition("# Pruning")[2]
+        for units in (folder / "systemd", ROOT / "deploy/systemd")
+    )
+    assert "%%H" in written
+    assert written == shipped
 
 
 def test_the_sandbox_shows_a_program_in_a_home_directory(host, folder):

@@ -138,7 +138,7 @@ def _units(machine: Machine, variables: Variables) -> dict[str, str]:
     endpoint = machine.address(CLIENT_PORT) if machine.is_loopback else f"localhost:{CLIENT_PORT}"
     units[SNAPSHOT_SERVICE] = (
         units[SNAPSHOT_SERVICE]
-        .replace("%H", machine.name)
+        .replace("/certs/%H", f"/certs/{machine.name}")
         .replace(f"localhost:{CLIENT_PORT}", endpoint)
         .replace("ETCDCTL_USER=\n", f"ETCDCTL_USER={ROOT}\n")
     )
