@@ -482,3 +482,25 @@ async def test_a_write_without_a_quorum_has_an_unknown_outcome(page: Page, scene
     assert title == "It is unknown whether the change was made"
     await page.click("button", "Cancel")
     await page.until("!document.querySelector('textarea')")
+
+
+async def test_an_outdated_overview_claims_neither_members_nor_a_leader(page: Page):
+    """test_members.py shows when the server calls its result outdated."""
+    await go(page, "/c/go/overview")
+    await page.shows("1 of 1")
+    await page.run(
+        """window.json = Response.prototype.json;
+        Response.prototype.json = async function () {
+          return { ...(await json.call(this)), is_outdated: true, health: 'unknown' };
+        };
+        void 0"""
+    )
+    try:
+        await page.shows("Members are slow to answer")
+        facts = await page.run(
+            "[...main.querySelectorAll('dd')].map((one) => one.innerText.trim())"
+        )
+        assert facts[:2] == ["unknown", "unknown"]
+        assert "Nothing is wrong" not in await page.run("main.innerText")
+    finally:
+        await page.run("void (Response.prototype.json = json)")
