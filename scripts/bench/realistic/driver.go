@@ -96,6 +96,9 @@ func runWorkload() {
 	}
 	callers := newCallers(workload.callers, workload.clients)
 	operate := workload.prepare(callers)
+	if *hasOwnClients && *name != "herd" {
+		warmUp(callers, operate)
+	}
 	arrivals := make(chan time.Time, 1<<20) // large, so it is allocated before the clock starts
 	awaitStart()
 
@@ -116,6 +119,17 @@ func runWorkload() {
 	})
 	awaitEvents()
 	report(callers, time.Since(began))
+}
+
+// warmUp uses each connection, whose first calls would otherwise be much of a short run.
+func warmUp(callers []*caller, operate operation) {
+	concurrently(callers, func(c *caller) {
+		for range strings.Split(*endpoints, ",") {
+			c.run(operate, time.Now())
+		}
+		c.latencies = map[string][]float64{}
+	})
+	awaitEvents()
 }
 
 func awaitStart() {

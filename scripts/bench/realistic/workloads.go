@@ -261,7 +261,7 @@ func (c *caller) list(ctx context.Context, prefix string) {
 
 // -- Service discovery
 
-const services, watchesPerService, instancesPerCaller, addressBytes = 100, 5, 25, 200
+const services, watchesPerService, allInstances, addressBytes = 100, 5, 500, 200
 
 func service(number int) string { return fmt.Sprintf("/services/%d/%d/", *seed, number%services) }
 
@@ -276,8 +276,10 @@ func discovery(callers []*caller) operation {
 		expectEvents(watchesPerService)
 		return lease
 	}
-	instances := make([][instancesPerCaller]clientv3.LeaseID, len(callers))
+	instancesPerCaller := (allInstances + len(callers) - 1) / len(callers)
+	instances := make([][]clientv3.LeaseID, len(callers))
 	concurrently(callers, func(c *caller) {
+		instances[c.number] = make([]clientv3.LeaseID, instancesPerCaller)
 		for at := range instances[c.number] {
 			instances[c.number][at] = register(context.Background(), c)
 		}
