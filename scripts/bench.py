@@ -1,6 +1,6 @@
 """Measure trioetcd against Go etcd.
 
-See `--help`, also after realistic, counts, sweep, fleet, clients, startup or report.
+See `--help`, also after realistic, counts, sweep, fleet, clients, sizes, startup or report.
 """
 
 import sys
@@ -12,6 +12,7 @@ from scripts.bench import compare, fleet, report, startup, sweep
 from scripts.bench.clients import compare as clients
 from scripts.bench.realistic import compare as realistic
 from scripts.bench.realistic import counts
+from scripts.bench.sizes import compare as sizes
 
 if __name__ == "__main__":
     if sys.argv[1:2] == ["realistic"]:
@@ -24,6 +25,8 @@ if __name__ == "__main__":
         fleet.main(sys.argv[2:])
     elif sys.argv[1:2] == ["clients"]:
         clients.main(sys.argv[2:])
+    elif sys.argv[1:2] == ["sizes"]:
+        sizes.main(sys.argv[2:])
     elif sys.argv[1:2] == ["startup"]:
         startup.main(sys.argv[2:])
     elif sys.argv[1:2] == ["report"]:

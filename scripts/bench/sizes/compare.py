@@ -1,0 +1,250 @@
+"""Measure each command and recipe at a usual size, and at ten times that size.
+
+A row has the CPU seconds and the peak memory of the client and of the member, at both sizes, and
+those of etcd's tool at the larger size.  The member's memory excludes the pages of its database
+file.  `growth` is the larger of the two ratios of CPU time, without the client's startup.  A row is
+marked, and the status is 1, if it grows more than fifteenfold, or if it should stream but needs
+more memory.
+"""
+
+from __future__ import annotations
+
+import argparse
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from scripts.bench.servers import ROOT, Server, checkout, environment, scratch_directory
+from scripts.bench.sizes.scenes import LARGE, SCENES, SMALL, Scene, Step
+from scripts.bench.tls import processor_seconds
+from tests.interop.etcd_programs import VERSIONS, program
+from trioetcd import blocking
+
+FACTOR, MAX_GROWTH = 10, 15
+NOISE_SECONDS = 0.05  # a shorter time counts as this long in a ratio
+NOISE_MIB = 24  # that a command which streams may need for its buffers
+DEADLINE_SECONDS = 60
+TWINS = {"ctl": "etcdctl", "util": "etcdutl"}  # of the newest etcd that the tests know
+HERE = Path(__file__).parent
+HEADER = (
+    f"{'':<52}{'count':>7}{'value':>7}{'client s':>14}{'MiB':>11}{'member s':>14}{'MiB':>11}"
+    f"{'growth':>8}{'etcd s':>8}{'MiB':>6}"
+)
+
+
+class Used(NamedTuple):
+    seconds: float
+    mib: int
+
+
+class Result(NamedTuple):
+    client: Used
+    member: Used
+    failure: str = ""
+    twin: Used | None = None
+
+
+def main(arguments: Sequence[str]) -> None:
+    parser = argparse.ArgumentParser(prog="bench.py sizes", description=__doc__)
+    parser.add_argument("scenes", nargs="*", help=", ".join(scene.name for scene in SCENES))
+    parser.add_argument("--commit", help="measure this commit instead of your tree")
+    parser.add_argument("--scale", type=float, default=1, help="multiplies the usual sizes")
+    parser.add_argument("--values", choices=("small", "large"), help="measure only these")
+    parser.add_argument("--directory", default=str(ROOT), help="disk to measure on")
+    options = parser.parse_args(arguments)
+    if unknown := set(options.scenes) - {scene.name for scene in SCENES}:
+        parser.error(f"there is no scene {min(unknown)}")
+    skipped = {"small": LARGE, "large": SMALL}.get(options.values)
+    print(environment(), HEADER, sep="\n", flush=True)
+    is_marked = False
+    with scratch_directory(options.directory) as scratch:
+        tree = checkout(options.commit, Path(scratch)) if options.commit else ROOT
+        bench = Bench(tree, Path(scratch).resolve() / "scene")
+        for scene in SCENES:
+            for value_bytes, usual in scene.counts.items():
+                if value_bytes != skipped and scene.name in (options.scenes or [scene.name]):
+                    count = max(round(usual * options.scale), 1)
+                    is_marked |= bench.compare(scene, count, value_bytes)
+    sys.exit(is_marked)
+
+
+def growth(small: Result, large: Result, startup: float) -> float:
+    def ratio(before: float, after: float) -> float:
+        return max(after, NOISE_SECONDS) / max(before, NOISE_SECONDS)
+
+    # The startup varies by about a fifth, which a short command's remainder must not depend on.
+    client = ratio(small.client.seconds - 0.8 * startup, large.client.seconds - 0.8 * startup)
+    return max(client, ratio(small.member.seconds, large.member.seconds))
+
+
+def mark(step: Step, small: Result, large: Result, startup: float) -> str:
+    """What is wrong with a row, or nothing."""
+    if small.failure or large.failure:
+        return small.failure or large.failure
+    if growth(small, large, startup) > MAX_GROWTH:
+        return "grows too fast"
+    return (
+        "does not stream"
+        if step.streams and large.client.mib > small.client.mib + NOISE_MIB
+        else ""
+    )
+
+
+class Bench:
+    """Runs scenes with the package in `tree`.  Each scene has `folder` to itself."""
+
+    def __init__(self, tree: Path, folder: Path) -> None:
+        self._tree = tree
+        self._folder = folder
+        # As in an installation, the bytecode is cached and the output is buffered.
+        self._env = [
+            *("env", "--unset=PYTHONDONTWRITEBYTECODE", "--unset=PYTHONUNBUFFERED"),
+            f"PYTHONPYCACHEPREFIX={folder.with_name('bytecode')}",
+            f"PYTHONPATH={tree}",
+            f"XDG_CONFIG_HOME={folder}",
+        ]
+        packages = (tree / name for name in ("trioetcd", "actors", "wire"))
+        subprocess.run(
+            [*self._env, sys.executable, "-m", "compileall", "-q", *packages], check=True
+        )
+        self._startup = 0.0
+        self._server: Server
+
+    def compare(self, scene: Scene, count: int, value_bytes: int) -> bool:
+        """Print the scene's rows, and return whether any is marked."""
+        smalls, larges = (self._run_scene(scene, count * one, value_bytes) for one in (1, FACTOR))
+        is_marked = False
+        for step, small, large in zip(scene.steps, smalls, larges, strict=True):
+            problem = mark(step, small, large, self._startup)
+            if not (step.is_measured or small.failure or large.failure):
+                continue
+            is_marked |= bool(problem)
+            pairs = (small.client, large.client), (small.member, large.member)
+            cells = (f"{a.seconds:8.2f}{b.seconds:6.2f}{a.mib:6}{b.mib:5}" for a, b in pairs)
+            twin = f"{large.twin.seconds:8.2f}{large.twin.mib:6}" if large.twin else " " * 14
+            row = f"{step.line:<52.52}{count:7}{value_bytes:7}{''.join(cells)}"
+            row += f"{growth(small, large, self._startup):8.1f}{twin}  {problem}"
+            print(row.rstrip(), flush=True)
+        return is_marked
+
+    def _run_scene(self, scene: Scene, count: int, value_bytes: int) -> list[Result]:
+        self._folder.mkdir()
+        flags = [flag.replace("FOLDER", str(self._folder)) for flag in scene.flags]
+        serve = [*self._env, sys.executable, "-P", "-m", "trioetcd", "serve", *flags]
+        self._server = Server("sizes", serve, self._folder)
+        try:
+            self._server.start()
+            if not self._startup:
+                runs = (self._run_step(Step("ctl get absent"), 0, 0) for _ in range(3))
+                self._startup = min(result.client.seconds for result in runs)
+            return [self._run_step(step, count, value_bytes) for step in scene.steps]
+        finally:
+            self._server.stop()
+            shutil.rmtree(self._folder)
+
+    def _run_step(self, step: Step, count: int, value_bytes: int) -> Result:
+        kind, *words = shlex.split(step.line)
+        if kind == "util":
+            self._server.stop()
+        elif kind == "ctl":
+            words[:0] = "--endpoints=URL", f"--command-timeout={DEADLINE_SECONDS}s"
+        if kind == "run":
+            ours = [str(HERE / "programs.py"), *words, "URL", str(count), str(value_bytes)]
+        else:
+            ours = ["-m", "trioetcd", kind, *words]
+        member = MemberMeter(self._server)
+        client, failure = self._measure(step, [sys.executable, *ours], "ours")
+        result = Result(client, member.used(), failure)
+        if step.has_twin:
+            twin, failure = self._measure(
+                step, [program(VERSIONS[-1], TWINS[kind]), *words], "etcd"
+            )
+            return result if failure else result._replace(twin=twin)
+        return result
+
+    def _measure(self, step: Step, command: list[str], tool: str) -> tuple[Used, str]:
+        """Run a command in the scene's folder.  Also returns why it has failed, if it has."""
+        folder, url = self._folder, f"http://{self._server.addresses[0]}"
+        before = (folder / "before").read_text() if (folder / "before").exists() else ""
+        meanings = {"TOOL": tool, "URL": url, "BEFORE": before}
+        until, until_key, *words = _filled((step.until, step.until_key, *command), meanings)
+
+        def is_done() -> bool:
+            if until_key:
+                return _has_key(url, until_key)
+            return bool(until) and _ends_with(folder / step.output, until)
+
+        (folder / "input").write_text(step.stdin)
+        with (
+            open(folder / "input", "rb") as stdin,
+            open(folder / step.output, "wb") as out,
+            open(folder / "errors", "wb") as err,
+            subprocess.Popen(
+                [*self._env, sys.executable, "-S", HERE / "launcher.py", "used", *words],
+                stdin=stdin,
+                stdout=out,
+                stderr=err,
+                cwd=folder,
+            ) as process,
+        ):
+            is_in_time = _wait(process, is_done)
+        status, seconds, kib = (folder / "used").read_text().split()
+        used = Used(float(seconds), int(kib) >> 10)
+        if not is_in_time:
+            return used, f"stopped after {DEADLINE_SECONDS} s"
+        if is_done() or step.status in (int(status), -1):
+            return used, ""
+        return used, f"status {status}: {' '.join((folder / 'errors').read_text().split())[-200:]}"
+
+
+def _filled(words: Sequence[str], meanings: dict[str, str]) -> list[str]:
+    pattern = rf"\b({'|'.join(meanings)})\b"
+    return [re.sub(pattern, lambda found: meanings[found[0]], word) for word in words]
+
+
+def _wait(process: subprocess.Popen[bytes], is_done: Callable[[], bool]) -> bool:
+    """Wait until the process has ended, or end it once it is done.  False if it takes too long."""
+    deadline = time.monotonic() + DEADLINE_SECONDS
+    while (is_in_time := time.monotonic() < deadline) and not is_done():
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(0.1)
+            return True
+    process.send_signal(signal.SIGTERM)
+    return is_in_time
+
+
+def _ends_with(output: Path, text: str) -> bool:
+    with output.open("rb") as file:
+        file.seek(max(output.stat().st_size - 100, 0))
+        return text.encode() in file.read()
+
+
+def _has_key(url: str, key: str) -> bool:
+    with blocking.open_client(url) as client:
+        return client.get(key) is not None
+
+
+class MemberMeter:
+    """What the member uses from now on; nothing if it is stopped."""
+
+    def __init__(self, server: Server) -> None:
+        self._process = server.processes[0].pid if server.processes else 0
+        if self._process:
+            Path(f"/proc/{self._process}/clear_refs").write_text("5")  # resets the peak
+            self._began = processor_seconds(self._process)
+
+    def used(self) -> Used:
+        if not self._process:
+            return Used(0, 0)
+        status = Path(f"/proc/{self._process}/status").read_text()
+        kib = {name: int(size) for name, size in re.findall(r"(\w+):\s+(\d+) kB", status)}
+        peak = kib["VmHWM"] - kib["RssFile"] - kib["RssShmem"]
+        return Used(processor_seconds(self._process) - self._began, peak >> 10)
