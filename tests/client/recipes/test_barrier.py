@@ -11,8 +11,10 @@ from tests.client.conftest import cut_off
 from tests.client.interception import intercept
 from tests.seams import open_client, open_node
 from trioetcd.client import BarrierFull, BarrierHeld, LeaseLost, NotAcquired
+from trioetcd.client.recipes import barrier as barrier_recipe
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.pb.etcdserverpb import TxnRequest
 
 
 @pytest.mark.slow
@@ -207,3 +209,36 @@ async def test_a_delayed_arrival_does_not_bring_back_a_participant_that_has_left
         async with client.double_barrier("meeting", 1).inside():
             pass
     assert waiters == [0]
+
+
+@pytest.mark.parametrize("is_compacted", [False, True])
+async def test_participants_do_not_each_read_all_others(autojump_clock, monkeypatch, is_compacted):
+    monkeypatch.setattr(barrier_recipe, "LISTED_WAITERS", 1)
+    count, inside, rows = 20, [], []
+
+    async def observe(connection, path, request, metadata):
+        reads = TxnRequest.FromString(request).success if path.endswith("/Txn") else ()
+        if is_compacted and any(one.request_range.revision for one in reads):
+            await client.compact((await client.put("other", "")).revision)
+        response = await connection.call(path, request, metadata)
+        rows.append(response.count(b"many/waiters/"))
+        return response
+
+    async def take_part(number: int) -> None:
+        await trio.sleep(number / 10)
+        async with client.double_barrier("many", count).inside():
+            inside.append(number)
+            await trio.sleep(1 + number / 10)
+            assert len(inside) == count
+
+    async with open_node() as node, node.client() as client:
+        intercept(client, observe)
+        async with trio.open_nursery() as nursery:
+            for number in range(count):
+                nursery.start_soon(take_part, number)
+            await trio.sleep(count / 10 + 0.5)
+            with pytest.raises(BarrierFull):
+                async with client.double_barrier("many", count).inside():
+                    pass
+        assert not await client.get_prefix("many/")
+    assert 0 < sum(rows) < 10 * count

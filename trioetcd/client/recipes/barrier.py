@@ -40,14 +40,15 @@ from trioetcd.client.recipes.leased_keys import (
 from trioetcd.client.recipes.lock import Locks, until
 from trioetcd.client.recipes.settle import call_deadline, settle
 from trioetcd.client.transport.calls import retry_forever
-from trioetcd.client.txn import Txn, delete, get, get_prefix, key, keys, put
-from trioetcd.client.values import AnyLease, Data, KeyValue, prefix_range, to_bytes
-from trioetcd.wire.errors import NoAnswer
+from trioetcd.client.txn import Operation, Txn, delete, get, get_prefix, key, keys, put
+from trioetcd.client.values import AnyLease, Data, KeyValue, Listing, prefix_range, to_bytes
+from trioetcd.wire.errors import Compacted, NoAnswer
 
 if TYPE_CHECKING:
     from datetime import timedelta
 
 DEFAULT_TTL = 30  # seconds after which the key of a crashed program expires
+LISTED_WAITERS = 16  # that an arrival reads; only the last arrivals need all of them
 
 
 class Barrier:
@@ -132,7 +133,6 @@ class DoubleBarrier:
         self._waiters = to_bytes(name) + b"/waiters/"
         self._ready = to_bytes(name) + b"/ready"
         self._count = count
-        self._read_state = [get_prefix(self._waiters), get(self._ready)]
 
     def inside(
         self, *, ttl: float | timedelta = DEFAULT_TTL, wait: float | timedelta = inf
@@ -169,7 +169,12 @@ class DoubleBarrier:
         while (arrival := state.get(own)) is not None:
             token, ready = arrival.create_revision, state.get(self._ready)
             began = 0 if ready is None else ready.mod_revision
-            ahead = [one for one in state.listings[0] if one.create_revision < token]
+            try:
+                waiters = await self._decisive_waiters(state, write_deadline)
+            except Compacted:
+                state, _ = await settle(self._client, [], self._reads(own), deadline=write_deadline)
+                continue
+            ahead = [one for one in waiters if one.create_revision < token]
             if len(ahead) >= self._count:
                 raise BarrierFull(self._count)
             if began > token:
@@ -179,15 +184,30 @@ class DoubleBarrier:
             state = await self._begin_round(arrival, state.revision, write_deadline)
         raise LeaseLost(lease.id, KEY_IS_GONE, own)
 
+    def _reads(self, own: bytes, limit: int = 0) -> list[Operation]:
+        return [get_prefix(self._waiters, limit=limit), get(self._ready), get(own)]
+
+    async def _decisive_waiters(self, state: Txn, deadline: float) -> Listing:
+        """All waiters of the state, or only some if they are too few for a round.
+
+        Raises Compacted.
+        """
+        waiters = state.listings[0]
+        if not waiters.more or waiters.count < self._count:
+            return waiters
+        read = get_prefix(self._waiters, revision=state.revision)
+        return (await settle(self._client, [], [read], deadline=deadline)).txn.listings[0]
+
     async def _arrive(self, own: bytes, lease: Lease, deadline: float) -> Txn:
         """Add this program's key, and read the barrier's keys."""
         marker = self._name + b"/arrived/%x" % lease.id
+        reads = self._reads(own, LISTED_WAITERS)
         with reporting_loss(lease, own):
             state, _ = await settle(
                 self._client,
                 when=[key(marker).is_absent],
-                then=[put(marker, b"", lease=lease), put(own, b"", lease=lease), *self._read_state],
-                otherwise=self._read_state,
+                then=[put(marker, b"", lease=lease), put(own, b"", lease=lease), *reads],
+                otherwise=reads,
                 deadline=deadline,
             )
         return state
@@ -201,8 +221,8 @@ class DoubleBarrier:
                 key(self._ready).mod_revision < arrival.create_revision,
                 keys(self._waiters).create_revision < counted_at + 1,
             ],
-            then=[put(self._ready, b""), *self._read_state],
-            otherwise=self._read_state,
+            then=[put(self._ready, b""), *self._reads(arrival.key)],
+            otherwise=self._reads(arrival.key),
             deadline=deadline,
         )
         return state
@@ -227,15 +247,17 @@ class DoubleBarrier:
         client, is_own = self._client, [key(own).create_revision == token]
         start, end = prefix_range(self._waiters)
         read = partial(client.range, start, end, order_by="create", max_create_revision=began)
-        while (found := await retry_forever(client._endpoints, read)).items:
-            others = [one for one in found if one.key != own]
-            if not others:
+        oldest, newest = partial(read, limit=1), partial(read, limit=1, descending=True)
+        while found := await retry_forever(client._endpoints, oldest):
+            if found[0].key != own:
+                await settle(client, is_own, [delete(own)])
+            elif not found.more:
                 await settle(client, is_own, [delete(self._ready), delete(own)])
                 return
-            if found[0].key == own:
-                awaited = others[-1]
             else:
-                await settle(client, is_own, [delete(own)])
-                awaited = others[0]
+                found = await retry_forever(client._endpoints, newest)
+                if not found or found[0].key == own:
+                    continue
+            awaited = found[0]
             created = awaited.create_revision
             await until_deleted(client._endpoints, awaited.key, created, found.revision)
