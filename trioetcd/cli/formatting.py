@@ -15,6 +15,7 @@ from trioetcd.wire.support.hints import hinted
 
 FORMATS = ("fields", "json", "protobuf", "simple", "table")
 SHOWN_VALUE = 120  # characters
+SHORTENED_BYTES = 4 * SHOWN_VALUE + 4  # a character has up to four bytes
 LONG = 30  # columns of a cell on one line
 # Control characters other than tab and line feed; marks, overrides and isolates of bidirectional
 # text; line and paragraph separators.
@@ -166,7 +167,10 @@ def binary_size(size: int) -> str:
     return f"{value:.1f} {unit}" if value < 10 and unit != "B" else f"{value:.0f} {unit}"
 
 
-def shortened(value: bytes) -> str:
-    """The beginning of a value as printable text, with its size if it is longer."""
-    text = printable(value[: 4 * SHOWN_VALUE + 4])  # a character has up to four bytes
-    return text if len(text) <= SHOWN_VALUE else f"{text[:SHOWN_VALUE]}… ({len(value)} bytes)"
+def shortened(value: bytes, omitted: int = 0) -> str:
+    """The beginning of a value as printable text, with its size if it is longer.
+
+    It needs only the first SHORTENED_BYTES.  `omitted` counts bytes that were cut off after those.
+    """
+    text, size = printable(value[:SHORTENED_BYTES]), len(value) + omitted
+    return text if len(text) <= SHOWN_VALUE else f"{text[:SHOWN_VALUE]}… ({size} bytes)"

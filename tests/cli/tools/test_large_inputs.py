@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import json
 import tracemalloc
+from base64 import b64decode
 
 import pytest
 
 from tests.cli.ctl.terminal import open_terminal, say
 from trioetcd.actors.mvcc import chunk_cursor
+from trioetcd.cli.tools import history
 from trioetcd.cli.tools.export import export_format, export_import
 from trioetcd.cli.tools.export.export_format import FileHeader, InvalidLine, Item, read, tail
 from trioetcd.client import kv
@@ -64,6 +66,17 @@ async def test_changes_that_are_read_again_give_the_same_export(monkeypatch):
         assert await say(terminal, *words) == kept
     keys = [json.loads(line).get("key") for line in kept.splitlines()]
     assert keys == [None, "a/3", "a/0", "a/1", "a/2", None]
+
+
+async def test_history_keeps_only_what_it_shows_of_each_value(monkeypatch):
+    shown, what = [], history._what
+    monkeypatch.setattr(history, "_what", lambda one: shown.append(one.kv.value) or what(one))
+    async with open_terminal() as terminal, terminal.client() as client:
+        await client.put("a", "😀" * 2500)
+        assert (await say(terminal, "history", "a")).endswith("😀… (10000 bytes)\n")
+        assert 0 < len(shown[0]) < 1000
+        [version] = json.loads(await say(terminal, "history", "a", "-w=json"))
+        assert len(b64decode(version["value"])) == 10_000
 
 
 HEAD = FileHeader(b"", 1).line().encode()

@@ -23,6 +23,7 @@ class Version:
     revision: int
     kv: KeyValue
     is_delete: bool
+    omitted: int = 0  # bytes that were cut off the value
 
 
 @dataclass(frozen=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
+from dataclasses import replace
 from itertools import groupby
 from typing import Any
 
@@ -15,7 +16,7 @@ from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.ctl.output.go_json import kv_json
 from trioetcd.cli.ctl.revisions import own_histories
 from trioetcd.cli.errors import Misused
-from trioetcd.cli.formatting import one_line, shortened
+from trioetcd.cli.formatting import SHORTENED_BYTES, one_line, shortened
 from trioetcd.cli.moments import format_time
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.tools.attribution import Attribution, attributions
@@ -52,7 +53,8 @@ async def history(invocation: Invocation) -> None:
             if limit:
                 found = await in_store.newest(limit, first, last)
             else:
-                found = [version async for version in in_store.versions(first, last)]
+                versions, is_json = in_store.versions(first, last), session.style.format == "json"
+                found = [one if is_json else _cut(one) async for one in versions]
     if not (parsed.is_on("who") or parsed.text("from")):
         text = "".join(f"{one.revision:>10}  {_what(one)}\n" for one in found)
         session.show(own_answer(text, lambda: [_version_json(one) for one in found]))
@@ -146,11 +148,17 @@ async def _archived(invocation: Invocation, key: bytes) -> list[Change]:
     return changes
 
 
+def _cut(one: Version) -> Version:
+    """Keep only what `_what` shows of the value, since all versions are held until the end."""
+    value = one.kv.value[:SHORTENED_BYTES]
+    return replace(one, kv=one.kv._replace(value=value), omitted=len(one.kv.value) - len(value))
+
+
 def _what(one: Version) -> str:
     if one.is_delete:
         return "deleted"
     lease = f"  lease {one.kv.lease_id:x}" if one.kv.lease_id else ""
-    value = shortened(one.kv.value).replace("\n", "\\n")  # each version takes one line
+    value = shortened(one.kv.value, one.omitted).replace("\n", "\\n")  # each version takes one line
     return f"version {one.kv.version}{lease}  {value}"
 
 
