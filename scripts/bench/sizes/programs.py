@@ -12,7 +12,7 @@ import logging
 import random
 import sys
 from collections.abc import Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 
 import trio
@@ -99,6 +99,15 @@ class Programs:
         merges = "".join(f"a{n + 1}: &a{n + 1} {{<<: [*a{n}, *a{n}]}}\n" for n in levels)
         await trio.Path("trioetcd/profiles.yaml").write_text("a0: &a0 {user: a}\n" + merges)
 
+    async def desired_state(self) -> None:
+        """A file with so many roles, and with as many keys as one transaction can change."""
+        keys = {f"key-{n}": self.value().decode() for n in range(min(self.count, 100))}
+        roles = {
+            f"role-{n}": [{"prefix": f"app/{n}/", "access": "read"}] for n in range(self.count)
+        }
+        state = {"prefix": "app/", "keys": keys, "roles": roles}
+        await trio.Path("state.yaml").write_text(json.dumps(state, indent=1))
+
     async def held_locks(self) -> None:
         """Keys as contenders write them, in locks with ten contenders each."""
         await self.client.grant_lease(3600, 1)
@@ -168,9 +177,7 @@ class Programs:
             await config.wait_revision(last.revision)
 
     async def presence(self) -> None:
-        async with AsyncExitStack() as stack:
-            for number in range(self.count):
-                await stack.enter_async_context(self.client.presence(f"up/{number}", self.value()))
+        await self.each(lambda number: self.client.presence(f"up/{number}", self.value()).start())
 
     # -- Locks, elections and barriers, with so many contenders
 

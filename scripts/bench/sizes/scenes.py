@@ -138,6 +138,15 @@ SCENES = [
         ],
     ),
     Scene(
+        "apply",
+        {SMALL: 50},
+        [
+            prepare("desired_state"),
+            Step("ctl apply state.yaml --yes"),
+            Step("ctl apply state.yaml --dry-run"),
+        ],
+    ),
+    Scene(
         "users",
         {SMALL: 200},
         [
