@@ -5,7 +5,7 @@ Here, lines that occur once in each text are matched first, and Myers' algorithm
 between them.  That algorithm has a limited horizon, so a text with many repeated lines may get a
 longer difference than necessary, but never a wrong one.
 
-Sources: Bram Cohen's patience diff; E. Myers, "An O(ND) Difference Algorithm and Its Variations".
+Sources: Bram Cohen's patience diff; the greedy algorithm of Eugene Myers (Algorithmica, 1986).
 """
 
 from __future__ import annotations
