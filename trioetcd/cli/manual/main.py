@@ -11,6 +11,7 @@ from trioetcd.cli import hints
 from trioetcd.cli.manual import pages
 from trioetcd.cli.manual.layout import for_terminal, without_links, wrap
 from trioetcd.cli.manual.pages import Manual, Page
+from trioetcd.cli.manual.search import search
 from trioetcd.cli.standard_streams import say
 
 USAGE = """Lists, shows and searches the manual of this release.
@@ -101,8 +102,6 @@ def _laid_out(text: str, page: Page, manual: Manual) -> str:
 
 
 def _hits(manual: Manual, words: list[str]) -> str:
-    from trioetcd.cli.manual.search import search  # the stemmer takes a while to import
-
     width = _width()
     return "\n".join(
         f"{hit.command}\n{wrap(f'    {hit.excerpt}', width, '    ')}\n"
