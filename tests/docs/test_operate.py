@@ -35,6 +35,7 @@ SESSIONS = {
         f"{PAGES}/kubernetes_object.md",
         "../ctl.md",
         "capacity.md#Find the heavy client",
+        "monitoring.md#Clients",
         "security.md#Add users",
         "security.md#With curl",
         f"{PAGES}/without_backup.md",
