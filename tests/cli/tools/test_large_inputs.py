@@ -95,7 +95,7 @@ HEAD = FileHeader(b"", 1).line().encode()
 def test_a_wrong_file_is_refused_briefly_in_little_memory(before, line: bytes):
     tracemalloc.start()
     try:
-        with pytest.raises(InvalidLine, match=r"\Aline [12]: .{,100}\Z"):
+        with pytest.raises(InvalidLine, match=r"^line [12]: .{,100}\Z"):
             list(read(iter([*before, line])))
         assert tracemalloc.get_traced_memory()[1] < 2 * len(line)
     finally:
