@@ -16,6 +16,7 @@ from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.server.api.pipeline.permissions import GATEWAY, Permissions
 from trioetcd.wire.errors import AuthOldRevision, InvalidAuthToken
+from trioetcd.wire.net.network import PeerRecord
 
 TIMEOUT = 7
 
@@ -64,7 +65,8 @@ class Member:
 def context(metadata: dict[str, str], *, secure: bool = True):
     """A call with a certificate for root."""
     values = {name: [value.encode("latin-1"), b"root,0,"] for name, value in metadata.items()}
-    return SimpleNamespace(metadata=values, peer=SimpleNamespace(secure=secure, common_name="root"))
+    peer = SimpleNamespace(secure=secure, common_name="root", record=PeerRecord())
+    return SimpleNamespace(metadata=values, peer=peer)
 
 
 @pytest.mark.parametrize(
