@@ -92,6 +92,11 @@ def test_files_work_as_people_save_them(contents):
     assert keys_of(contents) == {"p/city": "Köln", "p/motd": "one\ntwo\n"}
 
 
+def test_an_empty_value_may_have_a_comment():
+    contents = f"{KEYS}  a: # none\n  b:\n  #c: 1\n  d: #old\n    e: {{f: ''}}\n  g: ## none\n  h:"
+    assert keys_of(contents) == dict.fromkeys(["p/a", "p/b", "p/d/e/f", "p/g", "p/h"], "")
+
+
 def test_the_escapes_of_json_are_joined():
     assert keys_of(json.dumps({"prefix": "p/", "keys": {"😀": ["😀"]}})) == {"p/😀": '["😀"]'}
 
@@ -136,6 +141,16 @@ LONG_NAME = f"  ? {'n' * 20_000}\n  : {{{', '.join(f'k{n}: 1' for n in range(900
         (f"{KEYS}  a: !!binary eA==\n", 3, "the tag !!binary"),
         (f"{KEYS}  a: !!set {{b}}\n", 3, "the tag !!set"),
         (f"{KEYS}  a: {{{{ template }}}}\n", 3, "put it in quotes"),
+        (f"{KEYS}  a: &x7Tq\n", 3, "begins with `&`"),
+        (f"{KEYS}  a: #alerts\r\n", 3, "begins with `#`"),
+        (f"{KEYS}  a:\n  - #fff\n", 4, "begins with `#`"),
+        (f"{KEYS}  a: {{hosts: b,c}}\n", 3, "has no value"),
+        (f"{KEYS}  a: [{{port:5432}}]\n", 3, "has no value"),
+        (f"{KEYS}  a: */5 * * * *\n", 3, "single quotes"),
+        (f"{KEYS}  a: @daily\n", 3, "single quotes"),
+        (f"{KEYS}  a: Note: closed\n", 3, "single quotes"),
+        (f"{KEYS}  a: [::1]:80\n", 3, "single quotes"),
+        (f'{KEYS}  a: "C:\\Users"\n', 3, "single quotes"),
         (f"{KEYS}  '': 1\n", 3, "a name is missing"),
         (f"{KEYS}  a:\n  \xa0\xa0b: 1\n", 4, "U+00A0"),
         (f"{KEYS}  a:\n    b:\xa01\n", 4, "no-break space"),

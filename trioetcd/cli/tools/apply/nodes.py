@@ -22,6 +22,9 @@ _IMPLICIT = {"str", "int", "float", "bool", "null", "merge", "value", "yaml", "m
 _JSON_LITERAL = re.compile(r"true|false|null|(?!-0\Z)-?(0|[1-9][0-9]{0,99})(\.[0-9]+)?")
 # Text from a web page may have no-break spaces, which turn a mapping or a list into one value.
 _GLUED = re.compile(r"(?m)(:|^ *-)\xa0")
+_SYNTAX_ERRORS = (yaml.scanner.ScannerError, yaml.parser.ParserError, yaml.composer.ComposerError)
+_SYNTAX_ADVICE = "check the indentation, and put text with special characters in single quotes"
+_HASH_WORD = re.compile(r"[ \t]+#\w")  # such as #fff or #alerts
 _NO_SPACE = "a no-break space (U+00A0) follows a colon or a dash; use a plain space, or add quotes"
 
 
@@ -64,8 +67,10 @@ def _syntax_mistake(error: yaml.MarkedYAMLError, source: str) -> Mistake:
     problem = str(error.problem)
     if "'\\t'" in problem:
         problem = "YAML does not allow a tab here; use spaces"
-    elif began is not None and began.line != mark.line:
-        problem += f", {error.context} that begins in line {began.line + 1}"
+    elif isinstance(error, _SYNTAX_ERRORS):
+        if began is not None and began.line != mark.line:
+            problem += f", {error.context} that begins in line {began.line + 1}"
+        problem += f"; {_SYNTAX_ADVICE}"
     if glued := _GLUED.search(source, 0, mark.index + 1):
         return Mistake(source.count("\n", 0, glued.start()) + 1, f"{_NO_SPACE} ({problem})")
     return Mistake(mark.line + 1, problem)
@@ -90,12 +95,26 @@ def _require(node: Node, kind: type[Node], expected: str) -> None:
 
 def text(node: Node, expected: str = "a single value") -> str:
     _require(node, ScalarNode, expected)
+    if is_blank(node):
+        _require_nothing_typed(node)
     if _is_plain(node) and _GLUED.search(node.value):
         raise Mistake(node, _NO_SPACE)
     try:  # JSON writes a character above U+FFFF as two escapes, which PyYAML does not join
         return str(node.value).encode("utf-16", "surrogatepass").decode("utf-16")
     except UnicodeDecodeError:
         raise Mistake(node, "an escape stands for half of a surrogate pair") from None
+
+
+def _require_nothing_typed(node: Node) -> None:
+    """YAML reads `&x7Tq` as an anchor and `#fff` as a comment, which leaves the value empty."""
+    source, start, end = node.start_mark.buffer, node.start_mark.pointer, node.end_mark.pointer
+    assert source is not None
+    if source.startswith("&", start, end):
+        raise Mistake(node, "a value that begins with `&` needs quotes")
+    if _HASH_WORD.match(source, end):
+        raise Mistake(
+            node, "a value that begins with `#` needs quotes; if it is a comment, add a space"
+        )
 
 
 def name(node: Node, *, may_be_empty: bool = False) -> str:
@@ -116,6 +135,7 @@ def elements(node: Node, expected: str) -> list[Node]:
 def entries(node: Node, expected: str) -> Iterator[tuple[Node, Node]]:
     """The keys of a mapping with their values."""
     _require(node, MappingNode, expected)
+    has_braces = isinstance(node, MappingNode) and node.flow_style
     lines: dict[str, int] = {}
     for key, value in node.value:
         if key.tag == f"{_TAG}merge":
@@ -123,6 +143,11 @@ def entries(node: Node, expected: str) -> Iterator[tuple[Node, Node]]:
         word = name(key, may_be_empty=True)
         if word in lines:
             raise Mistake(key, f"{word!r} is a duplicate of the key in line {lines[word]}")
+        if has_braces and is_blank(value):  # as in {hosts: a,b} or {port:5432}
+            advice = (
+                "put a space after a colon, and quotes around text that is empty or has a comma"
+            )
+            raise Mistake(key, f"an entry in braces has no value; {advice}")
         lines[word] = line_of(key)
         yield key, value
 
