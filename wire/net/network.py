@@ -75,8 +75,8 @@ class PeerRecord:
 
     __slots__ = ()
 
-    def accepted(self, user: str) -> None:
-        """A call or a login has proved to be from this user."""
+    def accepted(self, user: str, *, is_login: bool) -> None:
+        """A call has proved to be from this user: by a login or its token, or by a certificate."""
 
     def refused(self, error: EtcdError, metadata: Mapping[str, tuple[bytes, ...]]) -> None:
         """A call with this metadata has failed, for any reason."""

@@ -141,7 +141,7 @@ class Permissions:
         if given is None:
             certified = self._by_certificate(context)
             if certified.username in self.auth.users:
-                context.peer.record.accepted(certified.username)
+                context.peer.record.accepted(certified.username, is_login=False)
             return certified
         token = given[0].decode("latin-1").removeprefix(BEARER)
         index = self._tokens.known_at(token)
@@ -154,7 +154,7 @@ class Permissions:
             raise NotYetApplied(AuthRevision(who.revision))
         if who.username in self.auth.users:  # unknown users are refused by the permission check
             self.auth.require_valid(who)
-            context.peer.record.accepted(who.username)
+            context.peer.record.accepted(who.username, is_login=True)
         return who
 
     def name_of(self, context: Context) -> str:

@@ -150,6 +150,8 @@ class Visit(PeerRecord):
     __slots__ = (
         "_began_open",
         "_has_lacked_login",
+        "_is_login",
+        "_login_name",
         "_name",
         "_user",
         "address",
@@ -167,6 +169,8 @@ class Visit(PeerRecord):
         self.users: tuple[str, ...] = ()
         self._name = peer.common_name  # the latest user, or the one that the certificate names
         self._user: str | None = None  # the same, if it was accepted and not rejected since
+        self._is_login = False  # whether that user has logged in
+        self._login_name = ""  # the latest user that has logged in
         self._began_open = not door.roster.auth.enabled
         self._has_lacked_login = False
 
@@ -174,12 +178,16 @@ class Visit(PeerRecord):
         del self.door.roster.visits[self]
         self._end_lack_of_login()
 
-    def accepted(self, user: str) -> None:
-        if user != self._user:
+    def accepted(self, user: str, *, is_login: bool) -> None:
+        if user != self._user or is_login != self._is_login:
             self._name = self._user = user
+            self._is_login = is_login
             if len(self.users) < MAX_USERS and bounded(user) not in self.users:
                 self.users += (bounded(user),)
             self.door.roster.rejections.accept(self._identity(user))
+            if is_login:
+                self._login_name = user
+                self.door.roster.rejections.accept(self._identity(user, is_login=True))
             self._end_lack_of_login()
 
     def refused(self, error: errors.EtcdError, metadata: Mapping[str, tuple[bytes, ...]]) -> None:
@@ -188,17 +196,17 @@ class Visit(PeerRecord):
         elif isinstance(error, _BAD_TOKEN):
             token = metadata.get(TOKEN) or metadata.get(AUTHORIZATION)
             if token is not None:  # otherwise permissions have changed during the call
-                self._reject(self._name if self.users else "", str(error), hash(token))
+                self._reject(self._login_name, str(error), hash(token), is_login=True)
         elif isinstance(error, _DENIED) and self.door.roster.auth.enabled:
             if not self._name:  # a certificate without a common name, and no token
                 self.lacks_login(f"it has not logged in: {error}")
             elif self._name not in self.door.roster.auth.users:
-                self._reject(self._name, NO_SUCH_USER)
+                self._reject(self._name, NO_SUCH_USER, is_login=False)
             elif isinstance(error, errors.PermissionDenied):  # its other calls may well work
                 self._record(self._name, str(error), None)
 
     def refused_login(self, user: str, reason: str) -> None:
-        self._reject(user, reason)
+        self._reject(user, reason, is_login=True)
 
     def lacks_login(self, reason: str) -> None:
         """Probes lack one too, so it counts only on a connection from before authentication."""
@@ -211,8 +219,8 @@ class Visit(PeerRecord):
             self._has_lacked_login = False
             self.door.roster.rejections.accept(self._identity(""))
 
-    def _reject(self, user: str, reason: str, token: int | None = None) -> None:
-        self._user, identity = None, self._identity(user)
+    def _reject(self, user: str, reason: str, token: int | None = None, *, is_login: bool) -> None:
+        self._user, identity = None, self._identity(user, is_login=is_login)
         has_worked = user and self.door.roster.rejections.has_accepted(identity)
         self._record(user, reason, identity if has_worked else None, token)
 
@@ -222,5 +230,5 @@ class Visit(PeerRecord):
         attempt = Attempt(self.host, self.certificate, bounded(user), reason)
         self.door.roster.rejections.reject(attempt, trio.current_time(), identity, token)
 
-    def _identity(self, user: str) -> Identity:
-        return Identity(self.host, self.certificate.subject, bounded(user))
+    def _identity(self, user: str, *, is_login: bool = False) -> Identity:
+        return Identity(self.host, self.certificate.subject, bounded(user), is_login)

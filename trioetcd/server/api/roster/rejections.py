@@ -30,6 +30,9 @@ class Identity(NamedTuple):
     host: str
     subject: str  # of its certificate
     user: str | None = None  # None: it stands for the TLS handshake, which comes before any user
+    # With a password or a token.  A client whose login fails may still send probes without a token,
+    # which are accepted as the user that its certificate names.
+    is_login: bool = False
 
 
 class Attempt(NamedTuple):

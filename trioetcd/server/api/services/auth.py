@@ -211,7 +211,7 @@ class AuthService:
                 "authenticate", proposal.SerializeToString()
             )
             if began_at == self._store.revision:
-                call.context.peer.record.accepted(request.name)
+                call.context.peer.record.accepted(request.name, is_login=True)
                 return self._header(revision) + self._for_all_members(body)
         raise RequestTimeout
 

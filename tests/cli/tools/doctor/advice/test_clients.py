@@ -111,6 +111,46 @@ async def test_a_client_whose_login_has_stopped_working_is_reported(autojump_clo
     assert 'user app with certificate "O=json" at 10.0.0.7' in await site.doctor()
 
 
+@pytest.mark.parametrize("credential", ["password", "token"])
+@pytest.mark.parametrize("certificate", ["app", "other"])
+async def test_a_call_by_certificate_does_not_hide_a_login_that_fails(
+    autojump_clock, site, credential, certificate
+):
+    """A client's probes have no token, so they act as the user that its certificate names."""
+    await site.enable_authentication()
+    await site.ctl("user add other --no-password")
+    site.issue("other", site.old)
+    login = etcdserverpb.AuthenticateRequest(name="app", password="secret")
+    path, kind = "/etcdserverpb.Auth/Authenticate", etcdserverpb.AuthenticateResponse
+    async with site.client(certificate) as probe:
+        token = (await probe.call(path, login, kind)).token
+        given = {"token": token} if credential == "token" else {"user": "app", "password": "secret"}
+        async with site.client(certificate, **given) as client:
+            await client.get("key")
+            change = ["user", "passwd", "app", "--interactive=false"]
+            assert (await site.terminal.run(*site.flags, *change, stdin=b"new\n")).status == 0
+            for _ in range(2):
+                await trio.sleep(RENEWAL_SECONDS)
+                with pytest.raises(EtcdError):
+                    await client.get("key")
+    async with site.client(certificate) as probe:
+        await probe.maintenance.status()
+    assert f'user app with certificate "{certificate}"' in await site.doctor()
+    async with site.client(certificate, user="app", password="new") as client:
+        await client.get("key")
+    await site.expect_no_finding()
+
+
+async def test_a_typo_is_no_finding_if_only_the_certificate_has_worked(autojump_clock, site):
+    await site.enable_authentication()
+    async with site.client("app") as client:
+        await client.get("key")
+    with pytest.raises(EtcdError):
+        async with site.client("app", user="app", password="typo") as client:
+            await client.get("key")
+    assert QUIET in await site.doctor()
+
+
 async def test_a_mistyped_password_is_forgiven_at_the_next_login(autojump_clock, site):
     await site.enable_authentication()
     for password in ("secret", "typo", "secret"):
