@@ -107,6 +107,9 @@ STEADIED: dict[str, str] = {
         'Case("endpoint status"), '
         'Case("clients", "connected", calls=20, refusal_by_etcd="its clients are unknown"),'
     ),
+    '*("snapshot restore", "completion",': (
+        '*("cluster init", "cluster add", "cluster install", "snapshot restore", "completion",'
+    ),
     # So does the comparison of dry runs.
     '    "undo": [\n': '    "apply": [f"DESIRED --yes --prune {ROOT}"],\n    "undo": [\n',
     'words = {"PREFIX": prefix, "REVISION": str(revision)}': (
